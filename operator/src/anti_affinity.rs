@@ -24,8 +24,8 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tracing::Instrument as _;
 
-use crate::api::{MANAGER, NODES_PER_PAGE, list_paged, within};
-use crate::cluster::{Sets, is_paused, list_pods, pod_options};
+use crate::api::{MANAGER, NODES_PER_PAGE, list_paged, with_timeout};
+use crate::cluster::{StatefulSets, is_paused, list_pods, pod_options};
 use crate::context::Context;
 use crate::error::Error;
 use crate::reconciler;
@@ -34,9 +34,9 @@ use crate::state::Handle;
 /// StatefulSet annotation that lists brokers that were restarted to leave a node but were scheduled back onto
 /// it, with the nodes that were free at the time. The operator only tries again when a different node is
 /// free.
-const TRIED: &str = "milena.dev/tried-to-part";
+const ATTEMPTS_ANNOTATION: &str = "milena.dev/tried-to-part";
 /// Interval between checks for brokers that share a node.
-const PERIOD: Duration = Duration::from_secs(30);
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum number of free nodes considered per broker. Their names go into an annotation and a condition.
 const MAX_CANDIDATES: usize = 20;
 
@@ -46,23 +46,23 @@ static NODE_SCANS: Semaphore = Semaphore::const_new(1);
 /// Checks one cluster periodically until the cluster is gone or the operator stops.
 pub async fn run(handle: Arc<Handle>, context: Context) {
     loop {
-        if !context.working().await || handle.is_closed() {
+        if !context.wait_until_active().await || handle.is_closed() {
             return;
         }
         let span = reconciler::span("anti-affinity", &handle.name);
         match check_shared_nodes(&handle, &context).instrument(span).await {
-            Ok(shared) => tell(&handle, shared),
-            Err(error) if error.is_harmless() => {}
+            Ok(shared) => update_shared_node_message(&handle, shared),
+            Err(error) if error.is_benign() => {}
             Err(error) => tracing::debug!(%error, "cannot check whether brokers share a node"),
         }
-        if timeout(PERIOD, context.deposed()).await.is_ok() {
-            tell(&handle, None);
+        if timeout(CHECK_INTERVAL, context.wait_until_standby()).await.is_ok() {
+            update_shared_node_message(&handle, None);
         }
     }
 }
 
 /// Wakes the cluster reconciler to update the status if the message changed.
-fn tell(handle: &Handle, shared: Option<String>) {
+fn update_shared_node_message(handle: &Handle, shared: Option<String>) {
     let mut state = handle.state();
     if state.shared_nodes != shared {
         state.shared_nodes = shared;
@@ -80,23 +80,23 @@ async fn check_shared_nodes(handle: &Handle, context: &Context) -> Result<Option
     }
     let (namespace, name) = &handle.name;
     let pods = list_pods(context, namespace, name).await?;
-    let shared = shared(name, &pods);
+    let shared = find_shared_nodes(name, &pods);
     let Some(set) = stateful_set(handle) else { return Ok(None) };
-    let mut tried = tried(set.annotations().get(TRIED));
+    let mut tried = parse_attempts(set.annotations().get(ATTEMPTS_ANNOTATION));
     let before = tried.len();
     tried.retain(|broker, _| {
         shared.values().any(|brokers| brokers.contains(broker))
-            || !is_there(&cluster.spec.pod_name(name, *broker), &pods)
+            || !is_scheduled(&cluster.spec.pod_name(name, *broker), &pods)
     });
     if tried.len() < before {
-        note(handle, context, &set, &tried).await?;
+        record_attempts(handle, context, &set, &tried).await?;
     }
     if shared.is_empty() {
         return Ok(None);
     }
     let text: Vec<String> = shared
         .iter()
-        .map(|(node, brokers)| format!("brokers {} run on node {node}", list(brokers)))
+        .map(|(node, brokers)| format!("brokers {} run on node {node}", format_brokers(brokers)))
         .collect();
     let text = format!("{}: one node failure would take down several brokers", text.join(", "));
     let mut options = cluster.spec.pools.iter().map(|pool| &pool.pod).chain([&cluster.spec.pod]);
@@ -110,7 +110,7 @@ async fn check_shared_nodes(handle: &Handle, context: &Context) -> Result<Option
 }
 
 /// Returns the nodes that run more than one broker, with the ids of those brokers.
-fn shared(cluster: &str, pods: &[Pod]) -> BTreeMap<String, BTreeSet<i32>> {
+fn find_shared_nodes(cluster: &str, pods: &[Pod]) -> BTreeMap<String, BTreeSet<i32>> {
     let mut all: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
     for pod in pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none()) {
         let node = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
@@ -122,7 +122,7 @@ fn shared(cluster: &str, pods: &[Pod]) -> BTreeMap<String, BTreeSet<i32>> {
     all
 }
 
-fn list(brokers: &BTreeSet<i32>) -> String {
+fn format_brokers(brokers: &BTreeSet<i32>) -> String {
     brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
@@ -134,7 +134,7 @@ async fn separate_brokers(
     cluster: &KafkaCluster,
     pods: &[Pod],
     shared: &BTreeMap<String, BTreeSet<i32>>,
-    (set, tried): (StatefulSet, Tried),
+    (set, tried): (StatefulSet, Attempts),
 ) -> Result<String, Error> {
     let _permit = NODE_SCANS.acquire().await;
     let api: Api<Node> = Api::all(context.client.clone());
@@ -155,13 +155,13 @@ async fn separate_brokers(
         let pool = cluster.spec.pools.iter().find(|pool| pool.ids().contains(broker));
         let options = pod_options(&cluster.spec, pool);
         let is_free =
-            |node: &&Node| !taken.contains(node.name_any().as_str()) && nodes::takes(node, &options);
+            |node: &&Node| !taken.contains(node.name_any().as_str()) && nodes::accepts_pods(node, &options);
         let free: Vec<&Node> = nodes.iter().filter(is_free).collect();
         if free.is_empty() {
             continue;
         }
-        let volumes = volumes(context, cluster, *broker, pods).await?;
-        let fits = free.iter().filter(|node| volumes.iter().all(|volume| nodes::reaches(node, volume)));
+        let volumes = read_volumes(context, cluster, *broker, pods).await?;
+        let fits = free.iter().filter(|node| volumes.iter().all(|volume| nodes::can_mount(node, volume)));
         let fits: BTreeSet<String> = fits.take(MAX_CANDIDATES).map(|node| node.name_any()).collect();
         let new = fits.iter().any(|node| !tried.get(broker).is_some_and(|tried| tried.contains(node)));
         if !new {
@@ -170,7 +170,7 @@ async fn separate_brokers(
                 false => format!(
                     "broker {broker} was restarted but returned to the same node: it was not scheduled on \
                      {}",
-                    join(&fits)
+                    format_nodes(&fits)
                 ),
             });
             continue;
@@ -189,9 +189,9 @@ async fn restart(
     set: &StatefulSet,
     broker: i32,
     pods: &[Pod],
-    (mut tried, free): (Tried, BTreeSet<String>),
+    (mut tried, free): (Attempts, BTreeSet<String>),
 ) -> Result<String, Error> {
-    let sets = Sets::among(&handle.state().owned);
+    let sets = StatefulSets::among(&handle.state().owned);
     if sets.have_old_pods() || cluster.status.as_ref().is_some_and(|status| status.replacing.is_some()) {
         return Ok("they will be moved after other brokers have restarted".to_owned());
     }
@@ -207,18 +207,18 @@ async fn restart(
     context.may_write()?;
     // Record the attempt before deleting the pod, so that it cannot repeat forever.
     tried.entry(broker).or_default().extend(free.clone());
-    note(handle, context, set, &tried).await?;
+    record_attempts(handle, context, set, &tried).await?;
     let name = cluster.spec.pod_name(&handle.name.1, broker);
     let uid = pods.iter().find(|pod| pod.name_any() == name).and_then(|pod| pod.uid());
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &handle.name.0);
     let same = kube::api::Preconditions { uid, resource_version: None };
-    within(api.delete(&name, &kube::api::DeleteParams::default().preconditions(same))).await?;
+    with_timeout(api.delete(&name, &kube::api::DeleteParams::default().preconditions(same))).await?;
     let note = format!(
         "Restarting {name} to move it to {}, because it shares its node with another broker",
-        join(&free)
+        format_nodes(&free)
     );
     context
-        .tell(&cluster.object_ref(&()), EventType::Normal, "BrokerLeavesNode", "RestartBroker", note)
+        .publish_event(&cluster.object_ref(&()), EventType::Normal, "BrokerLeavesNode", "RestartBroker", note)
         .await;
     Ok(format!("broker {broker} is restarting to move to another node"))
 }
@@ -231,7 +231,7 @@ fn stateful_set(handle: &Handle) -> Option<StatefulSet> {
 }
 
 /// Returns whether the pod exists, is scheduled and is not terminating.
-fn is_there(name: &str, pods: &[Pod]) -> bool {
+fn is_scheduled(name: &str, pods: &[Pod]) -> bool {
     pods.iter().any(|pod| {
         pod.name_any() == name
             && pod.metadata.deletion_timestamp.is_none()
@@ -240,28 +240,35 @@ fn is_there(name: &str, pods: &[Pod]) -> bool {
 }
 
 /// The nodes that each broker already failed to move to.
-type Tried = BTreeMap<i32, BTreeSet<String>>;
+type Attempts = BTreeMap<i32, BTreeSet<String>>;
 
-async fn note(handle: &Handle, context: &Context, set: &StatefulSet, tried: &Tried) -> Result<(), Error> {
+async fn record_attempts(
+    handle: &Handle,
+    context: &Context,
+    set: &StatefulSet,
+    tried: &Attempts,
+) -> Result<(), Error> {
     context.may_write()?;
     let text = if tried.is_empty() { None } else { Some(serde_json::to_string(tried)?) };
-    let patch = Patch::Merge(json!({ "metadata": { "uid": set.uid(), "annotations": { TRIED: text } } }));
+    let patch = Patch::Merge(
+        json!({ "metadata": { "uid": set.uid(), "annotations": { ATTEMPTS_ANNOTATION: text } } }),
+    );
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
     let sets: Api<StatefulSet> = Api::namespaced(context.client.clone(), &handle.name.0);
-    within(sets.patch(&handle.name.1, &parameters, &patch)).await?;
+    with_timeout(sets.patch(&handle.name.1, &parameters, &patch)).await?;
     Ok(())
 }
 
-fn tried(noted: Option<&String>) -> Tried {
+fn parse_attempts(noted: Option<&String>) -> Attempts {
     noted.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
 }
 
-fn join(nodes: &BTreeSet<String>) -> String {
+fn format_nodes(nodes: &BTreeSet<String>) -> String {
     nodes.iter().map(String::as_str).collect::<Vec<_>>().join(" or ")
 }
 
 /// Returns a broker's PersistentVolumes, whose node affinity may restrict where it can run.
-async fn volumes(
+async fn read_volumes(
     context: &Context,
     cluster: &KafkaCluster,
     broker: i32,
@@ -276,12 +283,12 @@ async fn volumes(
     let api: Api<PersistentVolumeClaim> =
         Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default());
     let selector = ListParams::default().labels(&format!("{}={}", names::CLUSTER, cluster.name_any()));
-    let found = within(api.list(&selector)).await?;
+    let found = with_timeout(api.list(&selector)).await?;
     let bound = found.into_iter().filter(|claim| claims.contains(claim.name_any().as_str()));
     let volumes: Api<PersistentVolume> = Api::all(context.client.clone());
     let mut all = Vec::new();
     for volume in bound.filter_map(|claim| claim.spec?.volume_name) {
-        all.push(within(volumes.get(&volume)).await?);
+        all.push(with_timeout(volumes.get(&volume)).await?);
     }
     Ok(all)
 }
@@ -291,7 +298,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn brokers_on_one_node_are_found() {
+    fn finds_brokers_that_share_a_node() {
         let pod = |name: &str, node: &str| -> Pod {
             serde_json::from_value(json!({
                 "metadata": { "name": name }, "spec": { "nodeName": node, "containers": [] },
@@ -299,16 +306,19 @@ mod tests {
             .unwrap()
         };
         let mut pods = vec![pod("demo-0", "a"), pod("demo-1", "b"), pod("demo-2", "a"), pod("other", "b")];
-        assert_eq!(shared("demo", &pods), [("a".to_owned(), [0, 2].into())].into());
+        assert_eq!(find_shared_nodes("demo", &pods), [("a".to_owned(), [0, 2].into())].into());
         pods[0].metadata.deletion_timestamp =
             Some(serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap());
-        assert!(shared("demo", &pods).is_empty());
+        assert!(find_shared_nodes("demo", &pods).is_empty());
     }
 
     #[test]
-    fn what_was_tried_is_read_back() {
-        let noted: Tried = [(1, ["a".to_owned()].into())].into();
-        assert_eq!(tried(Some(&serde_json::to_string(&noted).unwrap())), noted);
-        assert_eq!((tried(None), tried(Some(&"x".to_owned()))), (Tried::new(), Tried::new()));
+    fn attempts_annotation_round_trips() {
+        let noted: Attempts = [(1, ["a".to_owned()].into())].into();
+        assert_eq!(parse_attempts(Some(&serde_json::to_string(&noted).unwrap())), noted);
+        assert_eq!(
+            (parse_attempts(None), parse_attempts(Some(&"x".to_owned()))),
+            (Attempts::new(), Attempts::new())
+        );
     }
 }

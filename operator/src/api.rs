@@ -1,23 +1,21 @@
 //! The Kubernetes API client, request timeouts and the namespaces to watch.
 
-use std::fmt::Debug;
-use std::time::Duration;
+use std::{fmt::Debug, time::Duration};
 
-use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use kube::api::ListParams;
-use kube::client::Body;
-use kube::core::{ApiResource, DynamicObject};
-use kube::{Api, Client, Resource};
+use k8s_openapi::{NamespaceResourceScope, apimachinery::pkg::apis::meta::v1::OwnerReference};
+use kube::{
+    Api, Client, Resource,
+    api::ListParams,
+    client::Body,
+    core::{ApiResource, DynamicObject},
+};
 use milena_crds::KafkaCluster;
 use milena_kubeclient::{Access, Guarded, WriteTimeout};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use tower::util::MapRequestLayer;
 
-use crate::error::Error;
-use crate::metrics::Metrics;
+use crate::{error::Error, metrics::Metrics};
 
 /// Field manager of all the operator's writes.
 pub const MANAGER: &str = "milena-operator";
@@ -30,27 +28,27 @@ pub const NODES_PER_PAGE: u32 = 50;
 pub const CARRIED_OUT: &str = "carriedOut";
 
 /// User-Agent header sent to the API server.
-const AGENT: &str = concat!("milena-operator/", env!("CARGO_PKG_VERSION"));
+const USER_AGENT: &str = concat!("milena-operator/", env!("CARGO_PKG_VERSION"));
 /// Timeout for connecting to the API server.
-const CONNECT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Read timeout of a request. It must be longer than one watch.
-const SILENCE: Duration = Duration::from_secs(40);
+const READ_TIMEOUT: Duration = Duration::from_secs(40);
 /// Timeout for a write, or for reading one object.
-static PATIENCE: WriteTimeout = WriteTimeout::new(Duration::from_secs(10));
+static REQUEST_TIMEOUT: WriteTimeout = WriteTimeout::new(Duration::from_secs(10));
 
 /// Awaits a request to the API server with a timeout.
 ///
 /// # Errors
-/// The API server's error, or [`Error::Silent`] after the timeout. After a timeout, a write may or may not
+/// The API server's error, or [`Error::Timeout`] after the timeout. After a timeout, a write may or may not
 /// have been applied.
-pub async fn within<T>(request: impl Future<Output = Result<T, kube::Error>>) -> Result<T, Error> {
-    Ok(PATIENCE.wait_for(request).await.ok_or(Error::Silent)??)
+pub async fn with_timeout<T>(request: impl Future<Output = Result<T, kube::Error>>) -> Result<T, Error> {
+    Ok(REQUEST_TIMEOUT.wait_for(request).await.ok_or(Error::Timeout)??)
 }
 
 /// Lists objects in pages of `parameters.limit`, and keeps only what `keep` returns for each.
 ///
 /// # Errors
-/// Same as [`within`].
+/// Same as [`with_timeout`].
 pub async fn list_paged<K: Clone + DeserializeOwned + Debug, T>(
     api: &Api<K>,
     mut parameters: ListParams,
@@ -58,7 +56,7 @@ pub async fn list_paged<K: Clone + DeserializeOwned + Debug, T>(
 ) -> Result<Vec<T>, Error> {
     let mut kept = Vec::new();
     loop {
-        let page = within(api.list(&parameters)).await?;
+        let page = with_timeout(api.list(&parameters)).await?;
         parameters.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
         kept.extend(page.items.into_iter().filter_map(&mut keep));
         if parameters.continue_token.is_none() {
@@ -74,15 +72,15 @@ pub async fn list_paged<K: Clone + DeserializeOwned + Debug, T>(
 /// Fails if there is no configuration, or if its TLS settings are invalid.
 pub fn connect(metrics: Metrics) -> Result<Client, milena_kubeclient::Error> {
     let mut access = Access::find()?;
-    access.connect = CONNECT;
-    access.silence = Some(SILENCE);
+    access.connect = CONNECT_TIMEOUT;
+    access.silence = Some(READ_TIMEOUT);
     let count = MapRequestLayer::new(move |request: hyper::Request<Body>| {
         if *request.method() != hyper::Method::GET {
-            metrics.wrote(request.method().as_str(), &resource_of(request.uri().path()));
+            metrics.record_write(request.method().as_str(), &resource_of(request.uri().path()));
         }
         request
     });
-    Ok(milena_kubeclient::builder(&access, AGENT)?.with_layer(&count).build())
+    Ok(milena_kubeclient::builder(&access, USER_AGENT)?.with_layer(&count).build())
 }
 
 /// Returns the resource and subresource of an API path, such as `statefulsets` or `kafkatopics/status`.
@@ -175,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_status_takes_away_what_is_no_longer_there() {
+    fn status_patch_removes_absent_fields() {
         let (old, new) = (json!({ "a": 1, "b": 2 }), json!({ "b": 3, "carriedOut": {} }));
         assert_eq!(status_patch(Some(&old), &new).unwrap(), json!({ "status": { "a": null, "b": 3 } }));
         assert_eq!(status_patch(None, &new).unwrap(), json!({ "status": { "b": 3 } }));

@@ -128,19 +128,19 @@ impl Args {
     /// Returns the namespaces to watch.
     #[must_use]
     pub fn scope(&self) -> Scope {
-        let named = names(&self.watch_namespaces);
+        let named = non_empty_names(&self.watch_namespaces);
         if named.is_empty() { Scope::All } else { Scope::Only(named) }
     }
 
     /// Returns the image pull Secrets for the broker image.
     #[must_use]
     pub fn pull_secrets(&self) -> Vec<String> {
-        names(&self.broker_image_pull_secrets)
+        non_empty_names(&self.broker_image_pull_secrets)
     }
 }
 
 /// Trims each entry and drops empty entries.
-fn names(given: &[String]) -> Vec<String> {
+fn non_empty_names(given: &[String]) -> Vec<String> {
     given.iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect()
 }
 
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn no_namespace_means_all() {
+    fn empty_namespace_list_watches_all() {
         assert_eq!(parse(&[]).unwrap().scope(), Scope::All);
         assert_eq!(parse(&["--watch-namespaces", ""]).unwrap().scope(), Scope::All);
         let two = parse(&["--watch-namespaces", "a, b"]).unwrap().scope();
@@ -161,14 +161,14 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_list_names_no_secret() {
+    fn empty_pull_secret_list_is_ignored() {
         let secrets = |list| parse(&["--broker-image-pull-secrets", list]).unwrap().pull_secrets();
         assert!(secrets("").is_empty());
         assert_eq!(secrets("a, b"), ["a", "b"]);
     }
 
     #[test]
-    fn pull_policies_have_the_names_of_kubernetes() {
+    fn pull_policies_use_kubernetes_names() {
         for policy in PullPolicy::value_variants() {
             let line = ["--broker-image-pull-policy", policy.name()];
             assert_eq!(parse(&line).unwrap().broker_image_pull_policy, *policy);

@@ -23,33 +23,33 @@ use crate::error::Error;
 use crate::reconciler;
 use crate::state::Handle;
 
-pub use restore::lead_once_all_is_back;
+pub use restore::lead_after_restore;
 
 /// Minimum interval between two writes, so that changes are batched.
-const MIN_COPY_INTERVAL: Duration = Duration::from_secs(1);
+const MIN_WRITE_INTERVAL: Duration = Duration::from_secs(1);
 /// Grace period after a KafkaCluster is deleted. If a tool re-creates it within this time, its brokers keep
 /// running.
-const MADE_ANEW: Duration = Duration::from_secs(5);
+const RECREATION_GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// Delay after a failure.
-const COPY_RETRY_DELAY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Delay after the API server rejected a request.
-const REFUSED_COPY_DELAY: Duration = Duration::from_secs(60);
+const REJECTED_WRITE_DELAY: Duration = Duration::from_secs(60);
 
 /// Keeps the backup Secrets of one cluster up to date until the cluster is gone or the operator stops.
 pub async fn run(handle: Arc<Handle>, context: Context) {
     loop {
-        if !context.working().await {
+        if !context.wait_until_active().await {
             return;
         }
         let is_closed = handle.is_closed();
         let is_gone = handle.state().cluster.is_none();
         if is_gone {
-            handle.state().copies.close();
-            sleep(MADE_ANEW).await;
+            handle.state().backup.close();
+            sleep(RECREATION_GRACE_PERIOD).await;
         }
         let span = reconciler::span("backup", &handle.name);
         let done = match is_gone && handle.state().cluster.is_none() {
-            true => cleanup::drop_all(&context, &handle).instrument(span).await,
+            true => cleanup::delete_backup_secrets(&context, &handle).instrument(span).await,
             false => save::write(&context, &handle).instrument(span).await,
         };
         match done {
@@ -63,20 +63,20 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
                     reason,
                     "cannot maintain the backup Secrets; the cluster would not survive deletion of the CRDs"
                 );
-                sleep(REFUSED_COPY_DELAY).await;
+                sleep(REJECTED_WRITE_DELAY).await;
                 continue;
             }
             Err(error) => {
-                if !error.is_harmless() {
+                if !error.is_benign() {
                     tracing::debug!(%error, "failed to write the backup Secrets; retrying");
                 }
-                sleep(COPY_RETRY_DELAY).await;
+                sleep(RETRY_DELAY).await;
                 continue;
             }
         }
         tokio::select! {
-            () = handle.wake_copies.notified() => sleep(MIN_COPY_INTERVAL).await,
-            () = context.deposed() => handle.state().copies.close(),
+            () = handle.wake_backup.notified() => sleep(MIN_WRITE_INTERVAL).await,
+            () = context.wait_until_standby() => handle.state().backup.close(),
         }
     }
 }

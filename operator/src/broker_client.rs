@@ -30,12 +30,12 @@ use crate::liveness::{ProbeOutcome, probe};
 use crate::state::{Handle, State};
 
 /// Minimum delay between two rounds of requests to the same broker.
-const QUESTION_RETRY_DELAY: Duration = Duration::from_millis(300);
+const REQUEST_RETRY_DELAY: Duration = Duration::from_millis(300);
 /// Timeout of one request.
-const QUESTION_TIMEOUT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time that an election waits for a broker to confirm that it is running. Without the confirmation,
 /// the new leader removes the dead broker from the ISR itself, slightly later.
-const SHORT_PATIENCE: Duration = Duration::from_millis(50);
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Timeout of a mirror report. It is short because clients may be blocked during a cutover or failback.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -44,14 +44,14 @@ const REGISTRY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Sends requests to brokers, with at most one background task per broker.
 #[derive(Clone)]
-pub struct Questions {
+pub struct BrokerClient {
     identity: Identity,
-    under_way: Arc<Mutex<BTreeSet<i32>>>,
+    in_flight: Arc<Mutex<BTreeSet<i32>>>,
 }
 
 /// The information that the controller needs from one broker.
 #[derive(Clone, Debug, Default)]
-struct Wanted {
+struct PendingRequests {
     /// Partitions whose log end is needed, with the leader epochs that the broker must reject from now on.
     log_ends: Vec<(PartitionKey, i32)>,
     /// Whether to list the topics in its log directories that it does not serve.
@@ -62,8 +62,8 @@ struct Wanted {
     usage: bool,
 }
 
-fn wanted(state: &State) -> BTreeMap<i32, Wanted> {
-    let mut wanted: BTreeMap<i32, Wanted> = BTreeMap::new();
+fn pending_requests(state: &State) -> BTreeMap<i32, PendingRequests> {
+    let mut wanted: BTreeMap<i32, PendingRequests> = BTreeMap::new();
     for (broker, logs) in state.controller.wanted_log_ends() {
         wanted.entry(broker).or_default().log_ends = logs;
     }
@@ -79,38 +79,38 @@ fn wanted(state: &State) -> BTreeMap<i32, Wanted> {
     wanted
 }
 
-impl Questions {
+impl BrokerClient {
     /// Creates a client that authenticates with `identity`.
     pub fn new(identity: Identity) -> Self {
-        Self { identity, under_way: Arc::default() }
+        Self { identity, in_flight: Arc::default() }
     }
 
     /// Starts the requests that the controller needs, for each broker that has none in flight.
-    pub fn ask(&self, handle: &Arc<Handle>) {
+    pub fn send(&self, handle: &Arc<Handle>) {
         let (processes, wanted) = {
             let state = handle.state();
-            (state.brokers.processes(), wanted(&state))
+            (state.brokers.processes(), pending_requests(&state))
         };
         for (id, wanted) in wanted {
             let Some(broker) = processes.get(&id).and_then(|process| self.broker(id, process)) else {
                 continue;
             };
-            if !self.under_way().insert(id) {
+            if !self.in_flight().insert(id) {
                 continue;
             }
-            let (questions, handle) = (self.clone(), Arc::clone(handle));
+            let (broker_client, handle) = (self.clone(), Arc::clone(handle));
             tokio::spawn(async move {
-                broker.ask_all(&handle, wanted).await;
+                broker.send_all(&handle, wanted).await;
                 // Anything that the broker could not answer yet is requested again after this delay.
-                sleep(QUESTION_RETRY_DELAY).await;
-                questions.under_way().remove(&id);
+                sleep(REQUEST_RETRY_DELAY).await;
+                broker_client.in_flight().remove(&id);
                 handle.wake_partitions.notify_one();
             });
         }
     }
 
-    fn under_way(&self) -> MutexGuard<'_, BTreeSet<i32>> {
-        self.under_way.lock().unwrap_or_else(PoisonError::into_inner)
+    fn in_flight(&self) -> MutexGuard<'_, BTreeSet<i32>> {
+        self.in_flight.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// If a broker has died since `before`, asks the live brokers to confirm that they are running. Returns
@@ -129,15 +129,15 @@ impl Questions {
         }
         let live = processes.iter().filter(|(id, _)| liveness(now, id) == Some(Liveness::Alive));
         let live: Vec<Broker> = live.filter_map(|(id, process)| self.broker(*id, process)).collect();
-        let answers = futures::future::join_all(live.iter().map(Broker::confirm)).await;
-        answers.into_iter().flatten().collect()
+        let responses = futures::future::join_all(live.iter().map(Broker::confirm)).await;
+        responses.into_iter().flatten().collect()
     }
 
     /// Returns the mirror reports of the brokers that respond.
     pub async fn mirror_reports(&self, processes: &BTreeMap<i32, Process>) -> Reports {
         let brokers: Vec<Broker> =
             processes.iter().filter_map(|(id, process)| self.broker(*id, process)).collect();
-        futures::future::join_all(brokers.iter().map(Broker::report_on_mirrors))
+        futures::future::join_all(brokers.iter().map(Broker::mirror_report))
             .await
             .into_iter()
             .flatten()
@@ -145,15 +145,14 @@ impl Questions {
     }
 
     /// Sends a request to a broker's schema registry. Returns None if there is no valid response.
-    pub async fn ask_registry(
+    pub async fn send_to_registry(
         &self,
         id: i32,
         process: &Process,
-        question: &schemas::Request,
+        request: &schemas::Request,
     ) -> Option<schemas::Response> {
-        let (broker, question) = (self.broker(id, process)?, question.encode());
-        let frame =
-            timeout(REGISTRY_TIMEOUT, broker.exchange(&question, schemas::MAX_RESPONSE)).await.ok()?;
+        let (broker, request) = (self.broker(id, process)?, request.encode());
+        let frame = timeout(REGISTRY_TIMEOUT, broker.exchange(&request, schemas::MAX_RESPONSE)).await.ok()?;
         let frame =
             frame.inspect_err(|error| tracing::debug!(broker = id, %error, "schema registry request failed"));
         schemas::Response::decode(&frame.ok()?).ok()
@@ -177,13 +176,13 @@ struct Broker {
 
 impl Broker {
     /// Sends all wanted requests and passes the responses to the controller.
-    async fn ask_all(&self, handle: &Handle, wanted: Wanted) {
+    async fn send_all(&self, handle: &Handle, wanted: PendingRequests) {
         for some in wanted.log_ends.chunks(log_ends::MAX_PARTITIONS) {
-            let question = log_ends::Request { partitions: some.iter().copied().collect() };
-            let answer =
-                self.ask(&question.encode(), log_ends::Response::decode, |answer| answer.broker).await;
-            self.hand_in(handle, answer, |state, answer| {
-                for (key, report) in answer.reports {
+            let request = log_ends::Request { partitions: some.iter().copied().collect() };
+            let response =
+                self.send(&request.encode(), log_ends::Response::decode, |response| response.broker).await;
+            self.apply_response(handle, response, |state, response| {
+                for (key, report) in response.reports {
                     state.controller.apply_log_end(self.id, key, report);
                 }
             });
@@ -191,32 +190,34 @@ impl Broker {
         if wanted.disk_topics {
             // Request these before the states: once the last state is known, the topics on disk may be the
             // only missing input.
-            let answer = self.disk_topics().await;
-            self.hand_in(handle, answer, |state, answer| {
-                let disk_topics::Response { epoch, generation, topics, .. } = answer;
+            let response = self.disk_topics().await;
+            self.apply_response(handle, response, |state, response| {
+                let disk_topics::Response { epoch, generation, topics, .. } = response;
                 state.controller.apply_disk_topics(self.id, epoch, generation, topics.unwrap_or_default());
             });
         }
         for some in wanted.known_states.chunks(known_states::MAX_PARTITIONS) {
-            let question = known_states::Request { partitions: some.iter().copied().collect() };
-            let answer =
-                self.ask(&question.encode(), known_states::Response::decode, |answer| answer.broker).await;
-            self.hand_in(handle, answer, |state, answer| {
-                for (key, known) in answer.partitions {
-                    state.controller.apply_known_state(self.id, answer.generation, key, known);
+            let request = known_states::Request { partitions: some.iter().copied().collect() };
+            let response = self
+                .send(&request.encode(), known_states::Response::decode, |response| response.broker)
+                .await;
+            self.apply_response(handle, response, |state, response| {
+                for (key, known) in response.partitions {
+                    state.controller.apply_known_state(self.id, response.generation, key, known);
                 }
             });
         }
         if wanted.usage {
-            let answer =
-                self.ask(&usage::Request {}.encode(), usage::Response::decode, |answer| answer.broker).await;
-            self.hand_in(handle, answer, |state, answer| state.controller.apply_usage(answer));
+            let response = self
+                .send(&usage::Request {}.encode(), usage::Response::decode, |response| response.broker)
+                .await;
+            self.apply_response(handle, response, |state, response| state.controller.apply_usage(response));
         }
     }
 
-    fn hand_in<T>(&self, handle: &Handle, answer: Option<T>, apply: impl FnOnce(&mut State, T)) {
-        if let Some(answer) = answer {
-            apply(&mut handle.state(), answer);
+    fn apply_response<T>(&self, handle: &Handle, response: Option<T>, apply: impl FnOnce(&mut State, T)) {
+        if let Some(response) = response {
+            apply(&mut handle.state(), response);
             handle.wake_partitions.notify_one();
         }
     }
@@ -224,15 +225,16 @@ impl Broker {
     /// Returns all topics in the broker's log directories that it does not serve, or None if it cannot list
     /// them yet.
     async fn disk_topics(&self) -> Option<disk_topics::Response> {
-        let (mut question, mut all) = (disk_topics::Request::default(), BTreeMap::new());
+        let (mut request, mut all) = (disk_topics::Request::default(), BTreeMap::new());
         loop {
-            let answer =
-                self.ask(&question.encode(), disk_topics::Response::decode, |answer| answer.broker).await?;
-            let topics = answer.topics?;
-            question.after = topics.keys().next_back().copied();
+            let response = self
+                .send(&request.encode(), disk_topics::Response::decode, |response| response.broker)
+                .await?;
+            let topics = response.topics?;
+            request.after = topics.keys().next_back().copied();
             all.extend(topics);
-            if !answer.more || question.after.is_none() {
-                return Some(disk_topics::Response { topics: Some(all), ..answer });
+            if !response.more || request.after.is_none() {
+                return Some(disk_topics::Response { topics: Some(all), ..response });
             }
         }
     }
@@ -240,29 +242,31 @@ impl Broker {
     /// Returns the broker's log generation if it responds immediately.
     async fn confirm(&self) -> Option<(i32, Generation)> {
         // The request lists no partitions. The response still has the broker id and log generation.
-        let question = known_states::Request::default().encode();
-        let frame = timeout(SHORT_PATIENCE, self.exchange(&question, MAX_FRAME)).await.ok()?.ok()?;
-        let answer = known_states::Response::decode(&frame).ok().filter(|answer| answer.broker == self.id)?;
-        Some((self.id, answer.generation))
+        let request = known_states::Request::default().encode();
+        let frame = timeout(CONFIRM_TIMEOUT, self.exchange(&request, MAX_FRAME)).await.ok()?.ok()?;
+        let response =
+            known_states::Response::decode(&frame).ok().filter(|response| response.broker == self.id)?;
+        Some((self.id, response.generation))
     }
 
-    async fn report_on_mirrors(&self) -> Option<(i32, Vec<MirrorReport>)> {
-        let question = mirrors::Request {}.encode();
+    async fn mirror_report(&self) -> Option<(i32, Vec<MirrorReport>)> {
+        let request = mirrors::Request {}.encode();
         let frame =
-            timeout(REPORT_TIMEOUT, self.exchange(&question, mirrors::MAX_RESPONSE)).await.ok()?.ok()?;
-        let answer = mirrors::Response::decode(&frame).ok().filter(|answer| answer.broker == self.id)?;
-        Some((self.id, answer.mirrors))
+            timeout(REPORT_TIMEOUT, self.exchange(&request, mirrors::MAX_RESPONSE)).await.ok()?.ok()?;
+        let response =
+            mirrors::Response::decode(&frame).ok().filter(|response| response.broker == self.id)?;
+        Some((self.id, response.mirrors))
     }
 
     /// Sends one request. Returns None if it fails or if a different broker responds.
-    async fn ask<T>(
+    async fn send<T>(
         &self,
-        question: &[u8],
+        request: &[u8],
         decode: impl FnOnce(&[u8]) -> Result<T, DecodeError>,
-        answers: impl FnOnce(&T) -> i32,
+        broker_of: impl FnOnce(&T) -> i32,
     ) -> Option<T> {
         let broker = self.id;
-        let frame = match timeout(QUESTION_TIMEOUT, self.exchange(question, MAX_FRAME)).await {
+        let frame = match timeout(REQUEST_TIMEOUT, self.exchange(request, MAX_FRAME)).await {
             Ok(Ok(frame)) => frame,
             Ok(Err(error)) => {
                 tracing::debug!(broker, %error, "request to a broker failed");
@@ -273,37 +277,38 @@ impl Broker {
                 return None;
             }
         };
-        let answer = decode(&frame)
+        let response = decode(&frame)
             .inspect_err(|error| tracing::debug!(broker, %error, "cannot decode a broker's response"));
-        let answer = answer.ok()?;
-        let answered = answers(&answer);
+        let response = response.ok()?;
+        let answered = broker_of(&response);
         if answered != broker {
             tracing::warn!(broker, answered, "a different broker responded at this broker's address");
             return None;
         }
-        Some(answer)
+        Some(response)
     }
 
     /// Sends a request frame and returns the response frame, which may have at most `limit` bytes.
-    async fn exchange(&self, question: &[u8], limit: usize) -> io::Result<Vec<u8>> {
-        let ProbeOutcome::Listens(mut stream) = probe(self.address).await else {
+    async fn exchange(&self, request: &[u8], limit: usize) -> io::Result<Vec<u8>> {
+        let ProbeOutcome::Connected(mut stream) = probe(self.address).await else {
             return Err(io::ErrorKind::NotConnected.into());
         };
         match self.endpoint {
             Some(endpoint) => {
-                ask_over(&mut self.identity.present(stream, self.id, endpoint).await?, question, limit).await
+                round_trip(&mut self.identity.authenticate(stream, self.id, endpoint).await?, request, limit)
+                    .await
             }
-            None => ask_over(&mut stream, question, limit).await,
+            None => round_trip(&mut stream, request, limit).await,
         }
     }
 }
 
-async fn ask_over(
+async fn round_trip(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    question: &[u8],
+    request: &[u8],
     limit: usize,
 ) -> io::Result<Vec<u8>> {
-    stream.write_all(question).await?;
+    stream.write_all(request).await?;
     stream.flush().await?;
     read_frame(stream, limit).await
 }

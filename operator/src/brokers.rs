@@ -23,19 +23,19 @@ use milena_internal::{Endpoint, PublicKey};
 
 use crate::api::account_name;
 use crate::watch::version_of;
-use lease::{Facts, Said, read};
+use lease::{ParsedLease, PublishedState, read};
 
 /// Name of the broker container in its pod.
 pub const CONTAINER: &str = "broker";
 /// Minimum Lease duration, in case another writer has set a shorter duration.
-const SHORTEST: Duration = Duration::from_secs(3);
+const MIN_LEASE_DURATION: Duration = Duration::from_secs(3);
 
 /// The brokers of one cluster.
 #[derive(Debug, Default)]
 pub struct Brokers {
     /// Decides which brokers are alive, from their Leases and from confirmed process exits.
     leases: Leases,
-    records: BTreeMap<i32, Record>,
+    records: BTreeMap<i32, BrokerState>,
     /// Zone of each node. None if the node has no zone or the operator may not read it.
     zones: BTreeMap<String, Option<String>>,
     /// The registered keys and addresses of the brokers and the operator.
@@ -44,16 +44,16 @@ pub struct Brokers {
     are_members_known: bool,
     /// Number of times the `Members` condition disappeared. An operator of version 0.1.0 removes it with
     /// every status write.
-    pub members_unsaid: u32,
+    pub members_condition_removals: u32,
     /// Brokers with an open, authenticated connection.
-    connected: Connected,
+    connected: ConnectedBrokers,
 }
 
 /// The state of one broker.
 #[derive(Debug, Default)]
-struct Record {
+struct BrokerState {
     /// Its parsed Lease.
-    said: Option<Said>,
+    parsed: Option<ParsedLease>,
     /// The time and content of its last Lease renewal.
     renewed: Option<(Instant, Broker)>,
     /// The node of its pod.
@@ -61,7 +61,7 @@ struct Record {
     /// The IP address of its pod.
     address: Option<IpAddr>,
     /// Its pod, if the pod's `reachable` label is wrong.
-    mislabelled: Option<Mislabelled>,
+    mislabeled: Option<MislabeledPod>,
 }
 
 /// A running broker process and how to connect to it.
@@ -74,7 +74,7 @@ pub struct Process {
     /// Internal port and public key. None for brokers of the first release.
     pub internal: Option<Endpoint>,
     /// Whether it forwards the operator's requests to its schema registry.
-    pub answers_schemas: bool,
+    pub serves_schemas: bool,
 }
 
 impl Process {
@@ -87,7 +87,7 @@ impl Process {
 
 /// A broker that is considered dead but whose Lease is not yet marked accordingly.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unmarked {
+pub struct UnmarkedDeadBroker {
     /// Broker id.
     pub broker: i32,
     /// Broker epoch.
@@ -98,7 +98,7 @@ pub struct Unmarked {
 
 /// A broker that is not registered, or whose Lease has a different key than its registration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Unproven {
+pub struct UnverifiedBroker {
     /// Broker id.
     pub broker: i32,
     /// The broker epoch in its Lease.
@@ -111,18 +111,18 @@ pub struct Unproven {
 
 /// Pending changes to the membership object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Missing {
+pub struct MembershipChanges {
     /// Whether this operator's key must be written.
     pub operator: bool,
     /// Brokers whose keys must be verified.
-    pub unproven: Vec<Unproven>,
+    pub unverified: Vec<UnverifiedBroker>,
     /// Registered brokers that no longer exist.
     pub departed: Vec<i32>,
 }
 
 /// A broker whose Lease does not have this operator's key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Untold {
+pub struct MissingOperatorKey {
     /// Broker id.
     pub broker: i32,
     /// Broker epoch.
@@ -131,7 +131,7 @@ pub struct Untold {
 
 /// A broker whose Lease has a different zone than its node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unzoned {
+pub struct ZoneUpdate {
     /// Broker id.
     pub broker: i32,
     /// The zone of its node.
@@ -140,41 +140,41 @@ pub struct Unzoned {
 
 /// A terminating pod that still has the `reachable` label, or a running pod that lacks it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mislabelled {
+pub struct MislabeledPod {
     /// Name of the pod.
     pub name: String,
     /// UID of the pod.
     pub uid: String,
     /// Whether the pod is not terminating.
-    pub stays: bool,
+    pub is_running: bool,
 }
 
-impl Mislabelled {
+impl MislabeledPod {
     /// Returns None if the pod's label is correct.
     pub fn of(pod: &Pod) -> Option<Self> {
-        let stays = pod.metadata.deletion_timestamp.is_none();
-        let is_right = stays == pod.labels().contains_key(names::REACHABLE);
-        (!is_right).then(|| Self { name: pod.name_any(), uid: pod.uid().unwrap_or_default(), stays })
+        let is_running = pod.metadata.deletion_timestamp.is_none();
+        let is_right = is_running == pod.labels().contains_key(names::REACHABLE);
+        (!is_right).then(|| Self { name: pod.name_any(), uid: pod.uid().unwrap_or_default(), is_running })
     }
 }
 
 /// The brokers that have an open, authenticated connection. They are running, regardless of their Leases.
 /// Clones share the same state.
 #[derive(Clone, Debug, Default)]
-pub struct Connected(Arc<Mutex<BTreeMap<i32, u32>>>);
+pub struct ConnectedBrokers(Arc<Mutex<BTreeMap<i32, u32>>>);
 
-impl Connected {
+impl ConnectedBrokers {
     /// Returns whether the broker is connected.
     pub fn has(&self, broker: i32) -> bool {
         self.counts().contains_key(&broker)
     }
 
     /// Counts the broker as connected until the returned guard is dropped.
-    pub fn hold(&self, broker: i32) -> Held {
+    pub fn hold(&self, broker: i32) -> ConnectionGuard {
         let mut counts = self.counts();
         let count = counts.entry(broker).or_default();
         *count = count.saturating_add(1);
-        Held(self.clone(), broker)
+        ConnectionGuard(self.clone(), broker)
     }
 
     fn counts(&self) -> MutexGuard<'_, BTreeMap<i32, u32>> {
@@ -183,9 +183,9 @@ impl Connected {
 }
 
 /// Guard for one authenticated connection to a broker.
-pub struct Held(Connected, i32);
+pub struct ConnectionGuard(ConnectedBrokers, i32);
 
-impl Drop for Held {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         let mut counts = self.0.counts();
         // A connection to the broker's next incarnation may already be open.
@@ -200,28 +200,32 @@ impl Brokers {
     /// Applies a Lease from a watch event (`live`) or a list. Returns whether it contains more than a
     /// renewal.
     pub fn apply_lease(&mut self, cluster: &str, lease: &Lease, live: bool, now: Instant) -> bool {
-        let Some((id, said)) = read(cluster, lease) else { return false };
+        let Some((id, parsed)) = read(cluster, lease) else { return false };
         let before = self.liveness(id, now);
-        let Facts { epoch, is_held, .. } = said.facts;
-        let sight = LeaseSnapshot { epoch, stamp: &said.stamp, duration: said.duration.max(SHORTEST) };
+        let PublishedState { epoch, is_held, .. } = parsed.published;
+        let sight = LeaseSnapshot {
+            epoch,
+            stamp: &parsed.renew_time,
+            duration: parsed.duration.max(MIN_LEASE_DURATION),
+        };
         self.leases.observe(id, &sight, live, now);
         let record = self.records.entry(id).or_default();
-        if is_held && record.said.as_ref().is_none_or(|before| before.stamp != said.stamp) {
-            record.renewed = Some((now, said.facts.broker.clone()));
+        if is_held && record.parsed.as_ref().is_none_or(|before| before.renew_time != parsed.renew_time) {
+            record.renewed = Some((now, parsed.published.broker.clone()));
         }
         if !is_held {
             // The broker released the Lease during a clean shutdown.
             self.leases.gone(id, epoch);
         }
-        let facts = said.facts.clone();
-        let known = self.records.entry(id).or_default().said.replace(said);
-        known.is_none_or(|known| known.facts != facts) || before != self.liveness(id, now)
+        let published = parsed.published.clone();
+        let known = self.records.entry(id).or_default().parsed.replace(parsed);
+        known.is_none_or(|known| known.published != published) || before != self.liveness(id, now)
     }
 
     /// Applies the response to a Lease write, unless the watch has since shown a deletion or a newer version.
-    pub fn take_lease_answer(&mut self, cluster: &str, lease: &Lease, now: Instant) {
+    pub fn apply_lease_response(&mut self, cluster: &str, lease: &Lease, now: Instant) {
         let id = names::broker_of_lease(cluster, &lease.name_any());
-        let known = id.and_then(|id| self.records.get(&id)?.said.as_ref());
+        let known = id.and_then(|id| self.records.get(&id)?.parsed.as_ref());
         if known.is_some_and(|known| known.version.parse().ok() <= version_of(lease)) {
             self.apply_lease(cluster, lease, false, now);
         }
@@ -231,7 +235,7 @@ impl Brokers {
     pub fn remove_lease(&mut self, cluster: &str, name: &str) -> bool {
         let Some(id) = names::broker_of_lease(cluster, name) else { return false };
         self.leases.removed(id);
-        self.records.get_mut(&id).and_then(|record| record.said.take()).is_some()
+        self.records.get_mut(&id).and_then(|record| record.parsed.take()).is_some()
     }
 
     /// Applies a new or changed pod. A terminated broker container means that the process has exited. Returns
@@ -244,14 +248,16 @@ impl Brokers {
         if has_moved {
             record.node = node;
         }
-        record.mislabelled = Mislabelled::of(pod);
+        record.mislabeled = MislabeledPod::of(pod);
         let address = address_of(cluster, pod);
         let has_address = address.is_some() && record.address != address;
         record.address = address;
-        let is_news = record.mislabelled.is_some() || has_moved || has_address;
-        let Some(facts) = record.said.as_ref().map(|said| &said.facts) else { return is_news };
-        let (epoch, acquired) = (facts.epoch, facts.acquired);
-        has_ended_since(pod, acquired) && self.apply_end(id, epoch, now) || is_news
+        let is_changed = record.mislabeled.is_some() || has_moved || has_address;
+        let Some(published) = record.parsed.as_ref().map(|parsed| &parsed.published) else {
+            return is_changed;
+        };
+        let (epoch, acquired) = (published.epoch, published.acquired);
+        has_exited_since(pod, acquired) && self.apply_exit(id, epoch, now) || is_changed
     }
 
     /// Handles a deleted pod. Its replacement cannot have started earlier, so the current incarnation has
@@ -259,13 +265,13 @@ impl Brokers {
     pub fn remove_pod(&mut self, cluster: &str, name: &str, now: Instant) -> bool {
         let Some(id) = names::broker_of_pod(cluster, name) else { return false };
         let Some(record) = self.records.get_mut(&id) else { return false };
-        (record.node, record.mislabelled, record.address) = (None, None, None);
-        let Some(epoch) = record.said.as_ref().map(|said| said.facts.epoch) else { return false };
-        self.apply_end(id, epoch, now)
+        (record.node, record.mislabeled, record.address) = (None, None, None);
+        let Some(epoch) = record.parsed.as_ref().map(|parsed| parsed.published.epoch) else { return false };
+        self.apply_exit(id, epoch, now)
     }
 
     /// Records that the process with this epoch has definitely exited. Returns whether its liveness changed.
-    pub fn apply_end(&mut self, broker: i32, epoch: i64, now: Instant) -> bool {
+    pub fn apply_exit(&mut self, broker: i32, epoch: i64, now: Instant) -> bool {
         let before = self.liveness(broker, now);
         if let Some(record) = self.records.get_mut(&broker) {
             record.renewed = None;
@@ -275,7 +281,7 @@ impl Brokers {
     }
 
     /// Records that the broker responded to a probe.
-    pub fn apply_answer(&mut self, broker: i32, now: Instant) {
+    pub fn apply_probe_response(&mut self, broker: i32, now: Instant) {
         self.leases.answered(broker, now);
     }
 
@@ -313,22 +319,22 @@ impl Brokers {
 
     /// Returns all brokers with their liveness, as input for elections. Liveness is unknown while the
     /// expiries are suspicious.
-    pub fn judge(&self, now: Instant) -> broker::Brokers {
+    pub fn evaluate(&self, now: Instant) -> broker::Brokers {
         let verdict = self.leases.judge(now);
         let liveness = |id: &i32| match &verdict {
             Verdict::Brokers(all) => all.get(id).copied().unwrap_or(Liveness::Dead),
             Verdict::Suspicious(_) => Liveness::Unknown,
         };
-        let rack = |id: &i32, facts: &Facts| {
-            let known = [facts.broker.rack.as_ref(), self.zone_of(*id), facts.zone.as_ref()];
+        let rack = |id: &i32, published: &PublishedState| {
+            let known = [published.broker.rack.as_ref(), self.zone_of(*id), published.zone.as_ref()];
             known.into_iter().flatten().next().cloned()
         };
-        let broker = |(id, said): (i32, &Said)| {
+        let broker = |(id, parsed): (i32, &ParsedLease)| {
             let (rack, node) =
-                (rack(&id, &said.facts), self.records.get(&id).and_then(|record| record.node.clone()));
-            (id, Broker { liveness: liveness(&id), rack, node, ..said.facts.broker.clone() })
+                (rack(&id, &parsed.published), self.records.get(&id).and_then(|record| record.node.clone()));
+            (id, Broker { liveness: liveness(&id), rack, node, ..parsed.published.broker.clone() })
         };
-        let mut all: broker::Brokers = self.said().map(broker).collect();
+        let mut all: broker::Brokers = self.parsed_leases().map(broker).collect();
         for (id, _, broker) in self.contradicted(now) {
             if all.get(&id).is_none_or(|judged| judged.liveness == Liveness::Dead) {
                 all.insert(id, Broker { liveness: Liveness::Unknown, ..broker.clone() });
@@ -343,13 +349,13 @@ impl Brokers {
     fn contradicted(&self, now: Instant) -> impl Iterator<Item = (i32, Instant, &Broker)> {
         self.records.iter().filter_map(move |(id, record)| {
             let (renewed, broker) = record.renewed.as_ref()?;
-            let until = renewed.saturating_add(SHORTEST);
+            let until = renewed.saturating_add(MIN_LEASE_DURATION);
             (now < until && self.connected.has(*id)).then_some((*id, until, broker))
         })
     }
 
     /// Returns the shared set of connected brokers.
-    pub fn connected(&self) -> Connected {
+    pub fn connected(&self) -> ConnectedBrokers {
         self.connected.clone()
     }
 
@@ -385,45 +391,50 @@ impl Brokers {
     }
 
     /// Returns brokers that are considered dead but whose Leases are not yet marked.
-    pub fn unmarked(&self, now: Instant) -> Vec<Unmarked> {
+    pub fn unmarked(&self, now: Instant) -> Vec<UnmarkedDeadBroker> {
         let Verdict::Brokers(verdicts) = self.leases.judge(now) else { return Vec::new() };
-        let unmarked = |(id, said): (i32, &Said)| {
-            let Facts { epoch, is_held, is_marked, .. } = said.facts;
+        let unmarked = |(id, parsed): (i32, &ParsedLease)| {
+            let PublishedState { epoch, is_held, is_marked, .. } = parsed.published;
             let is_dead = verdicts.get(&id) == Some(&Liveness::Dead);
-            (is_dead && is_held && !is_marked).then(|| Unmarked {
+            (is_dead && is_held && !is_marked).then(|| UnmarkedDeadBroker {
                 broker: id,
                 epoch,
-                version: said.version.clone(),
+                version: parsed.version.clone(),
             })
         };
-        self.said().filter_map(unmarked).collect()
+        self.parsed_leases().filter_map(unmarked).collect()
     }
 
     /// Returns brokers whose Leases do not have `key` as the operator's key.
-    pub fn untold(&self, key: PublicKey) -> Vec<Untold> {
-        let untold = |(broker, said): (i32, &Said)| {
-            let is_untold = said.facts.is_held && said.facts.operator != Some(key);
-            is_untold.then(|| Some(Untold { broker, epoch: i32::try_from(said.facts.epoch).ok()? })).flatten()
+    pub fn lacking_operator_key(&self, key: PublicKey) -> Vec<MissingOperatorKey> {
+        let missing_key = |(broker, parsed): (i32, &ParsedLease)| {
+            let lacks_key = parsed.published.is_held && parsed.published.operator != Some(key);
+            lacks_key
+                .then(|| {
+                    Some(MissingOperatorKey { broker, epoch: i32::try_from(parsed.published.epoch).ok()? })
+                })
+                .flatten()
         };
-        self.said().filter_map(untold).collect()
+        self.parsed_leases().filter_map(missing_key).collect()
     }
 
     /// Returns the process of each broker. An unregistered broker has no address, because a Lease could
     /// contain an attacker's address and key.
     pub fn processes(&self) -> BTreeMap<i32, Process> {
-        let process = |id: i32, Facts { epoch, pod_ip, internal, answers_schemas, .. }: &Facts| {
-            // A restored membership object lists the pods of the cluster that it was copied from.
-            let address = self.records.get(&id).and_then(|record| record.address);
-            let is_current =
-                |known: &&Registration| i64::from(known.epoch) == *epoch || known.address == address;
-            let (pod_ip, internal) = match self.members.brokers.get(&id).filter(is_current) {
-                _ if !self.are_members_known => (pod_ip.clone(), *internal),
-                Some(known) => (known.address.map(|address| address.to_string()), known.endpoint),
-                None => (None, None),
+        let process =
+            |id: i32, PublishedState { epoch, pod_ip, internal, serves_schemas, .. }: &PublishedState| {
+                // A restored membership object lists the pods of the cluster that it was copied from.
+                let address = self.records.get(&id).and_then(|record| record.address);
+                let is_current =
+                    |known: &&Registration| i64::from(known.epoch) == *epoch || known.address == address;
+                let (pod_ip, internal) = match self.members.brokers.get(&id).filter(is_current) {
+                    _ if !self.are_members_known => (pod_ip.clone(), *internal),
+                    Some(known) => (known.address.map(|address| address.to_string()), known.endpoint),
+                    None => (None, None),
+                };
+                Process { epoch: *epoch, pod_ip, internal, serves_schemas: *serves_schemas }
             };
-            Process { epoch: *epoch, pod_ip, internal, answers_schemas: *answers_schemas }
-        };
-        self.said().map(|(id, said)| (id, process(id, &said.facts))).collect()
+        self.parsed_leases().map(|(id, parsed)| (id, process(id, &parsed.published))).collect()
     }
 
     /// Returns the node and IP address of each broker's pod.
@@ -439,7 +450,8 @@ impl Brokers {
     /// Records whether the KafkaCluster's status says that membership is established.
     pub fn set_members_known(&mut self, are_known: bool) {
         let were_known = std::mem::replace(&mut self.are_members_known, are_known);
-        self.members_unsaid = self.members_unsaid.saturating_add(u32::from(were_known && !are_known));
+        self.members_condition_removals =
+            self.members_condition_removals.saturating_add(u32::from(were_known && !are_known));
     }
 
     /// Returns whether a broker is registered with this address and key.
@@ -450,43 +462,43 @@ impl Brokers {
 
     /// Returns whether an operator and all running brokers are registered.
     pub fn has_all_members(&self) -> bool {
-        self.members.operator.is_some() && self.unproven().next().is_none()
+        self.members.operator.is_some() && self.unverified().next().is_none()
     }
 
     /// Returns the changes that the membership object needs for this operator key and these brokers.
-    pub fn missing(&self, operator: PublicKey, brokers: &BTreeSet<i32>) -> Missing {
+    pub fn membership_changes(&self, operator: PublicKey, brokers: &BTreeSet<i32>) -> MembershipChanges {
         let is_gone = |id: &i32| {
             let record = self.records.get(id);
-            let said = record.and_then(|record| record.said.as_ref());
+            let parsed = record.and_then(|record| record.parsed.as_ref());
             !brokers.contains(id)
                 && record.is_none_or(|record| record.address.is_none())
-                && said.is_none_or(|said| !said.facts.is_held)
+                && parsed.is_none_or(|parsed| !parsed.published.is_held)
         };
-        Missing {
+        MembershipChanges {
             operator: self.members.operator != Some(operator),
-            unproven: self.unproven().collect(),
+            unverified: self.unverified().collect(),
             departed: self.members.brokers.keys().copied().filter(is_gone).collect(),
         }
     }
 
     /// Returns running brokers whose pod address or Lease key differs from their registration.
-    fn unproven(&self) -> impl Iterator<Item = Unproven> {
+    fn unverified(&self) -> impl Iterator<Item = UnverifiedBroker> {
         self.records.iter().filter_map(|(id, record)| {
-            let facts = &record.said.as_ref().filter(|said| said.facts.is_held)?.facts;
+            let published = &record.parsed.as_ref().filter(|parsed| parsed.published.is_held)?.published;
             let (known, address) = (self.members.brokers.get(id), record.address?);
             let key = |endpoint: Option<Endpoint>| endpoint.map(|endpoint| endpoint.key);
             let is_known = known.is_some_and(|known| {
-                known.address == Some(address) && key(known.endpoint) == key(facts.internal)
+                known.address == Some(address) && key(known.endpoint) == key(published.internal)
             });
-            let epoch = i32::try_from(facts.epoch).ok()?;
-            let port = facts.internal.map(|endpoint| endpoint.port);
-            (!is_known).then_some(Unproven { broker: *id, epoch, address, port })
+            let epoch = i32::try_from(published.epoch).ok()?;
+            let port = published.internal.map(|endpoint| endpoint.port);
+            (!is_known).then_some(UnverifiedBroker { broker: *id, epoch, address, port })
         })
     }
 
     /// Returns the Milena version if all of these brokers run the same version.
     pub fn version(&self, brokers: &BTreeSet<i32>) -> Option<String> {
-        let version = |id: i32| self.records.get(&id)?.said.as_ref()?.facts.version.as_deref();
+        let version = |id: i32| self.records.get(&id)?.parsed.as_ref()?.published.version.as_deref();
         let mut versions = brokers.iter().copied().map(version);
         let first = versions.next()??;
         versions.all(|version| version == Some(first)).then(|| first.to_owned())
@@ -494,22 +506,24 @@ impl Brokers {
 
     /// Returns the total number of bytes that new replicas still have to copy.
     pub fn bytes_to_send(&self) -> i64 {
-        self.said().fold(0, |sum, (_, said)| sum.saturating_add(said.to_send))
+        self.parsed_leases().fold(0, |sum, (_, parsed)| sum.saturating_add(parsed.bytes_to_send))
     }
 
     /// Returns the object storage status that each broker reports.
     pub fn object_storage(&self) -> BTreeMap<i32, String> {
-        self.said().filter_map(|(id, said)| Some((id, said.facts.object_storage.clone()?))).collect()
+        self.parsed_leases()
+            .filter_map(|(id, parsed)| Some((id, parsed.published.object_storage.clone()?)))
+            .collect()
     }
 
     /// Returns the brokers that cannot serve some of their partitions.
-    pub fn troubled(&self) -> BTreeMap<i32, Offline> {
-        let offline = self.said().map(|(id, said)| (id, said.facts.broker.offline.clone()));
+    pub fn with_offline_partitions(&self) -> BTreeMap<i32, Offline> {
+        let offline = self.parsed_leases().map(|(id, parsed)| (id, parsed.published.broker.offline.clone()));
         offline.filter(|(_, offline)| !offline.is_empty()).collect()
     }
 
-    fn said(&self) -> impl Iterator<Item = (i32, &Said)> {
-        self.records.iter().filter_map(|(id, record)| Some((*id, record.said.as_ref()?)))
+    fn parsed_leases(&self) -> impl Iterator<Item = (i32, &ParsedLease)> {
+        self.records.iter().filter_map(|(id, record)| Some((*id, record.parsed.as_ref()?)))
     }
 
     /// Returns the zone of the broker's node, if known.
@@ -529,26 +543,26 @@ impl Brokers {
     }
 
     /// Returns brokers that have no rack and whose Leases have a different zone than their nodes.
-    pub fn unzoned(&self) -> Vec<Unzoned> {
-        let unzoned = |(id, said): (i32, &Said)| {
-            let zone = self.zone_of(id).filter(|zone| said.facts.zone.as_ref() != Some(*zone))?;
-            said.facts.broker.rack.is_none().then(|| Unzoned { broker: id, zone: zone.clone() })
+    pub fn zone_updates(&self) -> Vec<ZoneUpdate> {
+        let zone_updates = |(id, parsed): (i32, &ParsedLease)| {
+            let zone = self.zone_of(id).filter(|zone| parsed.published.zone.as_ref() != Some(*zone))?;
+            parsed.published.broker.rack.is_none().then(|| ZoneUpdate { broker: id, zone: zone.clone() })
         };
-        self.said().filter_map(unzoned).collect()
+        self.parsed_leases().filter_map(zone_updates).collect()
     }
 
     /// Returns the pods whose `reachable` label is wrong.
-    pub fn mislabelled(&self) -> Vec<(i32, Mislabelled)> {
+    pub fn mislabeled_pods(&self) -> Vec<(i32, MislabeledPod)> {
         let all = self.records.iter();
-        all.filter_map(|(id, record)| Some((*id, record.mislabelled.clone()?))).collect()
+        all.filter_map(|(id, record)| Some((*id, record.mislabeled.clone()?))).collect()
     }
 
     /// Records that a pod's label was corrected, unless the pod has been replaced since.
-    pub fn apply_label(&mut self, broker: i32, pod: &Mislabelled) {
+    pub fn apply_label(&mut self, broker: i32, pod: &MislabeledPod) {
         if let Some(record) = self.records.get_mut(&broker)
-            && record.mislabelled.as_ref() == Some(pod)
+            && record.mislabeled.as_ref() == Some(pod)
         {
-            record.mislabelled = None;
+            record.mislabeled = None;
         }
     }
 }
@@ -563,7 +577,7 @@ fn address_of(cluster: &str, pod: &Pod) -> Option<IpAddr> {
 /// Returns whether the broker container terminated after its process acquired the Lease. Both times come from
 /// the same node's clock. The kubelet only records whole seconds, so a process that exits in the second it
 /// started is left to Lease expiry.
-fn has_ended_since(pod: &Pod, acquired: Option<Timestamp>) -> bool {
+fn has_exited_since(pod: &Pod, acquired: Option<Timestamp>) -> bool {
     let statuses = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
     // A sidecar can terminate while the broker keeps running.
     let mut ended = statuses.filter(|status| status.name == CONTAINER).filter_map(|status| {

@@ -5,32 +5,38 @@ use k8s_openapi::api::core::v1::Secret;
 use milena_certificates::Authority;
 use milena_crds::names;
 
-use crate::context::Context;
-use crate::error::Error;
-use crate::ownership::{Claim, Owner};
-use crate::secrets::{Component, Secrets, Wanted, text};
+use crate::{
+    context::Context,
+    error::Error,
+    ownership::{Claim, Owner},
+    secrets::{Component, DesiredSecret, Secrets, text},
+};
 
 /// Returns the cluster CA, after generating or renewing it if necessary. The inner error explains why the CA
 /// in the Secret is unusable and how to fix it.
-pub async fn keep(context: &Context, cluster: &Owner, now: i64) -> Result<Result<Authority, String>, Error> {
+pub async fn ensure(
+    context: &Context,
+    cluster: &Owner,
+    now: i64,
+) -> Result<Result<Authority, String>, Error> {
     let secrets = Secrets::new(context, &cluster.namespace);
     let name = names::ca_secret(&cluster.cluster);
     let found = secrets.get(&name).await?;
-    let wanted = |authority: &Authority| Wanted {
+    let wanted = |authority: &Authority| DesiredSecret {
         name: &name,
         component: Component::Authority,
         data: vec![("ca.crt", authority.certificates().to_owned()), ("ca.key", authority.key().to_owned())],
         certificate: None,
     };
     match decide(found.as_ref(), cluster, now)? {
-        Verdict::Keep(authority) => Ok(Ok(authority)),
-        Verdict::Unusable(why) => Ok(Err(format!("invalid CA in the Secret {name}: {why}"))),
-        Verdict::Make(authority) => {
+        CaAction::Keep(authority) => Ok(Ok(authority)),
+        CaAction::Unusable(why) => Ok(Err(format!("invalid CA in the Secret {name}: {why}"))),
+        CaAction::Generate(authority) => {
             tracing::info!(namespace = cluster.namespace, name, "generating the cluster CA");
             secrets.put(None, cluster, wanted(&authority)).await?;
             Ok(Ok(authority))
         }
-        Verdict::Renew(authority) => {
+        CaAction::Renew(authority) => {
             tracing::info!(namespace = cluster.namespace, name, "renewing the cluster CA certificate");
             secrets.put(found.as_ref(), cluster, wanted(&authority)).await?;
             Ok(Ok(authority))
@@ -39,18 +45,18 @@ pub async fn keep(context: &Context, cluster: &Owner, now: i64) -> Result<Result
 }
 
 /// The action to take for a CA.
-enum Verdict {
+enum CaAction {
     Keep(Authority),
-    Make(Authority),
+    Generate(Authority),
     Renew(Authority),
     Unusable(String),
 }
 
 /// Decides what to do with the CA Secret. Has no side effects other than drawing random numbers.
-fn decide(found: Option<&Secret>, cluster: &Owner, now: i64) -> Result<Verdict, Error> {
+fn decide(found: Option<&Secret>, cluster: &Owner, now: i64) -> Result<CaAction, Error> {
     let Some(found) = found else {
         let made = Authority::generate(&names::ca_secret(&cluster.cluster), now);
-        return Ok(made.map_or_else(|error| Verdict::Unusable(error.to_string()), Verdict::Make));
+        return Ok(made.map_or_else(|error| CaAction::Unusable(error.to_string()), CaAction::Generate));
     };
     let is_ours = cluster.claim(found, Component::Authority) != Claim::Foreign;
     if found.metadata.deletion_timestamp.is_some() {
@@ -61,24 +67,24 @@ fn decide(found: Option<&Secret>, cluster: &Owner, now: i64) -> Result<Verdict, 
     let Some((certificates, key)) = pair("ca.crt", "ca.key").or_else(|| pair("tls.crt", "tls.key")) else {
         let why = "it must contain ca.crt and ca.key, the CA certificate and its private key. Add them, or delete \
              the Secret to have the operator generate a new CA, which clients must then trust";
-        return Ok(Verdict::Unusable(why.to_owned()));
+        return Ok(CaAction::Unusable(why.to_owned()));
     };
     let authority = match Authority::read(&certificates, &key) {
         Ok(authority) => authority,
-        Err(error) => return Ok(Verdict::Unusable(error.to_string())),
+        Err(error) => return Ok(CaAction::Unusable(error.to_string())),
     };
     if is_ours {
         return Ok(match authority.renew(now) {
-            Ok(None) => Verdict::Keep(authority),
-            Ok(Some(renewed)) => Verdict::Renew(renewed),
-            Err(error) => Verdict::Unusable(error.to_string()),
+            Ok(None) => CaAction::Keep(authority),
+            Ok(Some(renewed)) => CaAction::Renew(renewed),
+            Err(error) => CaAction::Unusable(error.to_string()),
         });
     }
     if authority.validity().end <= now {
         let day = authority.validity().last_day();
-        return Ok(Verdict::Unusable(format!("the CA certificate expired on {day}: renew it")));
+        return Ok(CaAction::Unusable(format!("the CA certificate expired on {day}: renew it")));
     }
-    Ok(Verdict::Keep(authority))
+    Ok(CaAction::Keep(authority))
 }
 
 #[cfg(test)]
@@ -105,14 +111,16 @@ mod tests {
     }
 
     #[test]
-    fn it_is_made_once_and_renewed() {
-        let Ok(Verdict::Make(made)) = decide(None, &cluster("a"), NOW) else { panic!("no CA was generated") };
+    fn ca_is_generated_once_and_renewed() {
+        let Ok(CaAction::Generate(made)) = decide(None, &cluster("a"), NOW) else {
+            panic!("no CA was generated")
+        };
         let kept = secret(&[("ca.crt", made.certificates()), ("ca.key", made.key())], true);
-        let Ok(Verdict::Keep(same)) = decide(Some(&kept), &cluster("a"), NOW + YEAR) else {
+        let Ok(CaAction::Keep(same)) = decide(Some(&kept), &cluster("a"), NOW + YEAR) else {
             panic!("not kept")
         };
         assert_eq!((same.certificates(), same.key()), (made.certificates(), made.key()));
-        let Ok(Verdict::Renew(new)) = decide(Some(&kept), &cluster("a"), NOW + 8 * YEAR) else {
+        let Ok(CaAction::Renew(new)) = decide(Some(&kept), &cluster("a"), NOW + 8 * YEAR) else {
             panic!("not renewed")
         };
         assert!(new.certificates().ends_with(made.certificates()) && new.key() == made.key());
@@ -122,23 +130,23 @@ mod tests {
         left.metadata.labels = Some(labels.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
         left.metadata.owner_references = None;
         assert!(
-            matches!(decide(Some(&left), &cluster("b"), NOW + 8 * YEAR), Ok(Verdict::Renew(_))),
+            matches!(decide(Some(&left), &cluster("b"), NOW + 8 * YEAR), Ok(CaAction::Renew(_))),
             "a re-created KafkaCluster renews it"
         );
     }
 
     #[test]
-    fn one_that_the_user_brought_is_used_and_never_written() {
+    fn user_provided_ca_is_never_overwritten() {
         let made = Authority::generate("company", NOW).unwrap();
         let theirs = secret(&[("tls.crt", made.certificates()), ("tls.key", made.key())], false);
-        assert!(matches!(decide(Some(&theirs), &cluster("a"), NOW + 8 * YEAR), Ok(Verdict::Keep(_))));
-        let Ok(Verdict::Unusable(why)) = decide(Some(&theirs), &cluster("a"), NOW + 11 * YEAR) else {
+        assert!(matches!(decide(Some(&theirs), &cluster("a"), NOW + 8 * YEAR), Ok(CaAction::Keep(_))));
+        let Ok(CaAction::Unusable(why)) = decide(Some(&theirs), &cluster("a"), NOW + 11 * YEAR) else {
             panic!("used")
         };
         assert!(why.contains("renew it"), "{why}");
         for broken in [secret(&[], true), secret(&[("ca.crt", "x"), ("ca.key", made.key())], true)] {
             assert!(
-                matches!(decide(Some(&broken), &cluster("a"), NOW), Ok(Verdict::Unusable(_))),
+                matches!(decide(Some(&broken), &cluster("a"), NOW), Ok(CaAction::Unusable(_))),
                 "nothing is overwritten"
             );
         }

@@ -71,7 +71,7 @@ impl<K: Object + Resource<Scope = NamespaceResourceScope>> Cache<K> {
                 config: Config::default(),
                 resource: K::plural(&()).into_owned(),
                 cluster_of: |_| Some(String::new()),
-                may_be_refused: true,
+                is_optional: true,
                 definition: None,
             };
             cache.pending_lists.fetch_add(1, Ordering::SeqCst);

@@ -13,7 +13,7 @@ const CLOCK_TOLERANCE: SignedDuration = SignedDuration::from_mins(15);
 static API_SERVER_TIME: Mutex<Option<(Timestamp, Instant)>> = Mutex::new(None);
 
 /// Records the API server's time from an object that this process has just written.
-pub fn note_api_server_time(written: &ObjectMeta) {
+pub fn record_api_server_time(written: &ObjectMeta) {
     let stamps = written.managed_fields.iter().flatten().filter_map(|entry| Some(entry.time.as_ref()?.0));
     if let Some(time) = stamps.max() {
         *API_SERVER_TIME.lock().unwrap_or_else(PoisonError::into_inner) = Some((time, Instant::now()));
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_that_is_far_from_the_api_servers_is_not_believed() {
+    fn skewed_clock_falls_back_to_api_server_time() {
         let at = |minutes: i64| Timestamp::from_second(1_800_000_000 + minutes * 60).unwrap();
         for (own, believed) in [(10, 10), (-10, -10), (3 * 24 * 60, 0), (-3 * 24 * 60, 0)] {
             assert_eq!(check_time(at(own), Some(at(0))), at(believed));

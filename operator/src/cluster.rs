@@ -36,34 +36,34 @@ use milena_crds::{KafkaCluster, names};
 use tokio::time::timeout;
 use tracing::Instrument as _;
 
-use crate::api::within;
+use crate::api::with_timeout;
 use crate::cluster_identity;
 use crate::context::Context;
 use crate::error::Error;
 use crate::reconciler;
 use crate::state::{Handle, OwnedName, Summary, summarize};
 
-use apply::Problem;
+use apply::ApplyError;
 use replace::Replacement;
 use rollout_record::Record;
-use status::Findings;
-use validate::Resolved;
+use status::ReconcileResult;
+use validate::ResolvedCluster;
 
-pub use build::{kinds, outside_kinds};
-pub use listeners::sweep;
-pub use node_ranges::{tell_node_ranges, watch_nodes};
+pub use build::{external_kinds, kinds};
+pub use listeners::revoke_orphaned_bindings;
+pub use node_ranges::{publish_node_ranges, watch_nodes};
 pub use pools::pod_options;
-pub use stateful_sets::{Sets, list_pods};
+pub use stateful_sets::{StatefulSets, list_pods};
 
 /// Minimum interval between reconciles, so that changes are batched.
 const MIN_RECONCILE_INTERVAL: Duration = Duration::from_millis(100);
 /// Exponential back-off after a failed reconcile.
-const FAILED_RECONCILE_WAITS: ExponentialBuilder = ExponentialBuilder::new()
+const RECONCILE_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(250))
     .with_max_delay(Duration::from_secs(30))
     .without_max_times();
 /// Polling interval while a cluster waits for something that is not watched.
-const LOOK_AGAIN: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Time after which the operator diagnoses missing or unready pods.
 const POD_START_TIMEOUT: Duration = Duration::from_secs(5);
@@ -74,7 +74,7 @@ pub const OPENSHIFT: &str = "security.openshift.io";
 struct Observed {
     cluster: Arc<KafkaCluster>,
     owned: BTreeMap<OwnedName, Arc<DynamicObject>>,
-    sets: Sets,
+    sets: StatefulSets,
     summary: Summary,
     /// Names of the cluster's Secrets.
     secrets: BTreeSet<String>,
@@ -82,52 +82,53 @@ struct Observed {
 
 /// State that is kept between reconciles.
 #[derive(Default)]
-struct Memory {
+struct ReconcilerState {
     applied: HashMap<OwnedName, diff::Applied>,
     roll: roll::Waiting,
-    told: Option<String>,
-    listeners: listeners::Memory,
-    upgrade: upgrade::Memory,
-    volumes: volumes::Memory,
+    last_reason: Option<String>,
+    listeners: listeners::ListenersState,
+    upgrade: upgrade::UpgradeState,
+    volumes: volumes::ClaimCache,
     /// Whether the platform assigns user ids to pods.
     assigns_users: Option<bool>,
     /// Since when at least one pod has been missing or unready.
     unready_since: Option<Instant>,
     /// Delay until the next reconcile if no event arrives.
-    next_look: Option<Duration>,
+    next_check: Option<Duration>,
 }
 
 /// Reconciles one cluster's objects until the cluster is gone or the operator stops.
 pub async fn run(handle: Arc<Handle>, context: Context) {
-    let mut memory = Memory::default();
-    let mut waits = FAILED_RECONCILE_WAITS.build();
+    let mut saved = ReconcilerState::default();
+    let mut waits = RECONCILE_BACKOFF.build();
     loop {
-        if !context.working().await {
+        if !context.wait_until_active().await {
             return;
         }
         if handle.is_closed() {
             let (namespace, name) = &handle.name;
-            listeners::forget(&context, namespace, name, &mut memory.listeners).await;
+            listeners::clean_up(&context, namespace, name, &mut saved.listeners).await;
             return;
         }
         let observed = observe(&handle);
         if let Some(observed) = observed {
             let begun = Instant::now();
             let span = reconciler::span("cluster", &handle.name);
-            let result = round(&handle, &context, &observed, &mut memory).instrument(span).await;
-            let is_ok = result.as_ref().err().is_none_or(Error::is_harmless);
-            context.metrics.reconciled("cluster", is_ok, begun.elapsed());
+            let result =
+                reconcile_and_report(&handle, &context, &observed, &mut saved).instrument(span).await;
+            let is_ok = result.as_ref().err().is_none_or(Error::is_benign);
+            context.metrics.record_reconcile("cluster", is_ok, begun.elapsed());
             match result {
                 Ok(settled) => {
-                    waits = FAILED_RECONCILE_WAITS.build();
+                    waits = RECONCILE_BACKOFF.build();
                     if !settled {
                         // The cluster waits for something that is not watched, such as a StorageClass or a
                         // foreign object.
-                        memory.next_look = Some(LOOK_AGAIN);
+                        saved.next_check = Some(POLL_INTERVAL);
                     }
                 }
                 Err(error) => {
-                    log(&handle, &error);
+                    log_error(&handle, &error);
                     tokio::time::sleep(waits.next().unwrap_or_default()).await;
                     // Retry all errors, including conflicts, unless the namespace is being deleted.
                     if !matches!(error, Error::Terminating) {
@@ -138,11 +139,11 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
         } else {
             let (namespace, name) = &handle.name;
             if handle.state().cluster.is_none() {
-                listeners::forget(&context, namespace, name, &mut memory.listeners).await;
+                listeners::clean_up(&context, namespace, name, &mut saved.listeners).await;
             }
-            memory = Memory::default();
+            saved = ReconcilerState::default();
         }
-        match memory.next_look {
+        match saved.next_check {
             Some(next) => drop(timeout(next, handle.wake_objects.notified()).await),
             None => handle.wake_objects.notified().await,
         }
@@ -150,9 +151,9 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
     }
 }
 
-fn log(handle: &Handle, error: &Error) {
+fn log_error(handle: &Handle, error: &Error) {
     let (namespace, name) = &handle.name;
-    if error.is_harmless() {
+    if error.is_benign() {
         tracing::debug!(namespace, name, %error, "KafkaCluster reconcile ended early");
     } else {
         tracing::warn!(namespace, name, %error, "KafkaCluster reconcile failed; retrying");
@@ -171,7 +172,7 @@ fn observe(handle: &Handle) -> Option<Observed> {
     Some(Observed {
         cluster,
         owned: state.owned.clone(),
-        sets: Sets::among(&state.owned),
+        sets: StatefulSets::among(&state.owned),
         summary: summarize(&state),
         secrets,
     })
@@ -183,11 +184,11 @@ pub fn is_paused(cluster: &KafkaCluster) -> bool {
 }
 
 /// Runs steps 2 to 5. Returns true if only a watch event can change the result, so that no polling is needed.
-async fn round(
+async fn reconcile_and_report(
     handle: &Handle,
     context: &Context,
     observed: &Observed,
-    memory: &mut Memory,
+    saved: &mut ReconcilerState,
 ) -> Result<bool, Error> {
     if !is_paused(&observed.cluster) {
         // Write the id before creating pods, because brokers report it to clients.
@@ -196,17 +197,17 @@ async fn round(
         }
         cluster_identity::set_owners_of_secrets(handle, context, &observed.cluster).await?;
     }
-    memory.next_look = None;
-    let mut findings = Findings::default();
+    saved.next_check = None;
+    let mut findings = ReconcileResult::default();
     let outcome = match is_paused(&observed.cluster) {
         true => {
-            memory.upgrade = upgrade::Memory::default();
+            saved.upgrade = upgrade::UpgradeState::default();
             findings.replacement = Replacement::before(&observed.cluster, "the cluster is paused");
             Ok(true)
         }
-        false => reconcile(handle, context, observed, memory, &mut findings).await,
+        false => reconcile(handle, context, observed, saved, &mut findings).await,
     };
-    status::report(handle, context, &observed.cluster, &findings, &mut memory.told).await?;
+    status::report(handle, context, &observed.cluster, &findings, &mut saved.last_reason).await?;
     outcome
 }
 
@@ -215,8 +216,8 @@ async fn reconcile(
     handle: &Handle,
     context: &Context,
     observed: &Observed,
-    memory: &mut Memory,
-    findings: &mut Findings,
+    saved: &mut ReconcilerState,
+    findings: &mut ReconcileResult,
 ) -> Result<bool, Error> {
     let why = "the cluster could not be reconciled: see the Ready condition";
     findings.replacement = Replacement::before(&observed.cluster, why);
@@ -224,66 +225,67 @@ async fn reconcile(
     let mut cluster = match validate::validate(&observed.cluster, &context.defaults, &observed.sets, in_use) {
         Ok(cluster) => cluster,
         Err(invalid) => {
-            memory.upgrade = upgrade::Memory::default();
+            saved.upgrade = upgrade::UpgradeState::default();
             findings.problem = Some(invalid);
             return Ok(true);
         }
     };
     cluster.has_mirrors = handle.state().had_mirrors;
-    let (rests, volumes) = match apply_all(handle, context, observed, &mut cluster, memory, findings).await {
-        Ok(applied) => applied,
-        Err(problem) => {
-            findings.notes.clear();
-            findings.listeners = None;
-            return match problem {
-                Problem::Spec(invalid) => {
-                    findings.problem = Some(invalid);
-                    Ok(false)
-                }
-                Problem::Error(error) => {
-                    findings.problem = apply::refusal(&error);
-                    Err(error)
-                }
-            };
-        }
-    };
+    let (is_suspended, volumes) =
+        match apply_all(handle, context, observed, &mut cluster, saved, findings).await {
+            Ok(applied) => applied,
+            Err(problem) => {
+                findings.notes.clear();
+                findings.listeners = None;
+                return match problem {
+                    ApplyError::Spec(invalid) => {
+                        findings.problem = Some(invalid);
+                        Ok(false)
+                    }
+                    ApplyError::Error(error) => {
+                        findings.problem = apply::to_status_problem(&error);
+                        Err(error)
+                    }
+                };
+            }
+        };
     findings.built = Some(cluster.clone());
-    if !rests {
+    if !is_suspended {
         findings.roll =
-            roll::step(handle, context, observed, &cluster, &volumes.to_restart, &mut memory.roll).await?;
+            roll::step(handle, context, observed, &cluster, &volumes.to_restart, &mut saved.roll).await?;
     }
-    let lost = explain_unready_pods(context, observed, &cluster, memory, findings).await?;
-    findings.replacement = match findings.roll.takes_broker {
+    let lost = explain_unready_pods(context, observed, &cluster, saved, findings).await?;
+    findings.replacement = match findings.roll.is_restarting_broker {
         true => Replacement::before(&observed.cluster, "another broker is restarting"),
         false => replace::step(handle, context, &cluster, &lost).await.inspect_err(|failure| {
             findings.replacement = Replacement::before(&observed.cluster, &failure.to_string());
         })?,
     };
     // Poll while waiting, because this task does not watch PVCs, nodes, Events or every partition change.
-    let waits = findings.replacement.goes_on() || findings.roll.told.is_some() || volumes.goes_on;
-    Ok(!waits && memory.unready_since.is_none())
+    let waits = findings.replacement.in_progress() || findings.roll.progress.is_some() || volumes.in_progress;
+    Ok(!waits && saved.unready_since.is_none())
 }
 
 /// Chooses the image and pod templates for the brokers. Returns whether an upgrade is suspended partway.
-async fn decide_on_pods(
+async fn choose_pod_templates(
     context: &Context,
     observed: &Observed,
-    cluster: &mut Resolved,
-    memory: &mut Memory,
-    findings: &mut Findings,
+    cluster: &mut ResolvedCluster,
+    saved: &mut ReconcilerState,
+    findings: &mut ReconcileResult,
 ) -> Result<bool, Error> {
-    if memory.assigns_users.is_none() {
-        let groups = within(context.client.list_api_groups()).await?.groups;
-        memory.assigns_users = Some(groups.iter().any(|group| group.name == OPENSHIFT));
+    if saved.assigns_users.is_none() {
+        let groups = with_timeout(context.client.list_api_groups()).await?.groups;
+        saved.assigns_users = Some(groups.iter().any(|group| group.name == OPENSHIFT));
     }
-    cluster.assigns_users = memory.assigns_users == Some(true);
+    cluster.assigns_users = saved.assigns_users == Some(true);
     let config_map = observed.owned.get(&("configmaps".to_owned(), names::config_map(&cluster.name)));
     let before = Record::read(cluster, config_map.map(Arc::as_ref), &observed.sets)?;
-    let upgrade = upgrade::step(context, observed, cluster, &before.images, &mut memory.upgrade).await?;
+    let upgrade = upgrade::step(context, observed, cluster, &before.images, &mut saved.upgrade).await?;
     template_revisions::choose(cluster, &before, &observed.sets)?;
-    memory.next_look = upgrade.next_look;
+    saved.next_check = upgrade.next_check;
     findings.notes.extend(upgrade.note);
-    Ok(upgrade.rests)
+    Ok(upgrade.is_suspended)
 }
 
 /// Resizes volumes, then builds and applies all objects. Returns whether an upgrade is suspended, and the
@@ -292,41 +294,43 @@ async fn apply_all(
     handle: &Handle,
     context: &Context,
     observed: &Observed,
-    cluster: &mut Resolved,
-    memory: &mut Memory,
-    findings: &mut Findings,
-) -> Result<(bool, volumes::Outcome), Problem> {
-    let rests = decide_on_pods(context, observed, cluster, memory, findings).await?;
-    let mut volumes = volumes::step(context, observed, cluster, &mut memory.volumes).await?;
+    cluster: &mut ResolvedCluster,
+    saved: &mut ReconcilerState,
+    findings: &mut ReconcileResult,
+) -> Result<(bool, volumes::Outcome), ApplyError> {
+    let is_suspended = choose_pod_templates(context, observed, cluster, saved, findings).await?;
+    let mut volumes = volumes::step(context, observed, cluster, &mut saved.volumes).await?;
     findings.notes.append(&mut volumes.notes);
-    findings.listeners = listeners::prepare(context, observed, cluster, &mut memory.listeners).await?;
+    findings.listeners = listeners::prepare(context, observed, cluster, &mut saved.listeners).await?;
     let served = findings.listeners.as_ref();
-    memory.next_look =
-        served.map(|served| served.next_look(cluster)).into_iter().chain(memory.next_look).min();
+    saved.next_check =
+        served.map(|served| served.next_check(cluster)).into_iter().chain(saved.next_check).min();
     // Publish the listeners before creating the pods that need them.
-    let published = listeners::publish(context, observed, cluster, served, &mut memory.listeners).await;
-    let desired = build::build(cluster, roll::evictable(observed, rests), served)?;
-    let is_blind = served.is_some_and(|served| served.without_rights);
-    apply::apply(handle, context, observed, cluster, desired, is_blind, &mut memory.applied).await?;
+    let published = listeners::publish(context, observed, cluster, served, &mut saved.listeners).await;
+    let desired = build::build(cluster, roll::evictable(observed, is_suspended), served)?;
+    let cannot_read_secrets = served.is_some_and(|served| served.lacks_secret_access);
+    apply::apply(handle, context, observed, cluster, desired, cannot_read_secrets, &mut saved.applied)
+        .await?;
     published?;
-    findings.problem = volumes.refused.take().or_else(|| served.and_then(listeners::Prepared::problem));
-    Ok((rests, volumes))
+    findings.problem =
+        volumes.refused.take().or_else(|| served.and_then(listeners::ResolvedListeners::problem));
+    Ok((is_suspended, volumes))
 }
 
 /// Diagnoses pods that have been missing or unready for a while. Returns the brokers whose nodes are lost.
 async fn explain_unready_pods(
     context: &Context,
     observed: &Observed,
-    cluster: &Resolved,
-    memory: &mut Memory,
-    findings: &mut Findings,
+    cluster: &ResolvedCluster,
+    saved: &mut ReconcilerState,
+    findings: &mut ReconcileResult,
 ) -> Result<Vec<(i32, String)>, Error> {
-    memory.unready_since =
-        (!observed.sets.are_ready()).then(|| memory.unready_since.unwrap_or_else(Instant::now));
-    if memory.unready_since.is_none_or(|since| since.elapsed() < POD_START_TIMEOUT) {
+    saved.unready_since =
+        (!observed.sets.are_ready()).then(|| saved.unready_since.unwrap_or_else(Instant::now));
+    if saved.unready_since.is_none_or(|since| since.elapsed() < POD_START_TIMEOUT) {
         return Ok(Vec::new());
     }
     let pods = list_pods(context, &cluster.namespace, &cluster.name).await?;
-    findings.obstacle = pod_diagnostics::find(context, cluster, &pods).await?;
+    findings.pod_failure = pod_diagnostics::find(context, cluster, &pods).await?;
     lost_nodes::find(context, cluster, &pods).await
 }

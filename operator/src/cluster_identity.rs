@@ -3,19 +3,22 @@
 //! the same to clients.
 
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::{Api, ApiResource, ListParams, Patch, PatchParams};
-use kube::runtime::events::EventType;
-use kube::{Resource as _, ResourceExt as _};
-use milena_crds::restore::named_cluster_id;
-use milena_crds::{KafkaCluster, names};
+use kube::{
+    Resource as _, ResourceExt as _,
+    api::{Api, ApiResource, ListParams, Patch, PatchParams},
+    runtime::events::EventType,
+};
+use milena_crds::{KafkaCluster, names, restore::named_cluster_id};
 use serde_json::json;
 
-use crate::api::{MANAGER, owner, within};
-use crate::context::Context;
-use crate::error::Error;
-use crate::ownership::{Owner, adopt, is_given_by_operator, release};
-use crate::secrets::{Component, Known, Secrets};
-use crate::state::Handle;
+use crate::{
+    api::{MANAGER, owner, with_timeout},
+    context::Context,
+    error::Error,
+    ownership::{Owner, adopt, is_set_by_operator, release},
+    secrets::{Component, SecretMetadata, Secrets},
+    state::Handle,
+};
 
 /// Writes the cluster id into an annotation of the KafkaCluster, where brokers read it and backups include
 /// it. Returns true after a write; the watch then delivers the updated object.
@@ -35,7 +38,13 @@ pub async fn write_cluster_id(
             names::CLUSTER_ID
         );
         context
-            .tell(&cluster.object_ref(&()), EventType::Warning, "InvalidClusterId", "KeepClusterId", note)
+            .publish_event(
+                &cluster.object_ref(&()),
+                EventType::Warning,
+                "InvalidClusterId",
+                "KeepClusterId",
+                note,
+            )
             .await;
     }
     context.may_write()?;
@@ -43,7 +52,7 @@ pub async fn write_cluster_id(
     let metadata =
         json!({ "resourceVersion": cluster.resource_version(), "annotations": { names::CLUSTER_ID: id } });
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-    match within(api.patch_metadata(
+    match with_timeout(api.patch_metadata(
         &handle.name.1,
         &parameters,
         &Patch::Merge(json!({ "metadata": metadata })),
@@ -96,20 +105,24 @@ pub async fn set_owners_of_secrets(
     Ok(())
 }
 
-/// Cleans up after a deleted KafkaCluster. If `volumes_go`, deletes the CA, credentials and user Secrets.
+/// Cleans up after a deleted KafkaCluster. If `deletes_volumes`, deletes the CA, credentials and user Secrets.
 /// Otherwise keeps the CA and credentials, and removes any owners that an earlier operator set on them.
-pub async fn settle_secrets(handle: &Handle, context: &Context, volumes_go: bool) -> Result<(), Error> {
+pub async fn clean_up_secrets(
+    handle: &Handle,
+    context: &Context,
+    deletes_volumes: bool,
+) -> Result<(), Error> {
     let (namespace, cluster) = &handle.name;
     let api: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
     let made = format!("{}={cluster},{}={MANAGER}", names::CLUSTER, names::MANAGED_BY);
     let lasting = [names::ca_secret(cluster), names::credentials_secret(cluster)];
-    for secret in within(api.list_metadata(&ListParams::default().labels(&made))).await? {
+    for secret in with_timeout(api.list_metadata(&ListParams::default().labels(&made))).await? {
         let name = secret.name_any();
         let is_lasting = lasting.contains(&name);
-        let is_users = Known::of(&secret.metadata).component == Component::User.name();
+        let is_users = SecretMetadata::of(&secret.metadata).component == Component::User.name();
         // A user's copy of a Secret has the labels, but none of the operator's owner references.
-        let is_owned = secret.owner_references().iter().any(is_given_by_operator);
-        if volumes_go && is_owned && (is_lasting || is_users) {
+        let is_owned = secret.owner_references().iter().any(is_set_by_operator);
+        if deletes_volumes && is_owned && (is_lasting || is_users) {
             Secrets::new(context, namespace).delete(&name, secret.uid()).await?;
         } else if is_owned && is_lasting {
             release(context, &ApiResource::erase::<Secret>(&()), namespace, &name).await?;

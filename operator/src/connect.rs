@@ -33,7 +33,7 @@ use milena_crds::{KafkaConnect, KafkaConnector, names};
 
 use crate::cache::Cache;
 use crate::context::Context;
-use crate::leader::Namespaces;
+use crate::leader::NamespaceClaims;
 use crate::reconciler;
 use crate::state::Clusters;
 use crate::watch::ObjectName;
@@ -43,7 +43,7 @@ use workers::ConnectReconciler;
 /// Polling interval while a change is in progress. Workers send no notifications.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 /// Polling interval in the steady state.
-const CALM_INTERVAL: Duration = Duration::from_secs(10);
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 /// Delays while an object is not ready. They grow slowly, because workers commonly take a minute to start.
 const NOT_READY_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(BUSY_INTERVAL)
@@ -53,12 +53,12 @@ const NOT_READY_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
 
 /// The reason and message of a false `Ready` condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Trouble {
+struct NotReady {
     reason: &'static str,
     message: String,
 }
 
-impl Trouble {
+impl NotReady {
     fn new(reason: &'static str, message: impl Into<String>) -> Self {
         Self { reason, message: message.into() }
     }
@@ -79,7 +79,7 @@ struct Workers {
 /// State shared by the reconcilers of both kinds.
 struct Shared {
     clusters: Arc<Clusters>,
-    claimed: Namespaces,
+    claimed: NamespaceClaims,
     connects: Arc<Cache<KafkaConnect>>,
     connectors: Arc<Cache<KafkaConnector>>,
     /// Workers by KafkaConnect.
@@ -97,7 +97,7 @@ impl Shared {
 }
 
 /// Starts both controllers. Without the CRDs or the RBAC permissions, the rest of the operator keeps working.
-pub fn start(context: &Context, clusters: &Arc<Clusters>, claimed: &Namespaces) {
+pub fn start(context: &Context, clusters: &Arc<Clusters>, claimed: &NamespaceClaims) {
     let (connects, connectors) =
         (Cache::<KafkaConnect>::watch(context), Cache::<KafkaConnector>::watch(context));
     let shared = Arc::new(Shared {
@@ -119,7 +119,7 @@ pub fn start(context: &Context, clusters: &Arc<Clusters>, claimed: &Namespaces) 
 }
 
 /// Returns whether an object is paused or being deleted.
-fn is_left_alone(object: &impl Resource) -> bool {
+fn is_paused_or_deleting(object: &impl Resource) -> bool {
     object.meta().deletion_timestamp.is_some()
         || object.annotations().get(names::PAUSED).is_some_and(|value| value == "true")
 }

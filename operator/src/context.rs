@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::sync::watch;
 
-use crate::api::{MANAGER, Scope, status_patch, within};
+use crate::api::{MANAGER, Scope, status_patch, with_timeout};
 use crate::args::PullPolicy;
 use crate::error::Error;
 use crate::identity::Identity;
@@ -77,23 +77,23 @@ impl Context {
 
     /// Waits until this replica is the leader and its caches are synced. Returns false if the operator shuts
     /// down.
-    pub async fn working(&self) -> bool {
+    pub async fn wait_until_active(&self) -> bool {
         let (mut leader, mut synced) = (self.leader.clone(), self.synced.clone());
         leader.wait_for(|holds| *holds).await.is_ok() && synced.wait_for(|filled| *filled).await.is_ok()
     }
 
     /// Waits until the KafkaUser cache is synced. Returns false if the operator shuts down.
-    pub async fn knows_users(&self) -> bool {
+    pub async fn wait_for_user_cache(&self) -> bool {
         self.users_synced.clone().wait_for(|filled| *filled).await.is_ok()
     }
 
     /// Waits until the KafkaMirror cache is synced. Returns false if the operator shuts down.
-    pub async fn knows_mirrors(&self) -> bool {
+    pub async fn wait_for_mirror_cache(&self) -> bool {
         self.mirrors_synced.clone().wait_for(|filled| *filled).await.is_ok()
     }
 
     /// Waits until this replica is not the leader.
-    pub async fn deposed(&self) {
+    pub async fn wait_until_standby(&self) {
         // If the sender is gone, the process is exiting.
         let _ = self.leader.clone().wait_for(|holds| !holds).await;
     }
@@ -118,12 +118,12 @@ impl Context {
             fields.insert("metadata".to_owned(), json!({ "uid": object.meta().uid }));
         }
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-        Ok(Some(trim(within(api.patch_status(&name, &parameters, &Patch::Merge(patch))).await?)))
+        Ok(Some(trim(with_timeout(api.patch_status(&name, &parameters, &Patch::Merge(patch))).await?)))
     }
 
     /// Publishes an Event on a best-effort basis; failures are only logged. It does not require leadership,
     /// because no other replica knows what this replica has done.
-    pub async fn tell(
+    pub async fn publish_event(
         &self,
         about: &ObjectReference,
         type_: EventType,
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn notes_fit() {
+    fn event_notes_are_truncated() {
         assert_eq!(shorten("short".to_owned()), "short");
         for character in ["a", "ä", "…", "🦀"] {
             let note = shorten(character.repeat(1024));

@@ -10,7 +10,7 @@ use milena_crds::GROUP;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch::Sender;
 
-use crate::api::within;
+use crate::api::with_timeout;
 use crate::error::Error;
 
 /// Plural names of the core kinds, in creation order: dependencies come first.
@@ -23,11 +23,11 @@ pub const MIRRORS: &str = "kafkamirrors";
 const USERS: &str = "kafkausers";
 
 /// Delay after a failed read.
-const DEFINITION_READ_RETRY_DELAY: Duration = Duration::from_millis(250);
+const CRD_READ_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Tracks the CRD of one watched kind.
 #[derive(Clone)]
-pub struct Definition {
+pub struct CrdTracker {
     client: Client,
     plural: &'static str,
     /// The CRD's UID, set after the first list. A re-created CRD has a new UID and none of the old resources.
@@ -35,14 +35,14 @@ pub struct Definition {
     ended: Sender<bool>,
 }
 
-impl Definition {
+impl CrdTracker {
     /// Creates a tracker that sets `ended` when the CRD is deleted.
     pub fn new(client: Client, plural: &'static str, ended: Sender<bool>) -> Self {
         Self { client, plural, uid: None, ended }
     }
 
     /// Records the UID of the CRD that the listed resources belong to.
-    pub async fn note(&mut self) {
+    pub async fn record(&mut self) {
         if self.uid.is_none() {
             self.uid = self.read_uid().await.flatten();
         }
@@ -50,13 +50,13 @@ impl Definition {
 
     /// Returns whether the same CRD still exists and is not terminating, which means that deletions were
     /// intentional. Call it after observing the deletions. It bypasses the cache.
-    pub async fn stands(&self) -> bool {
+    pub async fn still_exists(&self) -> bool {
         let Some(known) = &self.uid else { return true };
         self.read_uid().await.is_none_or(|uid| uid.as_ref() == Some(known))
     }
 
     /// Logs and signals that the CRD was deleted.
-    pub fn tell_end(&self) {
+    pub fn signal_deletion(&self) {
         tracing::warn!(
             resource = self.plural,
             "the CRD was deleted with all its resources; brokers keep running, and all resources except \
@@ -80,7 +80,7 @@ impl Definition {
                     );
                     return None;
                 }
-                Err(_) => tokio::time::sleep(DEFINITION_READ_RETRY_DELAY).await,
+                Err(_) => tokio::time::sleep(CRD_READ_RETRY_DELAY).await,
             }
         }
     }
@@ -89,7 +89,7 @@ impl Definition {
 /// Returns the UID of a CRD that exists and is not terminating.
 async fn uid(client: &Client, plural: &str) -> Result<Option<String>, Error> {
     let api: Api<CustomResourceDefinition> = Api::all(client.clone());
-    match within(api.get_metadata(&format!("{plural}.{GROUP}"))).await {
+    match with_timeout(api.get_metadata(&format!("{plural}.{GROUP}"))).await {
         Ok(found) if found.metadata.deletion_timestamp.is_none() => Ok(found.uid()),
         Ok(_) | Err(Error::NotFound) => Ok(None),
         Err(error) => Err(error),
@@ -99,9 +99,9 @@ async fn uid(client: &Client, plural: &str) -> Result<Option<String>, Error> {
 /// The UIDs of CRDs, by plural name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Uids(BTreeMap<String, String>);
+pub struct CrdUids(BTreeMap<String, String>);
 
-impl Uids {
+impl CrdUids {
     /// Reads the current UIDs.
     ///
     /// # Errors
@@ -118,12 +118,12 @@ impl Uids {
     }
 
     /// Returns whether one of these CRDs is missing from `now`. CRDs are installed one after another.
-    pub fn lacks_one_in(&self, now: &Self) -> bool {
+    pub fn any_missing_from(&self, now: &Self) -> bool {
         self.0.keys().any(|plural| !now.0.contains_key(plural))
     }
 
     /// Returns the kinds whose CRDs were deleted or re-created by `now`, in the order of [`KINDS`].
-    pub fn ended_by(&self, now: &Self) -> impl Iterator<Item = &'static str> {
+    pub fn replaced_kinds(&self, now: &Self) -> impl Iterator<Item = &'static str> {
         KINDS
             .into_iter()
             .filter(|plural| self.0.get(*plural).is_some_and(|uid| now.0.get(*plural) != Some(uid)))
@@ -135,12 +135,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_definition_that_was_made_anew_has_ended() {
+    fn recreated_crd_counts_as_replaced() {
         let uids = |all: &[(&str, &str)]| {
-            Uids(all.iter().map(|(plural, uid)| ((*plural).to_owned(), (*uid).to_owned())).collect())
+            CrdUids(all.iter().map(|(plural, uid)| ((*plural).to_owned(), (*uid).to_owned())).collect())
         };
         let before = uids(&[("kafkaclusters", "1"), ("kafkatopics", "2")]);
-        let ended = |now: &[(&str, &str)]| before.ended_by(&uids(now)).collect::<Vec<_>>();
+        let ended = |now: &[(&str, &str)]| before.replaced_kinds(&uids(now)).collect::<Vec<_>>();
         assert!(ended(&[("kafkaclusters", "1"), ("kafkatopics", "2"), ("kafkausers", "3")]).is_empty());
         assert_eq!(ended(&[("kafkaclusters", "1"), ("kafkatopics", "4")]), ["kafkatopics"]);
         assert_eq!(ended(&[]), ["kafkaclusters", "kafkatopics"]);

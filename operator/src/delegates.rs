@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::watch::{ObjectName, name_of};
-use registry::{Shelf, Shelves};
+use registry::{KindCache, KindCaches};
 
 /// KafkaTopic or KafkaUser.
 pub trait Kind:
@@ -35,7 +35,7 @@ pub trait Kind:
     /// Returns the status conditions.
     fn conditions(&self) -> &[Condition];
     /// Returns the cache for this kind.
-    fn shelf(shelves: &mut Shelves) -> &mut Shelf<Self>;
+    fn of_kind(caches: &mut KindCaches) -> &mut KindCache<Self>;
 
     /// Returns the `Ready` condition if it reflects the current generation.
     fn ready(&self) -> Option<&Condition> {
@@ -44,7 +44,7 @@ pub trait Kind:
     }
 
     /// Returns whether the object is paused or terminating, so that spec changes are not propagated.
-    fn is_left_alone(&self) -> bool {
+    fn is_paused_or_deleting(&self) -> bool {
         self.annotations().get(names::PAUSED).is_some_and(|value| value == "true")
             || self.meta().deletion_timestamp.is_some()
     }
@@ -63,8 +63,8 @@ impl Kind for KafkaTopic {
         self.status.as_ref().map_or(&[], |status| &status.conditions)
     }
 
-    fn shelf(shelves: &mut Shelves) -> &mut Shelf<Self> {
-        &mut shelves.topics
+    fn of_kind(caches: &mut KindCaches) -> &mut KindCache<Self> {
+        &mut caches.topics
     }
 }
 
@@ -81,8 +81,8 @@ impl Kind for KafkaUser {
         self.status.as_ref().map_or(&[], |status| &status.conditions)
     }
 
-    fn shelf(shelves: &mut Shelves) -> &mut Shelf<Self> {
-        &mut shelves.users
+    fn of_kind(caches: &mut KindCaches) -> &mut KindCache<Self> {
+        &mut caches.users
     }
 }
 
@@ -94,13 +94,13 @@ pub struct Delegate<K> {
     /// Namespace and name of the original.
     pub of: ObjectName,
     /// The recorded state of the original.
-    pub record: Record,
+    pub record: DelegateRecord,
 }
 
 /// The content of the annotation [`namespaces::ORIGINAL`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct Record {
+pub struct DelegateRecord {
     /// Namespace and name of the original.
     pub of: ObjectName,
     /// UID of the original.
@@ -116,7 +116,7 @@ pub struct Record {
     pub has_certificate: bool,
 }
 
-impl Record {
+impl DelegateRecord {
     /// Returns the record for an original that has no delegate yet.
     pub fn of(original: &impl Resource) -> Self {
         Self { of: name_of(original), uid: original.uid().unwrap_or_default(), ..Self::default() }
@@ -139,10 +139,11 @@ impl<K: Kind> Delegate<K> {
     pub fn read(object: &K) -> Option<Arc<Self>> {
         let of = original_of(object)?;
         let text = object.annotations().get(namespaces::ORIGINAL);
-        let mut record: Record = text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        let mut record: DelegateRecord =
+            text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
         if record.of != of {
             // The delegate was reassigned and has not seen its new original yet.
-            record = Record { has_certificate: record.has_certificate, ..Record::default() };
+            record = DelegateRecord { has_certificate: record.has_certificate, ..DelegateRecord::default() };
         }
         Some(Arc::new(Self { object: object.clone(), of, record }))
     }
@@ -155,8 +156,8 @@ impl<K: Kind> Delegate<K> {
     }
 
     /// Returns the record for a delegate that must no longer be deleted with its original.
-    pub fn unbound(&self) -> Record {
-        Record { delegate_uid: None, ..self.record.clone() }
+    pub fn unbound(&self) -> DelegateRecord {
+        DelegateRecord { delegate_uid: None, ..self.record.clone() }
     }
 }
 

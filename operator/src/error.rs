@@ -22,7 +22,7 @@ pub enum Error {
     Refused(String),
     /// The request timed out. A write may or may not have been applied.
     #[error("the API server did not respond")]
-    Silent,
+    Timeout,
     /// The API server is down or failing. The request can be retried.
     #[error("{0}")]
     Api(kube::Error),
@@ -38,7 +38,7 @@ impl From<kube::Error> for Error {
             () if terminating(status) => Self::Terminating,
             () if status.is_conflict() || status.is_already_exists() => Self::Conflict,
             () if status.is_not_found() => Self::NotFound,
-            () if status.is_invalid() || status.is_forbidden() || has_wrong_form(status) => {
+            () if status.is_invalid() || status.is_forbidden() || is_malformed_apply(status) => {
                 Self::Refused(status.message.clone())
             }
             () => Self::Api(error),
@@ -49,13 +49,13 @@ impl From<kube::Error> for Error {
 impl Error {
     /// Returns whether the error is routine: a lost race, lost leadership, or a deleted object or namespace.
     #[must_use]
-    pub fn is_harmless(&self) -> bool {
+    pub fn is_benign(&self) -> bool {
         matches!(self, Self::NotLeader | Self::Terminating | Self::Conflict | Self::NotFound)
     }
 }
 
 /// Returns whether an apply had an unknown or mistyped field, which the API server reports as status 500.
-fn has_wrong_form(status: &Status) -> bool {
+fn is_malformed_apply(status: &Status) -> bool {
     status.message.starts_with("failed to create typed patch object")
 }
 
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn sorted_by_what_is_to_be_done() {
+    fn api_errors_are_classified() {
         let terminating = serde_json::json!({
             "code": 403, "reason": "Forbidden",
             "details": {"causes": [{"reason": "NamespaceTerminating", "message": "it goes", "field": "x"}]}

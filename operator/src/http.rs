@@ -29,7 +29,7 @@ const TEXT: &str = "text/plain; charset=utf-8";
 
 /// The state that the endpoints report.
 #[derive(Clone)]
-pub struct Pages {
+pub struct Endpoints {
     /// Whether the initial lists of the core watches are complete.
     pub synced: watch::Receiver<bool>,
     /// The metrics served at `/metrics`.
@@ -40,11 +40,11 @@ pub struct Pages {
 ///
 /// # Errors
 /// Fails if the address cannot be bound.
-pub async fn serve(address: SocketAddr, pages: Pages) -> io::Result<SocketAddr> {
+pub async fn serve(address: SocketAddr, endpoints: Endpoints) -> io::Result<SocketAddr> {
     listen(address, move |stream| {
-        let pages = pages.clone();
+        let endpoints = endpoints.clone();
         async move {
-            let handle = move |request| std::future::ready(answer(&request, &pages));
+            let handle = move |request| std::future::ready(respond(&request, &endpoints));
             if let Err(error) = HTTP.serve(stream, handle).await {
                 tracing::debug!(%error, "HTTP connection failed");
             }
@@ -107,27 +107,31 @@ async fn accept<F: Future<Output = ()> + Send + 'static>(
     }
 }
 
-fn answer(request: &Request<Incoming>, pages: &Pages) -> Response<Full<Bytes>> {
-    let (status, kind, body) = page(request.method(), request.uri().path(), pages);
+fn respond(request: &Request<Incoming>, endpoints: &Endpoints) -> Response<Full<Bytes>> {
+    let (status, kind, body) = route(request.method(), request.uri().path(), endpoints);
     let mut response = Response::new(Full::new(Bytes::from(body)));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, hyper::header::HeaderValue::from_static(kind));
     response
 }
 
-fn page(method: &Method, path: &str, pages: &Pages) -> (StatusCode, &'static str, String) {
+fn route(method: &Method, path: &str, endpoints: &Endpoints) -> (StatusCode, &'static str, String) {
     if method != Method::GET && method != Method::HEAD {
         return (StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET and HEAD are supported\n".to_owned());
     }
     match path {
         "/livez" => (StatusCode::OK, TEXT, "ok\n".to_owned()),
-        "/readyz" if *pages.synced.borrow() => (StatusCode::OK, TEXT, "ok\n".to_owned()),
+        "/readyz" if *endpoints.synced.borrow() => (StatusCode::OK, TEXT, "ok\n".to_owned()),
         "/readyz" => (StatusCode::SERVICE_UNAVAILABLE, TEXT, "the caches are not synced yet\n".to_owned()),
-        "/metrics" => match pages.metrics.encode() {
+        "/metrics" => match endpoints.metrics.encode() {
             Ok(text) => (StatusCode::OK, OPEN_METRICS, text),
             Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, TEXT, format!("{error}\n")),
         },
-        _ => (StatusCode::NOT_FOUND, TEXT, "not found; the endpoints are /livez, /readyz and /metrics\n".to_owned()),
+        _ => (
+            StatusCode::NOT_FOUND,
+            TEXT,
+            "not found; the endpoints are /livez, /readyz and /metrics\n".to_owned(),
+        ),
     }
 }
 
@@ -141,16 +145,16 @@ mod tests {
         let mut stream = TcpStream::connect(address).await.unwrap();
         let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.unwrap();
-        answer
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        response
     }
 
     #[tokio::test]
     async fn ready_only_once_synced() {
         let (synced, receiver) = watch::channel(false);
-        let pages = Pages { synced: receiver, metrics: Metrics::default() };
-        let address = serve("127.0.0.1:0".parse().unwrap(), pages).await.unwrap();
+        let endpoints = Endpoints { synced: receiver, metrics: Metrics::default() };
+        let address = serve("127.0.0.1:0".parse().unwrap(), endpoints).await.unwrap();
         assert!(get(address, "/livez").await.starts_with("HTTP/1.1 200"));
         assert!(get(address, "/readyz").await.starts_with("HTTP/1.1 503"));
         synced.send(true).unwrap();
@@ -160,9 +164,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn any_address_is_one_of_each_family_that_the_machine_has() {
-        let pages = Pages { synced: watch::channel(true).1, metrics: Metrics::default() };
-        let port = serve("[::]:0".parse().unwrap(), pages).await.unwrap().port();
+    async fn wildcard_address_listens_on_both_families() {
+        let endpoints = Endpoints { synced: watch::channel(true).1, metrics: Metrics::default() };
+        let port = serve("[::]:0".parse().unwrap(), endpoints).await.unwrap().port();
         assert!(get((Ipv4Addr::LOCALHOST, port).into(), "/readyz").await.starts_with("HTTP/1.1 200"));
         if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).await.is_ok() {
             assert!(get((Ipv6Addr::LOCALHOST, port).into(), "/readyz").await.starts_with("HTTP/1.1 200"));
@@ -170,9 +174,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn connections_that_say_nothing_hold_up_no_probe() {
-        let pages = Pages { synced: watch::channel(true).1, metrics: Metrics::default() };
-        let address = serve("127.0.0.1:0".parse().unwrap(), pages).await.unwrap();
+    async fn idle_connections_do_not_block_probes() {
+        let endpoints = Endpoints { synced: watch::channel(true).1, metrics: Metrics::default() };
+        let address = serve("127.0.0.1:0".parse().unwrap(), endpoints).await.unwrap();
         let mut silent = Vec::new();
         for _ in 0..2 * MAX_CONNECTIONS {
             let mut stream = TcpStream::connect(address).await.unwrap();

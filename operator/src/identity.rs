@@ -12,7 +12,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 /// Timeout of the handshake. A broker whose Lease does not have this operator's key yet waits for the update.
-const INTRODUCTION_TIMEOUT: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// This operator's key pair and TLS config. Clones share the same key.
 #[derive(Clone)]
@@ -40,7 +40,7 @@ impl Identity {
     ///
     /// # Errors
     /// Fails if either side cannot authenticate, or after the timeout.
-    pub async fn present(
+    pub async fn authenticate(
         &self,
         stream: TcpStream,
         broker: i32,
@@ -58,17 +58,17 @@ impl Identity {
                 .await?;
             Ok(stream)
         };
-        timeout(INTRODUCTION_TIMEOUT, shake_hands).await?
+        timeout(HANDSHAKE_TIMEOUT, shake_hands).await?
     }
 
     /// Performs a TLS handshake and returns the peer's public key.
     ///
     /// # Errors
     /// Fails if the peer proves no key, or after the timeout.
-    pub async fn key_behind(&self, stream: TcpStream) -> io::Result<PublicKey> {
+    pub async fn peer_key(&self, stream: TcpStream) -> io::Result<PublicKey> {
         let name = Tls::server_name().map_err(io::Error::other)?;
         let connector = TlsConnector::from(self.tls.client.clone());
-        let stream = timeout(INTRODUCTION_TIMEOUT, connector.connect(name, stream)).await??;
+        let stream = timeout(HANDSHAKE_TIMEOUT, connector.connect(name, stream)).await??;
         let shown = stream.get_ref().1.peer_certificates().and_then(proven_key);
         shown.ok_or_else(|| io::ErrorKind::InvalidData.into())
     }

@@ -11,7 +11,7 @@ use kube::{Api, Client, ResourceExt as _};
 use milena_crds::{KafkaCluster, KafkaPartitions, KafkaTopic, KafkaUser, names, rules};
 use tokio::time::{Instant, sleep};
 
-use crate::api::{self, within};
+use crate::api::{self, with_timeout};
 use crate::args::Args;
 use crate::error::Error;
 use crate::metrics::Metrics;
@@ -21,11 +21,11 @@ const ADOPTION_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// How long the check waits for a Lease renewal.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(90);
 /// Polling interval of the check.
-const LOOK_AGAIN: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Updates the CRDs to this version and assigns them to a Helm release. Helm refuses to install over another
 /// release's CRDs, but upgrades them once they are adopted.
-pub async fn adopt_definitions(client: Client, namespace: String, release: String) {
+pub async fn adopt_crds(client: Client, namespace: String, release: String) {
     while let Err(error) = adopt(&client, &namespace, &release).await {
         tracing::warn!(%error, "failed to adopt the CRDs left by another Helm release; retrying");
         sleep(ADOPTION_RETRY_DELAY).await;
@@ -41,14 +41,15 @@ async fn adopt(client: &Client, namespace: &str, release: &str) -> Result<(), Er
     ];
     for mut definition in rules::definitions() {
         let name = definition.name_any();
-        let Some(found) = within(api.get_metadata_opt(&name)).await? else { continue };
+        let Some(found) = with_timeout(api.get_metadata_opt(&name)).await? else { continue };
         if notes.iter().all(|(key, value)| found.annotations().get(*key).is_some_and(|is| is == value)) {
             continue;
         }
         definition.annotations_mut().extend(notes.map(|(key, value)| (key.to_owned(), value.to_owned())));
         definition.labels_mut().insert(names::MANAGED_BY.to_owned(), "Helm".to_owned());
         // Use Helm's field manager, so that its next apply has no conflicts.
-        within(api.patch(&name, &PatchParams::apply("helm").force(), &Patch::Apply(&definition))).await?;
+        with_timeout(api.patch(&name, &PatchParams::apply("helm").force(), &Patch::Apply(&definition)))
+            .await?;
         tracing::info!(name, release, "adopted a CRD left by another Helm release");
     }
     Ok(())
@@ -56,7 +57,7 @@ async fn adopt(client: &Client, namespace: &str, release: &str) -> Result<(), Er
 
 /// Checks the installation and prints the result.
 pub async fn check(args: &Args) -> ExitCode {
-    match find_working_replica(args).await {
+    match find_leader(args).await {
         Ok(replica) => {
             println!("Milena's CRDs are installed, and the operator replica {replica} is the leader");
             ExitCode::SUCCESS
@@ -68,7 +69,7 @@ pub async fn check(args: &Args) -> ExitCode {
     }
 }
 
-async fn find_working_replica(args: &Args) -> Result<String, String> {
+async fn find_leader(args: &Args) -> Result<String, String> {
     let client = api::connect(Metrics::default()).map_err(|error| error.to_string())?;
     let kinds = [
         ApiResource::erase::<KafkaCluster>(&()),
@@ -78,7 +79,7 @@ async fn find_working_replica(args: &Args) -> Result<String, String> {
     ];
     for kind in kinds {
         for api in args.scope().dynamic(&client, &kind) {
-            within(api.list(&ListParams::default().limit(1))).await.map_err(|error| match error {
+            with_timeout(api.list(&ListParams::default().limit(1))).await.map_err(|error| match error {
                 // This response is plain text and has no reason.
                 Error::Api(kube::Error::Api(status)) if status.code == 404 => {
                     format!("the {} CRD is not installed", kind.kind)
@@ -91,14 +92,14 @@ async fn find_working_replica(args: &Args) -> Result<String, String> {
     let leases: Api<Lease> = Api::namespaced(client, namespace);
     let (until, mut first) = (Instant::now() + RENEWAL_TIMEOUT, None);
     while Instant::now() < until {
-        let lease = within(leases.get_opt(name)).await;
+        let lease = with_timeout(leases.get_opt(name)).await;
         let lease = lease.map_err(|error| format!("cannot read the Lease {namespace}/{name}: {error}"))?;
         let spec = lease.and_then(|lease| lease.spec).unwrap_or_default();
         let is_renewed = *first.get_or_insert_with(|| spec.renew_time.clone()) != spec.renew_time;
         if let Some(holder) = spec.holder_identity.filter(|_| is_renewed) {
             return Ok(holder);
         }
-        sleep(LOOK_AGAIN).await;
+        sleep(POLL_INTERVAL).await;
     }
     Err(format!(
         "no operator is renewing the Lease {namespace}/{name}: see kubectl -n {namespace} logs \

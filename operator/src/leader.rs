@@ -1,7 +1,7 @@
 //! Leader election among the operator's replicas, with a Lease.
 //!
 //! Safety does not depend on it, because every write is a compare-and-swap or an apply. It only keeps
-//! replicas from interfering with each other. [`Namespaces`] does the same for separate installations of the
+//! replicas from interfering with each other. [`NamespaceClaims`] does the same for separate installations of the
 //! operator.
 
 mod claim;
@@ -19,15 +19,15 @@ use milena_crds::names;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout};
 
-use crate::api::{Scope, within};
-use crate::clock::note_api_server_time;
+use crate::api::{Scope, with_timeout};
+use crate::clock::record_api_server_time;
 use crate::context::Context;
 use crate::error::Error;
 use crate::logging;
 use crate::metrics::Metrics;
-use claim::{Claim, Seen};
+use claim::{Claim, ObservedLease};
 
-pub use namespaces::Namespaces;
+pub use namespaces::NamespaceClaims;
 
 /// Label on the Lease of an operator that watches all namespaces.
 const WATCHES_ALL: &str = "milena.dev/watches-all-namespaces";
@@ -49,10 +49,10 @@ pub struct Candidate {
     identity: String,
     watches_all: bool,
     /// Whether this replica holds the Lease, sent after every response from the API server.
-    findings: watch::Sender<bool>,
+    holds_lease: watch::Sender<bool>,
     /// The Lease as this process last wrote it.
     held: Option<Lease>,
-    seen: Option<Seen>,
+    seen: Option<ObservedLease>,
     /// The highest resourceVersion of the Lease seen so far.
     version: u64,
     /// Whether a lower resourceVersion was seen later, which means that etcd was restored.
@@ -65,14 +65,14 @@ impl Candidate {
     /// Creates a candidate that reports through `leader` whether this replica is the leader.
     pub fn new(context: &Context, identity: String, leader: watch::Sender<bool>) -> Self {
         let (namespace, name) = context.lease.clone();
-        let (findings, found) = watch::channel(false);
-        tokio::spawn(follow_findings(found, leader, identity.clone(), context.metrics.clone()));
+        let (holds_lease, found) = watch::channel(false);
+        tokio::spawn(track_leadership(found, leader, identity.clone(), context.metrics.clone()));
         Self {
             api: Api::namespaced(context.client.clone(), &namespace),
             name,
             identity,
             watches_all: context.scope == Scope::All,
-            findings,
+            holds_lease,
             held: None,
             seen: None,
             version: 0,
@@ -95,7 +95,7 @@ impl Candidate {
                 () = stopped(&mut stop, Duration::ZERO) => break,
             }
             tokio::select! {
-                () = self.round() => {}
+                () = self.renew() => {}
                 // Do not wait for a hanging write.
                 () = stopped(&mut stop, PERIOD) => break,
             }
@@ -104,7 +104,7 @@ impl Candidate {
                     "the resourceVersion of the operator's Lease went backward: etcd was restored from a \
                      backup"
                 );
-                self.findings.send_replace(false);
+                self.holds_lease.send_replace(false);
                 return;
             }
         }
@@ -113,15 +113,15 @@ impl Candidate {
 
     /// Makes one attempt to acquire or renew the Lease, and waits for it as long as the API server responds
     /// to reads.
-    async fn round(&mut self) {
-        let reads = self.read_meanwhile();
+    async fn renew(&mut self) {
+        let reads = self.poll_during_write();
         let held = tokio::select! {
             held = self.attempt() => held,
             error = reads => Err(error),
         };
         match held {
             Ok(holds) => {
-                self.findings.send_replace(holds);
+                self.holds_lease.send_replace(holds);
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to acquire or renew the leader election Lease");
@@ -133,20 +133,20 @@ impl Candidate {
     /// Polls the Lease during a slow write, until a read fails. A hanging admission webhook only blocks
     /// writes, including those of other replicas, so the leader stays active as long as it reads its own
     /// name.
-    fn read_meanwhile(&self) -> impl Future<Output = Error> + use<> {
+    fn poll_during_write(&self) -> impl Future<Output = Error> + use<> {
         let (api, name, identity) = (self.api.clone(), self.name.clone(), self.identity.clone());
-        let (findings, known) = (self.findings.clone(), self.version);
+        let (holds_lease, known) = (self.holds_lease.clone(), self.version);
         async move {
             sleep(PERIOD / 2).await;
             loop {
                 let lease = match timeout(DURATION, api.get_opt(&name)).await {
                     Ok(Ok(lease)) => lease,
                     Ok(Err(error)) => return error.into(),
-                    Err(_) => return Error::Silent,
+                    Err(_) => return Error::Timeout,
                 };
                 let lease = lease.filter(|lease| version(lease).is_none_or(|version| version >= known));
                 let holder = lease.and_then(|lease| lease.spec?.holder_identity);
-                findings.send_replace(holder.as_ref() == Some(&identity));
+                holds_lease.send_replace(holder.as_ref() == Some(&identity));
                 sleep(PERIOD).await;
             }
         }
@@ -161,7 +161,9 @@ impl Candidate {
                 Err(error) => return Err(error),
             }
         }
-        let Some(lease) = within(self.api.get_opt(&self.name)).await? else { return self.create().await };
+        let Some(lease) = with_timeout(self.api.get_opt(&self.name)).await? else {
+            return self.create().await;
+        };
         if self.is_behind(&lease) {
             return Ok(false);
         }
@@ -190,7 +192,7 @@ impl Candidate {
     async fn create(&mut self) -> Result<bool, Error> {
         let metadata = ObjectMeta { name: Some(self.name.clone()), ..ObjectMeta::default() };
         let lease = self.renewed(Lease { metadata, spec: None }, true);
-        match within(self.api.create(&PostParams::default(), &lease)).await {
+        match with_timeout(self.api.create(&PostParams::default(), &lease)).await {
             Ok(lease) if self.is_behind(&lease) => Ok(false),
             Ok(lease) => {
                 self.held = Some(lease);
@@ -204,9 +206,9 @@ impl Candidate {
     /// Updates the Lease, with its resourceVersion as a precondition.
     async fn replace(&mut self, lease: Lease, new_holder: bool) -> Result<(), Error> {
         let lease = self.renewed(lease, new_holder);
-        let lease = within(self.api.replace(&self.name, &PostParams::default(), &lease)).await?;
+        let lease = with_timeout(self.api.replace(&self.name, &PostParams::default(), &lease)).await?;
         self.is_behind(&lease);
-        note_api_server_time(&lease.metadata);
+        record_api_server_time(&lease.metadata);
         self.held = Some(lease);
         Ok(())
     }
@@ -231,7 +233,7 @@ impl Candidate {
 
     /// Steps down, then releases the Lease.
     async fn release(mut self) {
-        self.findings.send_replace(false);
+        self.holds_lease.send_replace(false);
         let Some(mut lease) = self.held.take() else { return };
         let Some(spec) = lease.spec.as_mut() else { return };
         spec.holder_identity = None;
@@ -252,15 +254,15 @@ async fn stopped(stop: &mut watch::Receiver<bool>, after: Duration) {
 }
 
 /// Keeps `leader` true as long as this replica regularly confirms that it holds the Lease.
-async fn follow_findings(
-    mut findings: watch::Receiver<bool>,
+async fn track_leadership(
+    mut holds_lease: watch::Receiver<bool>,
     leader: watch::Sender<bool>,
     identity: String,
     metrics: Metrics,
 ) {
     loop {
-        let found = timeout(DEADLINE, findings.changed()).await;
-        let leads = matches!(found, Ok(Ok(()))) && *findings.borrow_and_update();
+        let found = timeout(DEADLINE, holds_lease.changed()).await;
+        let leads = matches!(found, Ok(Ok(()))) && *holds_lease.borrow_and_update();
         if leader.send_if_modified(|led| std::mem::replace(led, leads) != leads) {
             metrics.leader.set(i64::from(leads));
             let what = if leads {

@@ -22,11 +22,11 @@ use crate::clock::Clock;
 use crate::context::Context;
 use crate::state::Handle;
 
-pub use connections::{Gone, ProbeOutcome, probe};
+pub use connections::{ExitedProcess, ProbeOutcome, probe};
 
 use connections::Connections;
-use members::Keeping;
-use operator_key::Telling;
+use members::MembersUpdateInProgress;
+use operator_key::KeyWriteInProgress;
 
 /// The failure detector of one cluster.
 pub struct Liveness {
@@ -35,22 +35,41 @@ pub struct Liveness {
     clock: Clock,
     connections: Connections,
     /// Brokers, with their epochs, whose Lease expiry was confirmed.
-    confirmed: BTreeSet<Gone>,
-    telling: Telling,
-    keeping: Keeping,
+    confirmed: BTreeSet<ExitedProcess>,
+    publishing_key: KeyWriteInProgress,
+    updating_members: MembersUpdateInProgress,
     /// The task that probes brokers with overdue renewals. It is aborted on drop.
-    _asking: JoinSet<()>,
+    _probing: JoinSet<()>,
 }
 
 impl Liveness {
     /// Creates a failure detector that reports exited processes to `gone`.
-    pub fn new(handle: Arc<Handle>, context: Context, clock: Clock, gone: mpsc::Sender<Gone>) -> Self {
+    pub fn new(
+        handle: Arc<Handle>,
+        context: Context,
+        clock: Clock,
+        gone: mpsc::Sender<ExitedProcess>,
+    ) -> Self {
         let connected = handle.state().brokers.connected();
         let connections = Connections::new(context.identity.clone(), connected, gone);
-        let (confirmed, telling, keeping) = (BTreeSet::new(), Telling::default(), Keeping::default());
-        let mut asking = JoinSet::new();
-        asking.spawn(lease_expiry::ask_overdue_brokers(Arc::clone(&handle), context.identity.clone(), clock));
-        Self { handle, context, clock, connections, confirmed, telling, keeping, _asking: asking }
+        let (confirmed, publishing_key, updating_members) =
+            (BTreeSet::new(), KeyWriteInProgress::default(), MembersUpdateInProgress::default());
+        let mut probing = JoinSet::new();
+        probing.spawn(lease_expiry::probe_overdue_brokers(
+            Arc::clone(&handle),
+            context.identity.clone(),
+            clock,
+        ));
+        Self {
+            handle,
+            context,
+            clock,
+            connections,
+            confirmed,
+            publishing_key,
+            updating_members,
+            _probing: probing,
+        }
     }
 
     /// Keeps a connection open to each current broker process, and closes all others.

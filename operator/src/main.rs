@@ -72,10 +72,10 @@ async fn main() -> ExitCode {
         return installation::check(&args).await;
     }
     match run(args).await {
-        Ok(End::Asked) => ExitCode::SUCCESS,
-        Ok(End::Anew) => {
+        Ok(ExitReason::Signal) => ExitCode::SUCCESS,
+        Ok(ExitReason::Restart) => {
             drop(until_it_ends);
-            eprintln!("milena-operator: failed to restart after a CRD was deleted: {}", begin_anew());
+            eprintln!("milena-operator: failed to restart after a CRD was deleted: {}", restart_process());
             ExitCode::FAILURE
         }
         Err(error) => {
@@ -86,15 +86,15 @@ async fn main() -> ExitCode {
 }
 
 /// Why the operator exits.
-enum End {
+enum ExitReason {
     /// It received SIGTERM or SIGINT.
-    Asked,
+    Signal,
     /// A CRD was deleted, so the caches are invalid and the operator must restart.
-    Anew,
+    Restart,
 }
 
 /// Replaces this process with a fresh operator. Only returns on failure.
-fn begin_anew() -> std::io::Error {
+fn restart_process() -> std::io::Error {
     let program = match std::env::current_exe() {
         Ok(program) => program,
         Err(error) => return error,
@@ -103,7 +103,7 @@ fn begin_anew() -> std::io::Error {
 }
 
 /// Runs until SIGTERM or SIGINT.
-async fn run(args: Args) -> Result<End, Box<dyn std::error::Error>> {
+async fn run(args: Args) -> Result<ExitReason, Box<dyn std::error::Error>> {
     let metrics = Metrics::default();
     let client = api::connect(metrics.clone())?;
     let (synced, synced_seen) = channel::channel(false);
@@ -113,7 +113,7 @@ async fn run(args: Args) -> Result<End, Box<dyn std::error::Error>> {
     let (leader, leader_seen) = channel::channel(false);
     let (ended, mut has_ended) = channel::channel(false);
     let (stop, stopped) = channel::channel(false);
-    let pages = http::Pages { synced: synced_seen.clone(), metrics: metrics.clone() };
+    let pages = http::Endpoints { synced: synced_seen.clone(), metrics: metrics.clone() };
     let address = http::serve(args.http_listen, pages)
         .await
         .map_err(|error| format!("--http-listen {}: {error}", args.http_listen))?;
@@ -141,7 +141,7 @@ async fn run(args: Args) -> Result<End, Box<dyn std::error::Error>> {
         identity: identity::Identity::new()?,
     };
     if let Some(release) = args.adopt_definitions {
-        tokio::spawn(installation::adopt_definitions(client.clone(), args.lease_namespace, release));
+        tokio::spawn(installation::adopt_crds(client.clone(), args.lease_namespace, release));
     }
     let clusters = startup::start(&context, synced, users_synced, mirrors_synced, &ended);
     if let Some(address) = args.external_metrics_listen {
@@ -149,7 +149,7 @@ async fn run(args: Args) -> Result<End, Box<dyn std::error::Error>> {
             .await
             .map_err(|error| format!("--external-metrics-listen {address}: {error}"))?;
     }
-    tokio::spawn(backup::lead_once_all_is_back(client.clone(), context.scope.clone(), holds, leader));
+    tokio::spawn(backup::lead_after_restore(client.clone(), context.scope.clone(), holds, leader));
     let candidate = leader::Candidate::new(&context, args.identity, holder);
     let mut candidate = tokio::spawn(candidate.run(stopped));
 
@@ -157,7 +157,7 @@ async fn run(args: Args) -> Result<End, Box<dyn std::error::Error>> {
     tokio::select! {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
-        _ = has_ended.wait_for(|ended| *ended) => return Ok(End::Anew),
+        _ = has_ended.wait_for(|ended| *ended) => return Ok(ExitReason::Restart),
         _ = &mut candidate => {
             // The caches are newer than the restored state, so no decision may be based on them.
             return Err("etcd was restored from a backup: exiting to restart with empty caches".into());
@@ -166,5 +166,5 @@ async fn run(args: Args) -> Result<End, Box<dyn std::error::Error>> {
     tracing::info!("operator is shutting down");
     stop.send_replace(true);
     candidate.await?;
-    Ok(End::Asked)
+    Ok(ExitReason::Signal)
 }

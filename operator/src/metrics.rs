@@ -13,7 +13,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 /// Labels of a reconcile.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-pub struct Reconcile {
+pub struct ReconcileLabels {
     /// Name of the controller, such as `cluster` or `partitions`.
     pub controller: &'static str,
     /// `ok` or `error`.
@@ -22,7 +22,7 @@ pub struct Reconcile {
 
 /// Labels of a write to the API server.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-pub struct Write {
+pub struct WriteLabels {
     /// HTTP method.
     pub method: String,
     /// Plural resource name with its subresource, such as `kafkatopics/status`.
@@ -31,21 +31,21 @@ pub struct Write {
 
 /// Labels of a watch event.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-pub struct Watched {
+pub struct WatchLabels {
     /// Plural resource name.
     pub resource: String,
 }
 
 /// Labels of an Event about topics or partitions.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-pub struct Noted {
+pub struct EventLabels {
     /// The Event's reason.
     pub reason: &'static str,
 }
 
 /// Labels of a leader change.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-pub struct Election {
+pub struct ElectionLabels {
     /// A reason such as `LeadersElected`, `LeadersRestarted` or `PartitionsOffline`. `PossibleLoss` and
     /// `UncleanElection` may lose records.
     pub reason: &'static str,
@@ -53,7 +53,7 @@ pub struct Election {
 
 /// Labels of a cluster.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-pub struct Cluster {
+pub struct ClusterLabels {
     /// Namespace of the KafkaCluster.
     pub namespace: String,
     /// Name of the KafkaCluster, under the label of earlier releases. Many setups use this label for the
@@ -63,7 +63,7 @@ pub struct Cluster {
     pub kafka_cluster: String,
 }
 
-impl Cluster {
+impl ClusterLabels {
     fn named(namespace: &str, name: &str) -> Self {
         Self { namespace: namespace.to_owned(), cluster: name.to_owned(), kafka_cluster: name.to_owned() }
     }
@@ -72,28 +72,28 @@ impl Cluster {
 /// Per-cluster partition gauges, with the same values as the status.
 #[derive(Clone, Debug, Default)]
 struct Partitions {
-    all: Family<Cluster, Gauge>,
-    offline: Family<Cluster, Gauge>,
-    under_replicated: Family<Cluster, Gauge>,
-    held: Family<Cluster, Gauge>,
-    moving: Family<Cluster, Gauge>,
-    to_move: Family<Cluster, Gauge>,
-    bytes_to_move: Family<Cluster, Gauge>,
+    all: Family<ClusterLabels, Gauge>,
+    offline: Family<ClusterLabels, Gauge>,
+    under_replicated: Family<ClusterLabels, Gauge>,
+    held: Family<ClusterLabels, Gauge>,
+    moving: Family<ClusterLabels, Gauge>,
+    to_move: Family<ClusterLabels, Gauge>,
+    bytes_to_move: Family<ClusterLabels, Gauge>,
 }
 
 /// The operator's metrics. Clones share the same values.
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
-    reconciles: Family<Reconcile, Counter>,
+    reconciles: Family<ReconcileLabels, Counter>,
     reconcile_times: Family<[(&'static str, &'static str); 1], TimeHistogram>,
     /// Time from detecting the need for an election until the API server has stored the new leaders.
     pub election_time: TimeHistogram,
-    writes: Family<Write, Counter>,
-    watched: Family<Watched, Counter>,
-    notes: Family<Noted, Counter>,
+    writes: Family<WriteLabels, Counter>,
+    watched: Family<WatchLabels, Counter>,
+    notes: Family<EventLabels, Counter>,
     /// Elections of replicas that were not in sync.
     pub unclean_leader_elections: Counter,
-    elections: Family<Election, Counter>,
+    elections: Family<ElectionLabels, Counter>,
     partitions: Partitions,
     /// 1 while this replica is the leader.
     pub leader: Gauge,
@@ -101,38 +101,38 @@ pub struct Metrics {
 
 impl Metrics {
     /// Counts one reconcile of `controller`.
-    pub fn reconciled(&self, controller: &'static str, ok: bool, took: Duration) {
+    pub fn record_reconcile(&self, controller: &'static str, ok: bool, took: Duration) {
         self.reconcile_times.get_or_create(&[("controller", controller)]).observe(took);
         let result = if ok { "ok" } else { "error" };
-        self.reconciles.get_or_create(&Reconcile { controller, result }).inc();
+        self.reconciles.get_or_create(&ReconcileLabels { controller, result }).inc();
     }
 
     /// Counts one write to the API server.
-    pub fn wrote(&self, method: &str, resource: &str) {
-        let labels = Write { method: method.to_owned(), resource: resource.to_owned() };
+    pub fn record_write(&self, method: &str, resource: &str) {
+        let labels = WriteLabels { method: method.to_owned(), resource: resource.to_owned() };
         self.writes.get_or_create(&labels).inc();
     }
 
     /// Counts one watch event.
-    pub fn saw(&self, resource: &str) {
-        self.watched.get_or_create(&Watched { resource: resource.to_owned() }).inc();
+    pub fn record_watch_event(&self, resource: &str) {
+        self.watched.get_or_create(&WatchLabels { resource: resource.to_owned() }).inc();
     }
 
     /// Counts one Event about topics or partitions, such as an election, a restart or data loss.
-    pub fn noted(&self, reason: &'static str) {
-        self.notes.get_or_create(&Noted { reason }).inc();
+    pub fn record_event(&self, reason: &'static str) {
+        self.notes.get_or_create(&EventLabels { reason }).inc();
     }
 
     /// Counts partitions whose leader changed.
-    pub fn elected(&self, reason: &'static str, partitions: usize) {
+    pub fn record_elections(&self, reason: &'static str, partitions: usize) {
         let partitions = u64::try_from(partitions).unwrap_or(u64::MAX);
-        self.elections.get_or_create(&Election { reason }).inc_by(partitions);
+        self.elections.get_or_create(&ElectionLabels { reason }).inc_by(partitions);
     }
 
     /// Sets a cluster's total, offline and under-replicated partition counts. None removes all gauges of the
     /// cluster.
-    pub fn show_partitions(&self, namespace: &str, cluster: &str, counts: Option<[i32; 3]>) {
-        let labels = Cluster::named(namespace, cluster);
+    pub fn set_partition_counts(&self, namespace: &str, cluster: &str, counts: Option<[i32; 3]>) {
+        let labels = ClusterLabels::named(namespace, cluster);
         let Partitions { all, offline, under_replicated, held, moving, to_move, bytes_to_move } =
             &self.partitions;
         let Some(counts) = counts else {
@@ -147,14 +147,14 @@ impl Metrics {
     }
 
     /// Sets the number of partitions that are on hold after an etcd restore.
-    pub fn show_held(&self, namespace: &str, cluster: &str, held: i32) {
-        let labels = Cluster::named(namespace, cluster);
+    pub fn set_held_partitions(&self, namespace: &str, cluster: &str, held: i32) {
+        let labels = ClusterLabels::named(namespace, cluster);
         self.partitions.held.get_or_create(&labels).set(i64::from(held));
     }
 
     /// Sets the number of moving partitions, queued replicas, and bytes left to copy.
-    pub fn show_moves(&self, namespace: &str, cluster: &str, counts: [i64; 3]) {
-        let labels = Cluster::named(namespace, cluster);
+    pub fn set_reassignment_counts(&self, namespace: &str, cluster: &str, counts: [i64; 3]) {
+        let labels = ClusterLabels::named(namespace, cluster);
         let Partitions { moving, to_move, bytes_to_move, .. } = &self.partitions;
         for (family, count) in [moving, to_move, bytes_to_move].into_iter().zip(counts) {
             family.get_or_create(&labels).set(count);
@@ -205,7 +205,7 @@ impl Metrics {
             "1 if this operator replica is the leader, otherwise 0",
             self.leader.clone(),
         );
-        registry.register_collector(Box::new(Memory));
+        registry.register_collector(Box::new(MemoryCollector));
         let mut text = String::new();
         text::encode(&mut text, &registry)?;
         Ok(text)
@@ -214,9 +214,9 @@ impl Metrics {
 
 /// Collects the memory usage of this process at scrape time.
 #[derive(Debug)]
-struct Memory;
+struct MemoryCollector;
 
-impl Collector for Memory {
+impl Collector for MemoryCollector {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         let Some(bytes) = resident_bytes() else { return Ok(()) };
         let gauge = ConstGauge::new(bytes);
@@ -240,19 +240,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_counted_is_shown() {
+    fn recorded_values_are_encoded() {
         let metrics = Metrics::default();
-        metrics.reconciled("cluster", true, Duration::ZERO);
-        metrics.wrote("PATCH", "kafkatopics/status");
-        metrics.saw("kafkatopics");
-        metrics.noted("LeadersElected");
+        metrics.record_reconcile("cluster", true, Duration::ZERO);
+        metrics.record_write("PATCH", "kafkatopics/status");
+        metrics.record_watch_event("kafkatopics");
+        metrics.record_event("LeadersElected");
         metrics.leader.set(1);
-        metrics.elected("LeadersElected", 3);
-        metrics.show_partitions("default", "demo", Some([6, 1, 2]));
-        metrics.show_held("default", "demo", 4);
-        metrics.show_moves("default", "demo", [2, 5, 700]);
-        metrics.show_partitions("default", "gone", Some([1, 0, 0]));
-        metrics.show_partitions("default", "gone", None);
+        metrics.record_elections("LeadersElected", 3);
+        metrics.set_partition_counts("default", "demo", Some([6, 1, 2]));
+        metrics.set_held_partitions("default", "demo", 4);
+        metrics.set_reassignment_counts("default", "demo", [2, 5, 700]);
+        metrics.set_partition_counts("default", "gone", Some([1, 0, 0]));
+        metrics.set_partition_counts("default", "gone", None);
         let text = metrics.encode().unwrap();
         for line in [
             r#"milena_operator_reconciles_total{controller="cluster",result="ok"} 1"#,

@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use tracing::Instrument as _;
 
 use crate::api::owner;
-use crate::broker_client::Questions;
+use crate::broker_client::BrokerClient;
 use crate::clock::Clock;
 use crate::context::Context;
 use crate::error::Error;
@@ -32,7 +32,7 @@ use statuses::Statuses;
 
 /// Exponential back-off after a failure. It starts short, because clients may be blocked during a cutover or
 /// failback.
-const FAILED_MIRRORS_WAITS: ExponentialBuilder = ExponentialBuilder::new()
+const RECONCILE_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(20))
     .with_max_delay(Duration::from_secs(2))
     .without_max_times();
@@ -41,12 +41,12 @@ const FIRST_PLAN_WAIT: Duration = Duration::from_millis(50);
 
 /// Reconciles the mirrors of one cluster until the cluster is gone or the operator stops.
 pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
-    while context.working().await && context.knows_mirrors().await && !handle.is_closed() {
+    while context.wait_until_active().await && context.wait_for_mirror_cache().await && !handle.is_closed() {
         let mut task = Task {
             handle: &handle,
             context: &context,
             clock,
-            questions: Questions::new(context.identity.clone()),
+            broker_client: BrokerClient::new(context.identity.clone()),
             rounds: Mirrors::default(),
             records: Records::default(),
             sources: Sources::default(),
@@ -56,7 +56,7 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
         // Drop the task's state when leadership is lost, because it would be stale by the next term.
         tokio::select! {
             () = task.run() => return,
-            () = context.deposed() => {}
+            () = context.wait_until_standby() => {}
         }
     }
 }
@@ -65,7 +65,7 @@ struct Task<'a> {
     handle: &'a Handle,
     context: &'a Context,
     clock: Clock,
-    questions: Questions,
+    broker_client: BrokerClient,
     rounds: Mirrors,
     records: Records,
     sources: Sources,
@@ -76,18 +76,18 @@ struct Task<'a> {
 impl Task<'_> {
     /// Runs until the cluster is gone.
     async fn run(&mut self) {
-        let mut waits = FAILED_MIRRORS_WAITS.build();
+        let mut waits = RECONCILE_BACKOFF.build();
         while !self.handle.is_closed() {
             let changed = self.handle.wake_mirrors.notified();
             let span = reconciler::span("mirrors", &self.handle.name);
-            match self.look().instrument(span).await {
+            match self.reconcile().instrument(span).await {
                 Ok(next) => {
-                    waits = FAILED_MIRRORS_WAITS.build();
+                    waits = RECONCILE_BACKOFF.build();
                     drop(timeout(next, changed).await);
                 }
                 Err(error) => {
                     let (namespace, name) = &self.handle.name;
-                    if !error.is_harmless() {
+                    if !error.is_benign() {
                         tracing::warn!(namespace, name, %error, "failed to reconcile KafkaMirrors; retrying");
                     }
                     self.records.read_again();
@@ -98,7 +98,7 @@ impl Task<'_> {
     }
 
     /// Takes one step. Returns the delay until the next step if nothing changes.
-    async fn look(&mut self) -> Result<Duration, Error> {
+    async fn reconcile(&mut self) -> Result<Duration, Error> {
         let (cluster, objects) = {
             let state = self.handle.state();
             let is_leaving =
@@ -111,12 +111,16 @@ impl Task<'_> {
         };
         let Some(cluster) = cluster else {
             self.records = Records::default();
-            self.refuse(&objects, "the KafkaCluster is being deleted").await?;
+            self.report_rejection(&objects, "the KafkaCluster is being deleted").await?;
             return Ok(Duration::MAX);
         };
         match self.step(&cluster, &objects).await {
             Err(Error::Refused(why)) if !objects.is_empty() => {
-                self.refuse(&objects, &format!("the operator cannot read or write a Secret: {why}")).await?;
+                self.report_rejection(
+                    &objects,
+                    &format!("the operator cannot read or write a Secret: {why}"),
+                )
+                .await?;
                 Err(Error::Refused(why))
             }
             // Without mirrors, missing access to Secrets is not a problem.
@@ -129,7 +133,7 @@ impl Task<'_> {
         let begun = Instant::now();
         self.records.refresh(self.context, self.handle, cluster, !objects.is_empty()).await?;
         let records = self.records.current().clone();
-        self.show_records(&records);
+        self.apply_records(&records);
         if objects.is_empty() && records.is_empty() {
             return Ok(Duration::MAX);
         }
@@ -138,24 +142,24 @@ impl Task<'_> {
         let wanted = self.sources.resolve(self.context, &cluster.namespace, objects, is_calm).await?;
         // A cutover that is already decided needs no reports from brokers.
         if !records.values().any(|record| record.decided && record.plan.phase == Phase::Holding) {
-            self.ask_brokers().await;
+            self.collect_reports().await;
         }
         let now = self.now();
         let step = self.rounds.step(&self.handle.state().controller, &wanted, &records, &self.reports, now);
-        let MirrorStep { records, switches, statuses, notes, next_look, is_hurried } = step;
+        let MirrorStep { records, switches, statuses, notes, next_look: next_check, is_hurried } = step;
         self.records.write(self.context, cluster, &records, !switches.is_empty()).await?;
         self.handle.state().controller.permit_switches(switches);
-        self.show_records(&records);
-        statuses::tell(self.context, self.handle, notes);
+        self.apply_records(&records);
+        statuses::publish_events(self.context, self.handle, notes);
         if !is_hurried {
             self.statuses.write(self.context, self.handle, objects, statuses).await?;
         }
-        self.context.metrics.reconciled("mirrors", true, begun.elapsed());
-        Ok(next_look)
+        self.context.metrics.record_reconcile("mirrors", true, begun.elapsed());
+        Ok(next_check)
     }
 
     /// Reports in each mirror's status why its spec is not applied.
-    async fn refuse(&mut self, objects: &[Arc<KafkaMirror>], why: &str) -> Result<(), Error> {
+    async fn report_rejection(&mut self, objects: &[Arc<KafkaMirror>], why: &str) -> Result<(), Error> {
         let refused = |object: &Arc<KafkaMirror>| WantedMirror {
             object: Arc::clone(object),
             client: Err(why.to_owned()),
@@ -166,7 +170,7 @@ impl Task<'_> {
         self.statuses.write(self.context, self.handle, objects, statuses).await
     }
 
-    fn show_records(&self, records: &MirrorRecords) {
+    fn apply_records(&self, records: &MirrorRecords) {
         let mut guard = self.handle.state();
         let State { controller, mirrors, .. } = &mut *guard;
         controller.apply_mirrors(records, mirrors.keys().map(String::as_str));
@@ -175,16 +179,16 @@ impl Task<'_> {
         }
     }
 
-    async fn ask_brokers(&mut self) {
+    async fn collect_reports(&mut self) {
         let (mut processes, brokers) = {
             let state = self.handle.state();
-            (state.brokers.processes(), state.brokers.judge(self.clock.now()))
+            (state.brokers.processes(), state.brokers.evaluate(self.clock.now()))
         };
         let answers = |id: &i32| {
             brokers.get(id).is_some_and(|one| one.follows_mirrors && one.liveness != Liveness::Dead)
         };
         processes.retain(|id, _| answers(id));
-        self.reports = self.questions.mirror_reports(&processes).await;
+        self.reports = self.broker_client.mirror_reports(&processes).await;
     }
 
     fn owner(&self, state: &State) -> Option<Owner> {

@@ -32,42 +32,42 @@ use milena_crds::{KafkaCluster, KafkaTopic, KafkaUser, names};
 use tokio::time::sleep;
 use tracing::Instrument as _;
 
-use crate::api::within;
+use crate::api::with_timeout;
 use crate::context::Context;
-use crate::delegates::registry::{Books, Shelf};
+use crate::delegates::registry::{DelegateCache, KindCache};
 use crate::error::Error;
 use crate::reconciler;
 use crate::state::{Clusters, Handle};
 use crate::watch::ObjectName;
 use labels::LabelWatch;
-use plan::Scene;
-use policy::{Labelled, Namespaces, Permit, Policy};
-use secret::Handouts;
+use plan::PlanInputs;
+use policy::{NamespaceMetadata, Namespaces, Permit, Policy};
+use secret::UserSecrets;
 use write::{Outcome, Writer};
 
-pub use plan::Refusal;
+pub use plan::Rejection;
 pub use secret::COMPONENT as CONNECTION_COMPONENT;
 
 /// Minimum interval between reconciles. Each covers all originals of a cluster, so changes are batched.
-const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(100);
+const MIN_RECONCILE_INTERVAL: Duration = Duration::from_millis(100);
 /// Delay after a failure.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Interval between checks whether a Secret refresh or a retry of a rejected write is due.
-const IDLE: Duration = Duration::from_secs(5);
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Starts a task for each cluster that has originals or delegates.
 pub async fn run(clusters: Arc<Clusters>, context: Context) {
     let labels = Arc::new(LabelWatch::default());
     loop {
-        for books in clusters.delegates.opened().await {
+        for delegate_cache in clusters.delegates.opened().await {
             let task = Task {
-                handouts: Handouts::new(Arc::clone(&books)),
+                user_secrets: UserSecrets::new(Arc::clone(&delegate_cache)),
                 writer: Writer::default(),
                 passwords: None,
                 clusters: Arc::clone(&clusters),
                 context: context.clone(),
                 labels: Arc::clone(&labels),
-                books,
+                delegate_cache,
             };
             tokio::spawn(task.run());
         }
@@ -79,28 +79,32 @@ pub async fn run(clusters: Arc<Clusters>, context: Context) {
 ///
 /// # Errors
 /// Fails if the request to the API server fails.
-pub async fn refuse_namespace(
+pub async fn check_namespace(
     context: &Context,
     name: &ObjectName,
     cluster: Option<Arc<KafkaCluster>>,
     namespace: &str,
-) -> Result<Option<Refusal>, Error> {
+) -> Result<Option<Rejection>, Error> {
     let (policy, mut known) =
         (Policy::new(name.clone(), cluster, context.scope.clone()), Namespaces::default());
     if policy.has_selector() && namespace != name.0 {
-        match within(Api::<Namespace>::all(context.client.clone()).get_metadata(namespace)).await {
+        match with_timeout(Api::<Namespace>::all(context.client.clone()).get_metadata(namespace)).await {
             Ok(found) => {
-                let found =
-                    Labelled { labels: found.metadata.labels.unwrap_or_default(), ..Labelled::default() };
+                let found = NamespaceMetadata {
+                    labels: found.metadata.labels.unwrap_or_default(),
+                    ..NamespaceMetadata::default()
+                };
                 known.all.insert(namespace.to_owned(), Arc::new(found));
             }
-            Err(Error::Refused(_)) => known.are_hidden = true,
+            Err(Error::Refused(_)) => known.is_forbidden = true,
             Err(error) => return Err(error),
         }
     }
     match policy.permit(namespace, &known) {
         Permit::Allowed => Ok(None),
-        Permit::Denied(refusal) | Permit::NoCluster(refusal) | Permit::Unknown(refusal) => Ok(Some(refusal)),
+        Permit::Denied(rejection) | Permit::NoCluster(rejection) | Permit::Unknown(rejection) => {
+            Ok(Some(rejection))
+        }
         Permit::NoNamespace => Err(Error::NotFound),
     }
 }
@@ -109,9 +113,9 @@ pub async fn refuse_namespace(
 struct Task {
     clusters: Arc<Clusters>,
     context: Context,
-    books: Arc<Books>,
+    delegate_cache: Arc<DelegateCache>,
     labels: Arc<LabelWatch>,
-    handouts: Handouts,
+    user_secrets: UserSecrets,
     writer: Writer,
     /// The version of the credentials Secret, and the users in it whose passwords were set with Kafka's
     /// tools.
@@ -121,19 +125,21 @@ struct Task {
 impl Task {
     async fn run(mut self) {
         let mut namespaces = self.labels.subscribe();
-        while self.context.working().await && !self.clusters.delegates.close_if_empty(&self.books) {
+        while self.context.wait_until_active().await
+            && !self.clusters.delegates.close_if_empty(&self.delegate_cache)
+        {
             let knew_users = *self.context.users_synced.borrow();
-            let span = reconciler::span("namespaces", &self.books.cluster);
-            let is_done = self.round(knew_users).instrument(span).await;
-            sleep(MIN_ROUND_INTERVAL).await;
+            let span = reconciler::span("namespaces", &self.delegate_cache.cluster);
+            let is_done = self.reconcile(knew_users).instrument(span).await;
+            sleep(MIN_RECONCILE_INTERVAL).await;
             loop {
                 tokio::select! {
-                    () = self.books.wake.notified() => break,
+                    () = self.delegate_cache.wake.notified() => break,
                     Ok(()) = namespaces.changed() => break,
-                    true = self.context.knows_users(), if !knew_users => break,
-                    () = sleep(if is_done { IDLE } else { RETRY_DELAY }) => {}
+                    true = self.context.wait_for_user_cache(), if !knew_users => break,
+                    () = sleep(if is_done { IDLE_INTERVAL } else { RETRY_DELAY }) => {}
                 }
-                if !is_done || self.handouts.is_due() || self.writer.is_due() {
+                if !is_done || self.user_secrets.is_due() || self.writer.is_due() {
                     break;
                 }
             }
@@ -141,11 +147,11 @@ impl Task {
     }
 
     /// Reconciles once. Returns false if something must be retried.
-    async fn round(&mut self, knows_users: bool) -> bool {
-        let handle = self.clusters.find(&self.books.cluster);
+    async fn reconcile(&mut self, knows_users: bool) -> bool {
+        let handle = self.clusters.find(&self.delegate_cache.cluster);
         let cluster = handle.as_ref().and_then(|handle| handle.state().cluster.clone());
         let cluster = cluster.filter(|cluster| cluster.metadata.deletion_timestamp.is_none());
-        let policy = Policy::new(self.books.cluster.clone(), cluster, self.context.scope.clone());
+        let policy = Policy::new(self.delegate_cache.cluster.clone(), cluster, self.context.scope.clone());
         if policy.has_selector() {
             self.labels.start(&self.context);
         }
@@ -156,35 +162,36 @@ impl Task {
         let claims = |topic: &str| {
             handle.as_ref().map(|it| it.state().controller.claims_of(topic)).unwrap_or_default()
         };
-        let scene = Scene { policy: &policy, namespaces: &namespaces, now, claims: &claims };
-        let topics = self.books.shelf::<KafkaTopic>();
-        self.writer.end_waits();
+        let inputs = PlanInputs { policy: &policy, namespaces: &namespaces, now, claims: &claims };
+        let topics = self.delegate_cache.of_kind::<KafkaTopic>();
+        self.writer.expire_delays();
 
         // Handle users first. A topic name may only pass to another namespace after the previous namespace's
         // users have lost their ACLs.
         let mut outcome = Outcome::Done;
         if knows_users {
-            outcome = self.look_after_users(&scene, handle.as_deref(), &topics).await;
+            outcome = self.reconcile_users(&inputs, handle.as_deref(), &topics).await;
         }
         if outcome == Outcome::DelegateBehind {
             return false;
         }
         let use_of = |id| handle.as_ref().map_or(TopicIdUse::Unknown, |it| it.state().controller.use_of(id));
-        let jobs = topics::plan(&scene, &topics, &use_of);
-        let shell = write::Shell { context: &self.context, books: &self.books, scene: &scene };
-        outcome.max(self.writer.carry_out(&shell, &self.handouts, jobs).await) == Outcome::Done
+        let jobs = topics::plan(&inputs, &topics, &use_of);
+        let executor =
+            write::Executor { context: &self.context, delegate_cache: &self.delegate_cache, inputs: &inputs };
+        outcome.max(self.writer.execute(&executor, &self.user_secrets, jobs).await) == Outcome::Done
     }
 
-    async fn look_after_users(
+    async fn reconcile_users(
         &mut self,
-        scene: &Scene<'_>,
+        inputs: &PlanInputs<'_>,
         handle: Option<&Handle>,
-        topics: &Shelf<KafkaTopic>,
+        topics: &KindCache<KafkaTopic>,
     ) -> Outcome {
-        let shelf = self.books.shelf::<KafkaUser>();
-        let allowed = shelf.originals.keys().filter(|name| scene.permit(&name.0) == Permit::Allowed);
-        self.handouts.refresh(&self.context, allowed);
-        if shelf.is_empty() {
+        let cache = self.delegate_cache.of_kind::<KafkaUser>();
+        let allowed = cache.originals.keys().filter(|name| inputs.permit(&name.0) == Permit::Allowed);
+        self.user_secrets.refresh(&self.context, allowed);
+        if cache.is_empty() {
             return Outcome::Done;
         }
         let (all, secrets) = handle.map_or_else(Default::default, |handle| {
@@ -192,43 +199,45 @@ impl Task {
             let versions = state.secrets.iter().map(|(name, known)| (name.clone(), known.version.clone()));
             (state.users.values().cloned().collect::<Vec<_>>(), versions.collect::<BTreeMap<_, _>>())
         });
-        if scene.policy.cluster.is_some()
+        if inputs.policy.cluster.is_some()
             && let Err(error) = self.read_passwords(&secrets).await
         {
             tracing::warn!(%error, "failed to read the credentials Secret; retrying");
             return Outcome::DelegateBehind;
         }
         let none = HashSet::new();
-        let known = users::Known {
+        let known = users::UserInputs {
             topics,
             all: &all,
             passwords: self.passwords.as_ref().map_or(&none, |(_, users)| users),
             secrets: &secrets,
-            given: &self.handouts.given(),
+            given: &self.user_secrets.given(),
         };
-        let jobs = users::plan(scene, &shelf, &known);
-        let shell = write::Shell { context: &self.context, books: &self.books, scene };
-        self.writer.carry_out(&shell, &self.handouts, jobs).await
+        let jobs = users::plan(inputs, &cache, &known);
+        let executor =
+            write::Executor { context: &self.context, delegate_cache: &self.delegate_cache, inputs };
+        self.writer.execute(&executor, &self.user_secrets, jobs).await
     }
 
     /// Reads the users whose passwords were set with Kafka's tools. They have no KafkaUser, but their names
     /// are taken.
     async fn read_passwords(&mut self, versions: &BTreeMap<String, String>) -> Result<(), Error> {
-        let (namespace, cluster) = &self.books.cluster;
+        let (namespace, cluster) = &self.delegate_cache.cluster;
         let name = names::credentials_secret(cluster);
         let version = versions.get(&name).cloned();
         if self.passwords.as_ref().is_some_and(|(read, _)| *read == version) {
             return Ok(());
         }
         let api: Api<Secret> = Api::namespaced(self.context.client.clone(), namespace);
-        let entries = match within(api.get(&name)).await {
+        let entries = match with_timeout(api.get(&name)).await {
             Ok(secret) => secret.data.unwrap_or_default(),
             Err(Error::NotFound | Error::Refused(_)) => BTreeMap::new(),
             Err(error) => return Err(error),
         };
         let entries =
             entries.values().filter_map(|text| serde_json::from_slice::<UserCredentials>(&text.0).ok());
-        let users = entries.filter(|entry| entry.secret.is_none()).map(|entry| user_names::fold(&entry.user));
+        let users =
+            entries.filter(|entry| entry.secret.is_none()).map(|entry| user_names::normalize(&entry.user));
         self.passwords = Some((version, users.collect()));
         Ok(())
     }

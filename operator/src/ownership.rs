@@ -16,7 +16,7 @@ use milena_crds::{GROUP, KafkaCluster, names};
 use milena_internal::introduction::members;
 use serde_json::json;
 
-use crate::api::{MANAGER, within};
+use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
 
@@ -46,18 +46,22 @@ pub enum Claim {
 }
 
 /// Returns the relation of an object to an owner.
-pub fn judge(object: &ObjectMeta, owner: &Owner) -> Claim {
+pub fn classify(object: &ObjectMeta, owner: &Owner) -> Claim {
     let owners = || object.owner_references.iter().flatten();
     if owners().any(|one| one.uid == owner.reference.uid) {
         return Claim::Own;
     }
     let has_other_controller =
         owners().any(|one| one.controller == Some(true) && !has_same_name(one, &owner.reference));
-    if is_made_for(object, &owner.cluster) && !has_other_controller { Claim::Orphan } else { Claim::Foreign }
+    if is_created_for(object, &owner.cluster) && !has_other_controller {
+        Claim::Orphan
+    } else {
+        Claim::Foreign
+    }
 }
 
 /// Returns whether an object's labels say that the operator or a broker created it for this cluster.
-pub fn is_made_for(object: &ObjectMeta, cluster: &str) -> bool {
+pub fn is_created_for(object: &ObjectMeta, cluster: &str) -> bool {
     label(object, names::CLUSTER) == Some(cluster)
         && (label(object, names::MANAGED_BY) == Some(MANAGER) || label(object, names::BROKER).is_some())
         // Kubernetes copies the labels of a Service to its own EndpointSlices.
@@ -72,7 +76,7 @@ pub fn is_optional_part(plural: &str, object: &ObjectMeta) -> bool {
         return false;
     };
     let number = name.rsplit_once('-').and_then(|(_, number)| number.parse().ok());
-    is_made_for(object, cluster)
+    is_created_for(object, cluster)
         && match plural {
             "services" => {
                 name == names::zookeeper_service(cluster)
@@ -88,7 +92,7 @@ pub fn is_optional_part(plural: &str, object: &ObjectMeta) -> bool {
 }
 
 /// Returns whether the operator sets this kind of owner: one of Milena's kinds, or a backup Secret.
-pub fn is_given_by_operator(owner: &OwnerReference) -> bool {
+pub fn is_set_by_operator(owner: &OwnerReference) -> bool {
     owner.api_version.split_once('/').is_some_and(|(group, _)| group == GROUP)
         || owner.kind == "Secret" && owner.name.ends_with("-copies")
 }
@@ -120,8 +124,8 @@ pub async fn adopt(
     second: Option<&OwnerReference>,
 ) -> Result<ObjectMeta, Error> {
     let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), &owner.namespace, kind);
-    let present = within(api.get_metadata(name)).await?.metadata;
-    let claim = judge(&present, owner);
+    let present = with_timeout(api.get_metadata(name)).await?.metadata;
+    let claim = classify(&present, owner);
     let before = present.owner_references.as_deref().unwrap_or_default();
     let wanted: Vec<OwnerReference> = [&owner.reference].into_iter().chain(second).cloned().collect();
     let owners = with_owners(before, &wanted);
@@ -133,11 +137,14 @@ pub async fn adopt(
     let is_applied = present.annotations.as_ref().is_some_and(|all| all.contains_key(names::APPLIED));
     let managers = present.managed_fields.as_deref().filter(|_| is_adopted && is_applied);
     let managed_fields = managers.and_then(managed_fields::take_over);
-    let got = write(context, &api, &present, ObjectMeta { managed_fields, ..with(owners) }).await?;
+    let got =
+        write(context, &api, &present, ObjectMeta { managed_fields, ..metadata_with_owners(owners) }).await?;
     if let Some(cluster) = cluster {
         tracing::info!(namespace = owner.namespace, kind = kind.kind, name, "adopting an object");
         let note = format!("Adopted the {} {name}, which was restored or orphaned", kind.kind);
-        context.tell(&cluster, EventType::Normal, "Adopted", &format!("Adopt{}", kind.kind), note).await;
+        context
+            .publish_event(&cluster, EventType::Normal, "Adopted", &format!("Adopt{}", kind.kind), note)
+            .await;
     }
     Ok(got)
 }
@@ -151,9 +158,9 @@ pub async fn release(
     name: &str,
 ) -> Result<(), Error> {
     let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), namespace, kind);
-    let present = within(api.get_metadata(name)).await?.metadata;
+    let present = with_timeout(api.get_metadata(name)).await?.metadata;
     let (given, others): (Vec<_>, Vec<_>) =
-        present.owner_references.iter().flatten().cloned().partition(is_given_by_operator);
+        present.owner_references.iter().flatten().cloned().partition(is_set_by_operator);
     if !given.is_empty() {
         tracing::info!(
             namespace,
@@ -164,7 +171,7 @@ pub async fn release(
         // Without these annotations, Argo CD would prune an object that has no owner.
         let annotations =
             Some(names::NOT_FROM_GIT.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
-        write(context, &api, &present, ObjectMeta { annotations, ..with(others) }).await?;
+        write(context, &api, &present, ObjectMeta { annotations, ..metadata_with_owners(others) }).await?;
     }
     Ok(())
 }
@@ -173,14 +180,14 @@ pub async fn release(
 /// and the watches may deliver that before the deletion.
 async fn read_living_cluster(context: &Context, owner: &Owner) -> Result<ObjectReference, Error> {
     let api: Api<KafkaCluster> = Api::namespaced(context.client.clone(), &owner.namespace);
-    let found = within(api.get_opt(&owner.cluster)).await?;
+    let found = with_timeout(api.get_opt(&owner.cluster)).await?;
     let lives = |found: &KafkaCluster| {
         found.metadata.deletion_timestamp.is_none() && found.uid().as_ref() == Some(&owner.reference.uid)
     };
     found.filter(lives).map(|found| found.object_ref(&())).ok_or(Error::Conflict)
 }
 
-fn with(owners: Vec<OwnerReference>) -> ObjectMeta {
+fn metadata_with_owners(owners: Vec<OwnerReference>) -> ObjectMeta {
     ObjectMeta { owner_references: Some(owners), ..ObjectMeta::default() }
 }
 
@@ -195,5 +202,5 @@ async fn write(
     let change = ObjectMeta { resource_version: present.resource_version.clone(), ..change };
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
     let (name, patch) = (present.name.as_deref().unwrap_or_default(), json!({ "metadata": change }));
-    Ok(within(api.patch_metadata(name, &parameters, &Patch::Merge(patch))).await?.metadata)
+    Ok(with_timeout(api.patch_metadata(name, &parameters, &Patch::Merge(patch))).await?.metadata)
 }

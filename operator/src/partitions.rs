@@ -26,25 +26,25 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::Instrument as _;
 
-use crate::broker_client::Questions;
+use crate::broker_client::BrokerClient;
 use crate::clock::{Clock, checked_now};
 use crate::context::Context;
 use crate::error::Error;
-use crate::liveness::{Gone, Liveness};
+use crate::liveness::{ExitedProcess, Liveness};
 use crate::reconciler;
 use crate::state::{Handle, Versions, summarize};
 
 use events::Events;
 use statuses::Statuses;
-use summary::Told;
+use summary::PublishedSummary;
 
 /// Delay after a write conflict.
-const MOMENT: Duration = Duration::from_millis(20);
+const CONFLICT_RETRY_DELAY: Duration = Duration::from_millis(20);
 /// Delay after a failed write.
 const PARTITIONS_WRITE_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Back-off in a terminating namespace. Every deleted object there triggers a write, but nothing can be
 /// created.
-const TERMINATING_NAMESPACE_WAITS: ExponentialBuilder = ExponentialBuilder::new()
+const TERMINATING_NAMESPACE_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(250))
     .with_max_delay(Duration::from_secs(4))
     .without_max_times();
@@ -53,53 +53,53 @@ const SHORTEST_WAIT: Duration = Duration::from_millis(1);
 /// Maximum sleep before deadlines are checked again.
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
 /// Capacity of the channel for exited brokers.
-const LINE: usize = 1024;
+const EXIT_QUEUE_CAPACITY: usize = 1024;
 
 /// Reconciles one cluster's topics and partitions until the cluster is gone or the operator stops.
 pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
-    let (tell_gone, mut gone) = mpsc::channel(LINE);
+    let (exits, mut gone) = mpsc::channel(EXIT_QUEUE_CAPACITY);
     let (events, write_events) = Events::new(context.clone());
     let statuses = Arc::new(Statuses::default());
     // Both tasks are aborted when this task ends.
     let mut others = JoinSet::new();
     others.spawn(Arc::clone(&statuses).run(Arc::clone(&handle), context.clone()));
     others.spawn(write_events);
-    let questions = Questions::new(context.identity.clone());
+    let broker_client = BrokerClient::new(context.identity.clone());
     let mut task = Task {
-        liveness: Liveness::new(Arc::clone(&handle), context.clone(), clock, tell_gone),
+        liveness: Liveness::new(Arc::clone(&handle), context.clone(), clock, exits),
         handle,
         context,
         clock,
         statuses,
         events,
-        questions,
-        shown: Brokers::new(),
-        told: Told::default(),
-        terminating_waits: TERMINATING_NAMESPACE_WAITS.build(),
+        broker_client,
+        last_brokers: Brokers::new(),
+        summary: PublishedSummary::default(),
+        terminating_waits: TERMINATING_NAMESPACE_BACKOFF.build(),
     };
     loop {
         if task.context.may_write().is_err() {
             task.stand_by();
         }
-        if !task.context.working().await || task.handle.is_closed() {
+        if !task.context.wait_until_active().await || task.handle.is_closed() {
             let (namespace, name) = &task.handle.name;
-            task.context.metrics.show_partitions(namespace, name, None);
+            task.context.metrics.set_partition_counts(namespace, name, None);
             return;
         }
-        task.liveness.tell_key();
-        task.liveness.keep_members();
+        task.liveness.publish_operator_key();
+        task.liveness.update_members();
         if !task.liveness.confirm_expired_leases().await {
             sleep(PARTITIONS_WRITE_RETRY_DELAY).await;
             continue;
         }
         let span = reconciler::span("partitions", &task.handle.name);
-        let is_calm = task.round().instrument(span).await;
+        let is_idle = task.reconcile().instrument(span).await;
         // Do this after the plan, so that no election waits for a label or a node's zone.
         task.liveness.label_pods().await;
         task.liveness.write_zones().await;
         task.liveness.connect();
-        task.questions.ask(&task.handle);
-        if is_calm {
+        task.broker_client.send(&task.handle);
+        if is_idle {
             task.wait(&mut gone).await;
         }
     }
@@ -110,20 +110,20 @@ struct Task {
     context: Context,
     clock: Clock,
     liveness: Liveness,
-    questions: Questions,
+    broker_client: BrokerClient,
     statuses: Arc<Statuses>,
     events: Events,
     /// The brokers as they were last passed to the controller.
-    shown: Brokers,
+    last_brokers: Brokers,
     /// The summary that was last published to the cluster reconciler.
-    told: Told,
+    summary: PublishedSummary,
     /// Back-off state for a terminating namespace.
     terminating_waits: backon::ExponentialBackoff,
 }
 
 /// The state that a plan was based on: the KafkaCluster, if any, and the versions of the objects that it
 /// changes.
-struct Basis {
+struct PlanBasis {
     cluster: Option<Arc<KafkaCluster>>,
     versions: Versions,
 }
@@ -132,31 +132,32 @@ impl Task {
     /// Clears metrics and connections while another replica is the leader.
     fn stand_by(&mut self) {
         let (namespace, name) = &self.handle.name;
-        self.context.metrics.show_partitions(namespace, name, None);
+        self.context.metrics.set_partition_counts(namespace, name, None);
         self.handle.state().planned = false;
         self.liveness.disconnect();
     }
 
     /// Plans, writes, and feeds back the responses. Returns false if another reconcile is needed immediately.
-    async fn round(&mut self) -> bool {
+    async fn reconcile(&mut self) -> bool {
         let begun = std::time::Instant::now();
         let (processes, brokers) = {
             let state = self.handle.state();
-            (state.brokers.processes(), state.brokers.judge(self.clock.now()))
+            (state.brokers.processes(), state.brokers.evaluate(self.clock.now()))
         };
-        let confirmed = self.questions.confirm_live_brokers(processes, &self.shown, &brokers).await;
-        let Some((plan, Basis { cluster, versions })) = self.plan(confirmed) else { return true };
-        let is_calm = plan.chunks.is_empty() && plan.answers.is_empty();
+        let confirmed =
+            self.broker_client.confirm_live_brokers(processes, &self.last_brokers, &brokers).await;
+        let Some((plan, PlanBasis { cluster, versions })) = self.plan(confirmed) else { return true };
+        let is_idle = plan.chunks.is_empty() && plan.answers.is_empty();
         self.count(&plan);
         self.events.put(&self.handle, cluster.as_deref(), &plan);
         self.statuses.put(plan.topics);
         if !plan.wishes.is_empty() {
             let (context, handle) = (self.context.clone(), Arc::clone(&self.handle));
-            tokio::spawn(annotations::take_out_elections(context, handle, plan.wishes));
+            tokio::spawn(annotations::remove_election_requests(context, handle, plan.wishes));
         }
         let Some(cluster) = cluster else { return true };
         let (context, handle) = (&self.context, &self.handle);
-        let mut wait = self.take_out_answered(plan.answers).await;
+        let mut wait = self.remove_handled_requests(plan.answers).await;
         if let Some(declared) = plan.restored {
             wait = wait.max(self.end_restore(&cluster, &declared).await);
         }
@@ -164,7 +165,7 @@ impl Task {
         let (results, all_marked): (Vec<Result<(), Error>>, bool) =
             futures::join!(writes, self.liveness.mark_dead_brokers());
         let mut errors = results.into_iter().filter_map(Result::err).peekable();
-        context.metrics.reconciled("partitions", errors.peek().is_none(), begun.elapsed());
+        context.metrics.record_reconcile("partitions", errors.peek().is_none(), begun.elapsed());
         if !plan.elections.is_empty() && errors.peek().is_none() {
             context.metrics.election_time.observe(begun.elapsed());
         }
@@ -176,7 +177,7 @@ impl Task {
                     return true;
                 }
                 // The controller already has the object's current state.
-                error if error.is_harmless() => wait = wait.max(MOMENT),
+                error if error.is_benign() => wait = wait.max(CONFLICT_RETRY_DELAY),
                 error => {
                     wait = PARTITIONS_WRITE_RETRY_DELAY;
                     let (namespace, name) = &handle.name;
@@ -187,21 +188,23 @@ impl Task {
         if !all_marked {
             wait = wait.max(PARTITIONS_WRITE_RETRY_DELAY);
         }
-        if !is_calm {
-            self.terminating_waits = TERMINATING_NAMESPACE_WAITS.build();
+        if !is_idle {
+            self.terminating_waits = TERMINATING_NAMESPACE_BACKOFF.build();
         }
         sleep(wait).await;
-        is_calm && all_marked
+        is_idle && all_marked
     }
 
     /// Removes the annotations of handled requests. Returns the delay before a retry, or zero.
-    async fn take_out_answered(&self, answers: Vec<HandledAnnotation>) -> Duration {
+    async fn remove_handled_requests(&self, answers: Vec<HandledAnnotation>) -> Duration {
         let mut wait = Duration::ZERO;
-        for answer in answers {
-            if let Err(error) = annotations::take_out_answered(&self.context, &self.handle, &answer).await {
+        for response in answers {
+            if let Err(error) =
+                annotations::remove_handled_request(&self.context, &self.handle, &response).await
+            {
                 wait = PARTITIONS_WRITE_RETRY_DELAY;
-                if !error.is_harmless() {
-                    let topic = answer.topic;
+                if !error.is_benign() {
+                    let topic = response.topic;
                     tracing::warn!(topic, %error, "failed to remove a processed annotation; retrying");
                 }
             }
@@ -213,7 +216,7 @@ impl Task {
     async fn end_restore(&self, cluster: &KafkaCluster, declared: &str) -> Duration {
         let ended = annotations::end_restore(&self.context, &self.handle, cluster, declared).await;
         let Err(error) = ended else { return Duration::ZERO };
-        if !error.is_harmless() {
+        if !error.is_benign() {
             let (namespace, name) = &self.handle.name;
             tracing::warn!(namespace, name, %error, "failed to remove the annotation {}; retrying", names::RESTORED);
         }
@@ -224,7 +227,7 @@ impl Task {
 
     /// Returns the next plan and the state that it is based on, or None if the cluster is being deleted.
     /// `confirmed` has the log generation of each broker that has just confirmed that it is running.
-    fn plan(&mut self, confirmed: BTreeMap<i32, Generation>) -> Option<(Plan, Basis)> {
+    fn plan(&mut self, confirmed: BTreeMap<i32, Generation>) -> Option<(Plan, PlanBasis)> {
         let now = self.clock.now();
         let handle = Arc::clone(&self.handle);
         let mut guard = handle.state();
@@ -232,52 +235,52 @@ impl Task {
         if state.cluster.as_ref().is_some_and(|cluster| cluster.metadata.deletion_timestamp.is_some()) {
             return None;
         }
-        let brokers = state.brokers.judge(now);
-        for id in self.shown.keys().filter(|id| !brokers.contains_key(id)) {
+        let brokers = state.brokers.evaluate(now);
+        for id in self.last_brokers.keys().filter(|id| !brokers.contains_key(id)) {
             state.controller.apply_broker(*id, None);
         }
         for (id, broker) in &brokers {
             state.controller.apply_broker(*id, Some(broker.clone()));
         }
-        self.shown = brokers;
+        self.last_brokers = brokers;
         if !state.planned {
             let status = state.cluster.as_ref().and_then(|cluster| cluster.status.as_ref());
             let moved = status.map_or(0, |status| status.partitions_moved);
             state.controller.take_over(usize::try_from(moved).unwrap_or_default());
         }
         state.controller.confirm_alive(confirmed);
-        let (plan, versions) = state.plan(seconds());
+        let (plan, versions) = state.plan(now_in_seconds());
         let (summary, first) = (summarize(state), !std::mem::replace(&mut state.planned, true));
-        self.told.show(&self.context, &self.handle, summary, first, now);
-        Some((plan, Basis { cluster: state.cluster.clone(), versions }))
+        self.summary.publish(&self.context, &self.handle, summary, first, now);
+        Some((plan, PlanBasis { cluster: state.cluster.clone(), versions }))
     }
 
     fn count(&self, plan: &Plan) {
         for note in &plan.notes {
-            self.context.metrics.noted(note.reason);
+            self.context.metrics.record_event(note.reason);
         }
         self.context.metrics.unclean_leader_elections.inc_by(plan.unclean_elections);
         for (reason, partitions) in &plan.elections {
-            self.context.metrics.elected(reason, *partitions);
+            self.context.metrics.record_elections(reason, *partitions);
         }
     }
 
     /// Waits for a change, a broker exit or a deadline. Lease renewals only postpone the next expiry check.
-    async fn wait(&mut self, gone: &mut mpsc::Receiver<Gone>) {
+    async fn wait(&mut self, gone: &mut mpsc::Receiver<ExitedProcess>) {
         loop {
-            let (wait, is_due) = self.until_next_look();
+            let (wait, is_due) = self.until_next_check();
             tokio::select! {
                 () = self.handle.wake_partitions.notified() => return,
-                () = self.context.deposed() => return,
+                () = self.context.wait_until_standby() => return,
                 Some((broker, epoch)) = gone.recv() => {
                     let (namespace, name) = &self.handle.name;
                     tracing::info!(namespace, name, broker, epoch, "broker process exited: connection refused");
-                    self.handle.state().brokers.apply_end(broker, epoch, self.clock.now());
+                    self.handle.state().brokers.apply_exit(broker, epoch, self.clock.now());
                     return;
                 }
                 () = sleep(wait) => {
-                    let brokers = self.handle.state().brokers.judge(self.clock.now());
-                    if is_due || brokers != self.shown {
+                    let brokers = self.handle.state().brokers.evaluate(self.clock.now());
+                    if is_due || brokers != self.last_brokers {
                         return;
                     }
                 }
@@ -286,7 +289,7 @@ impl Task {
     }
 
     /// Returns the time until the next deadline, and whether a plan is then needed even if nothing changed.
-    fn until_next_look(&self) -> (Duration, bool) {
+    fn until_next_check(&self) -> (Duration, bool) {
         let now = self.clock.now();
         let state = self.handle.state();
         let until = |time: Instant| time.saturating_sub(now);
@@ -298,14 +301,14 @@ impl Task {
             state.controller.next_deadline().filter(|_| !is_deleted).map(|deadline| {
                 Duration::try_from(deadline.duration_since(checked_now())).unwrap_or_default()
             });
-        let due = deadline.into_iter().chain(self.told.next_look().map(until)).min();
+        let due = deadline.into_iter().chain(self.summary.next_check().map(until)).min();
         let wait = expiry.min(due.unwrap_or(LONGEST_WAIT)).clamp(SHORTEST_WAIT, LONGEST_WAIT);
         (wait, due.is_some_and(|due| due <= wait))
     }
 }
 
 /// Returns the wall-clock time in whole seconds, as the API server stores it.
-fn seconds() -> Timestamp {
+fn now_in_seconds() -> Timestamp {
     let now = checked_now();
     Timestamp::from_second(now.as_second()).unwrap_or(now)
 }

@@ -82,7 +82,7 @@ async fn reconcile<R: Reconciler>(object: Arc<R::Object>, runner: Arc<Runner<R>>
 
 fn error_policy<R: Reconciler>(object: Arc<R::Object>, error: &Error, runner: Arc<Runner<R>>) -> Action {
     let name = name_of(&*object);
-    if !error.is_harmless() {
+    if !error.is_benign() {
         span(R::NAME, &name).in_scope(|| tracing::warn!(%error, "reconcile failed; retrying"));
     }
     runner.idle().get_mut(&name).map_or_else(Action::await_change, |entry| entry.action(Requeue::Backoff))
@@ -164,7 +164,7 @@ mod tests {
             let generation = object.metadata.generation.unwrap();
             self.events.send(format!("attempt {} at generation {generation}", self.attempts)).unwrap();
             if self.attempts == 1 {
-                Err(Error::Silent)
+                Err(Error::Timeout)
             } else {
                 Ok(Requeue::After(Duration::from_secs(3600)))
             }

@@ -10,13 +10,13 @@ use milena_kubeclient::Annotation;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use crate::api::{MANAGER, within};
+use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
 use crate::watch::trim;
 
 /// A request that was handled, fully or in part.
-pub struct Done<'a> {
+pub struct HandledRequest<'a> {
     /// Namespace of the object.
     pub namespace: &'a str,
     /// Name of the object.
@@ -38,12 +38,12 @@ pub struct Done<'a> {
 ///
 /// # Errors
 /// [`Error::Conflict`] if the annotation has changed in the meantime.
-pub async fn finish<K>(context: &Context, done: &Done<'_>) -> Result<K, Error>
+pub async fn finish<K>(context: &Context, done: &HandledRequest<'_>) -> Result<K, Error>
 where
     K: Remembers + Clone + DeserializeOwned + Debug,
 {
     let api: Api<K> = Api::namespaced(context.client.clone(), done.namespace);
-    let found = within(api.get(done.name)).await?;
+    let found = with_timeout(api.get(done.name)).await?;
     if found.uid().as_deref() != done.uid {
         return Err(Error::Conflict);
     }
@@ -61,8 +61,8 @@ where
     if carried_out != before {
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
         let body = json!({ "metadata": { "uid": done.uid }, "status": { "carriedOut": carried_out } });
-        within(api.patch_status(done.name, &parameters, &Patch::Merge(body))).await?;
+        with_timeout(api.patch_status(done.name, &parameters, &Patch::Merge(body))).await?;
     }
     let annotation = Annotation { object: done.name, uid: done.uid, name: done.annotation, value: &value };
-    Ok(trim(within(annotation.replace(&api, MANAGER, done.left)).await?).with_open_requests())
+    Ok(trim(with_timeout(annotation.replace(&api, MANAGER, done.left)).await?).with_open_requests())
 }

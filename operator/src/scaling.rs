@@ -44,12 +44,12 @@ const NO_PATHS: &[u8] = br#"{"swagger":"2.0","info":{"title":"Milena","version":
 
 /// An error response. The message appears in the autoscaler's conditions and Events.
 #[derive(Debug, PartialEq, Eq)]
-struct Refusal {
+struct ErrorResponse {
     status: StatusCode,
     message: String,
 }
 
-impl Refusal {
+impl ErrorResponse {
     fn new(status: StatusCode, message: impl Into<String>) -> Self {
         Self { status, message: message.into() }
     }
@@ -97,7 +97,7 @@ pub async fn serve(
         }
     })
     .await?;
-    tokio::spawn(credentials::keep(context.clone(), SocketAddr::new(pod_ip, bound.port()), sender));
+    tokio::spawn(credentials::keep_refreshed(context.clone(), SocketAddr::new(pod_ip, bound.port()), sender));
     Ok(())
 }
 
@@ -105,10 +105,10 @@ impl Server {
     async fn serve_connection(&self, stream: TcpStream) -> io::Result<()> {
         let acceptor = TlsAcceptor::from(Arc::clone(&self.credentials()?.server));
         let stream = timeout(http::HEAD_TIMEOUT, acceptor.accept(stream)).await??;
-        let shown = &stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+        let peer_certificates = &stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
         let service = service_fn(|request: Request<Incoming>| async move {
-            let answer = self.answer(&request.into_parts().0, shown).await;
-            Ok::<_, Infallible>(answer.unwrap_or_else(Refusal::into_response))
+            let response = self.handle(&request.into_parts().0, peer_certificates).await;
+            Ok::<_, Infallible>(response.unwrap_or_else(ErrorResponse::into_response))
         });
         http::connection().serve_connection(TokioIo::new(stream), service).await.map_err(io::Error::other)
     }
@@ -117,16 +117,16 @@ impl Server {
         self.credentials.borrow().clone().ok_or_else(|| io::Error::other("there is no certificate yet"))
     }
 
-    async fn answer(
+    async fn handle(
         &self,
         request: &Parts,
-        shown: &[CertificateDer<'static>],
-    ) -> Result<Response<Full<Bytes>>, Refusal> {
+        peer_certificates: &[CertificateDer<'static>],
+    ) -> Result<Response<Full<Bytes>>, ErrorResponse> {
         // Authenticate every request, because a connection can outlive the trust in its certificate.
-        let credentials = self.credentials().map_err(Refusal::unavailable)?;
-        let caller = callers::identify(&credentials, shown, &request.headers, unix_time())?;
+        let credentials = self.credentials().map_err(ErrorResponse::unavailable)?;
+        let caller = callers::identify(&credentials, peer_certificates, &request.headers, unix_time())?;
         if request.method != Method::GET {
-            return Err(Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "only GET is supported"));
+            return Err(ErrorResponse::new(StatusCode::METHOD_NOT_ALLOWED, "only GET is supported"));
         }
         let (namespace, metric) = match Route::of(request.uri.path())? {
             // Discovery needs no authorization, as for Kubernetes' own APIs.
@@ -144,9 +144,9 @@ impl Server {
             return Ok(respond(StatusCode::OK, values(metric, &query, &value).to_string().into()));
         }
         if caller == Caller::Replica {
-            return Err(Refusal::unavailable("another replica of the operator is taking over"));
+            return Err(ErrorResponse::unavailable("another replica of the operator is taking over"));
         }
-        let (status, body) = relay::ask_working_replica(&self.context, &credentials, &request.uri).await?;
+        let (status, body) = relay::relay_to_leader(&self.context, &credentials, &request.uri).await?;
         Ok(respond(status, body))
     }
 }

@@ -19,29 +19,29 @@ use milena_crds::namespaces::{self, NamespaceRights};
 use milena_crds::schema::Compatibility;
 use milena_crds::{KafkaCluster, KafkaSchema, names};
 
-use crate::broker_client::Questions;
+use crate::broker_client::BrokerClient;
 use crate::brokers::Process;
 use crate::cache::{Cache, ClusterKey};
 use crate::clock::Clock;
 use crate::context::Context;
 use crate::error::Error;
-use crate::leader::Namespaces;
-use crate::namespaces::refuse_namespace;
+use crate::leader::NamespaceClaims;
+use crate::namespaces::check_namespace;
 use crate::reconciler::{self, Reconciler, Requeue};
 use crate::state::{Clusters, Handle};
 use crate::watch::{ObjectName, name_of};
 
 /// Interval for checking a registered schema again, in case its subject was deleted.
-const REGISTERED_LOOK: Duration = Duration::from_secs(300);
+const REGISTERED_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 /// Interval for retrying a rejected schema, in case the subject or its compatibility level changed.
-const REFUSED_LOOK: Duration = Duration::from_secs(15);
+const REJECTED_RETRY_INTERVAL: Duration = Duration::from_secs(15);
 /// How long the result of a namespace check is cached.
-const LABELS_LOOK: Duration = Duration::from_secs(10);
+const NAMESPACE_CHECK_TTL: Duration = Duration::from_secs(10);
 /// Delay if the registry could not be asked or did not respond.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Starts the controller. Without the CRD or the RBAC permissions, the rest of the operator keeps working.
-pub fn start(context: &Context, clusters: &Arc<Clusters>, claimed: &Namespaces, clock: Clock) {
+pub fn start(context: &Context, clusters: &Arc<Clusters>, claimed: &NamespaceClaims, clock: Clock) {
     let (schemas, keys) = (Cache::<KafkaSchema>::watch(context), Arc::new(Cache::<ClusterKey>::default()));
     tokio::spawn(enqueue_clusters(Arc::clone(&schemas), Arc::clone(&keys)));
     let (context, clusters, claimed) = (context.clone(), Arc::clone(clusters), claimed.clone());
@@ -54,7 +54,7 @@ pub fn start(context: &Context, clusters: &Arc<Clusters>, claimed: &Namespaces, 
         context: context.clone(),
         handle: Weak::new(),
         clock,
-        looks: HashMap::new(),
+        checks: HashMap::new(),
         permits: HashMap::new(),
     });
 }
@@ -79,7 +79,7 @@ fn cluster_of(schema: &KafkaSchema) -> (&str, &str) {
 }
 
 /// The next scheduled check of an unchanged schema.
-struct Look {
+struct ScheduledCheck {
     /// The UID and generation of the schema and of its cluster at the last check.
     basis: [Generation; 2],
     due: Instant,
@@ -100,14 +100,14 @@ struct SchemasReconciler {
     cluster: ObjectName,
     schemas: Arc<Cache<KafkaSchema>>,
     clusters: Arc<Clusters>,
-    claimed: Namespaces,
+    claimed: NamespaceClaims,
     /// A context that allows writes while this replica is the leader.
     operator: Context,
     /// A context that also requires this operator to have claimed the namespace of the cluster in `handle`.
     context: Context,
     handle: Weak<Handle>,
     clock: Clock,
-    looks: HashMap<ObjectName, Look>,
+    checks: HashMap<ObjectName, ScheduledCheck>,
     /// Cached results by namespace.
     permits: HashMap<String, Permit>,
 }
@@ -119,7 +119,7 @@ impl Reconciler for SchemasReconciler {
         ExponentialBuilder::new().with_min_delay(RETRY_DELAY).with_max_delay(RETRY_DELAY).without_max_times();
 
     async fn wait_until_active(&mut self) -> bool {
-        self.operator.working().await
+        self.operator.wait_until_active().await
     }
 
     /// Registers the schemas that are due. If none is, it sends no request.
@@ -130,21 +130,21 @@ impl Reconciler for SchemasReconciler {
         let cluster = cluster.filter(|cluster| cluster.metadata.deletion_timestamp.is_none());
         let of_cluster = cluster.as_ref().map_or((None, None), |one| (one.uid(), one.metadata.generation));
         let basis = |one: &KafkaSchema| [(one.uid(), one.metadata.generation), of_cluster.clone()];
-        let is_due = |looks: &HashMap<ObjectName, Look>, one: &KafkaSchema| {
+        let is_due = |checks: &HashMap<ObjectName, ScheduledCheck>, one: &KafkaSchema| {
             let is_paused = one.annotations().get(names::PAUSED).is_some_and(|value| value == "true");
-            let look = looks.get(&name_of(one));
-            !is_paused && look.is_none_or(|look| look.basis != basis(one) || look.due <= Instant::now())
+            let check = checks.get(&name_of(one));
+            !is_paused && check.is_none_or(|check| check.basis != basis(one) || check.due <= Instant::now())
         };
         let objects = self.objects();
-        self.looks.retain(|name, _| objects.contains_key(name));
-        if !objects.values().any(|one| is_due(&self.looks, one)) {
+        self.checks.retain(|name, _| objects.contains_key(name));
+        if !objects.values().any(|one| is_due(&self.checks, one)) {
             return Ok(Requeue::After(RETRY_DELAY));
         }
         let (begun, all) = (Instant::now(), objects.values().map(Arc::as_ref).collect::<Vec<_>>());
         self.refresh_permits(&all, cluster.as_ref(), &of_cluster).await?;
-        let mut refusals = self.find_refusals(&all, handle.as_deref(), cluster.as_deref());
+        let mut refusals = self.find_rejections(&all, handle.as_deref(), cluster.as_deref());
         for object in sort_by_references(all.clone()) {
-            if !is_due(&self.looks, object) {
+            if !is_due(&self.checks, object) {
                 continue;
             }
             self.context.may_write()?;
@@ -160,7 +160,7 @@ impl Reconciler for SchemasReconciler {
                 let users =
                     all.iter().filter(|one| one.spec.references.iter().any(|it| it.subject == subject));
                 for user in users {
-                    self.looks.remove(&name_of(*user));
+                    self.checks.remove(&name_of(*user));
                 }
             }
             match self.report(object, &outcome, registration.compatibility()).await {
@@ -176,13 +176,14 @@ impl Reconciler for SchemasReconciler {
                 Err(error) => return Err(error),
             }
             let wait = match outcome {
-                Outcome::Registered { .. } => REGISTERED_LOOK,
-                Outcome::Refused { .. } if is_asked => REFUSED_LOOK,
+                Outcome::Registered { .. } => REGISTERED_CHECK_INTERVAL,
+                Outcome::Refused { .. } if is_asked => REJECTED_RETRY_INTERVAL,
                 _ => RETRY_DELAY,
             };
-            self.looks.insert(name_of(object), Look { basis: basis(object), due: Instant::now() + wait });
+            self.checks
+                .insert(name_of(object), ScheduledCheck { basis: basis(object), due: Instant::now() + wait });
         }
-        self.context.metrics.reconciled("schemas", true, begun.elapsed());
+        self.context.metrics.record_reconcile("schemas", true, begun.elapsed());
         Ok(Requeue::After(RETRY_DELAY))
     }
 }
@@ -208,9 +209,10 @@ impl SchemasReconciler {
             let namespace = schema.metadata.namespace.as_deref().unwrap_or_default();
             if !self.permits.contains_key(namespace) {
                 let refusal =
-                    refuse_namespace(&self.context, &self.cluster, cluster.cloned(), namespace).await?;
+                    check_namespace(&self.context, &self.cluster, cluster.cloned(), namespace).await?;
                 let refusal = refusal.map(|it| Outcome::refused(it.reason, it.message));
-                let permit = Permit { of_cluster: of_cluster.clone(), until: now + LABELS_LOOK, refusal };
+                let permit =
+                    Permit { of_cluster: of_cluster.clone(), until: now + NAMESPACE_CHECK_TTL, refusal };
                 self.permits.insert(namespace.to_owned(), permit);
             }
         }
@@ -231,7 +233,7 @@ impl SchemasReconciler {
 
     /// Returns the schemas that must not be registered, with the reasons. If several have the same subject,
     /// the oldest wins.
-    fn find_refusals(
+    fn find_rejections(
         &self,
         objects: &[&KafkaSchema],
         handle: Option<&Handle>,
@@ -275,20 +277,22 @@ impl SchemasReconciler {
         }
         let offered: Vec<_> =
             objects.iter().copied().filter(|one| !refusals.contains_key(&name_of(*one))).collect();
-        refusals.extend(cycles::refuse(&offered).into_iter().map(|(one, refusal)| (name_of(one), refusal)));
+        refusals.extend(
+            cycles::reject_cycles(&offered).into_iter().map(|(one, refusal)| (name_of(one), refusal)),
+        );
         refusals
     }
 
     /// Returns the brokers that can handle registry requests, or an error if all brokers are too old.
     fn find_brokers(&self, handle: &Handle) -> Result<Vec<(i32, Process)>, Outcome> {
         let state = handle.state();
-        let (processes, brokers) = (state.brokers.processes(), state.brokers.judge(self.clock.now()));
-        if !processes.is_empty() && !processes.values().any(|process| process.answers_schemas) {
+        let (processes, brokers) = (state.brokers.processes(), state.brokers.evaluate(self.clock.now()));
+        if !processes.is_empty() && !processes.values().any(|process| process.serves_schemas) {
             let message = "the brokers run a version of Milena that has no schema registry: upgrade them";
             return Err(Outcome::refused("BrokersTooOld", message.to_owned()));
         }
         let lives = |id: &i32| brokers.get(id).is_some_and(|broker| broker.liveness != Liveness::Dead);
-        Ok(processes.into_iter().filter(|(id, process)| process.answers_schemas && lives(id)).collect())
+        Ok(processes.into_iter().filter(|(id, process)| process.serves_schemas && lives(id)).collect())
     }
 
     /// Runs a registration to completion. If a broker does not respond, tries the next broker.
@@ -297,12 +301,14 @@ impl SchemasReconciler {
         registration: &mut Registration<'_>,
         mut brokers: Vec<(i32, Process)>,
     ) -> Outcome {
-        let questions = Questions::new(self.context.identity.clone());
+        let broker_client = BrokerClient::new(self.context.identity.clone());
         let mut last =
             Outcome::Unanswered("no broker responded: see the KafkaCluster's conditions".to_owned());
         while let Some((id, process)) = brokers.last() {
-            if let Some(answer) = questions.ask_registry(*id, process, &registration.question()).await {
-                match registration.on_answer(&answer) {
+            if let Some(response) =
+                broker_client.send_to_registry(*id, process, &registration.question()).await
+            {
+                match registration.on_answer(&response) {
                     None => continue,
                     Some(unanswered @ Outcome::Unanswered(_)) => last = unanswered,
                     Some(outcome) => return outcome,
@@ -334,7 +340,7 @@ impl SchemasReconciler {
         // Events with the same reason and action are merged into a series that keeps the first message.
         let action = format!("Register-{}", object.metadata.generation.unwrap_or_default());
         let message = wanted.conditions.into_iter().map(|condition| condition.message).collect();
-        self.context.tell(&object.object_ref(&()), type_, reason, &action, message).await;
+        self.context.publish_event(&object.object_ref(&()), type_, reason, &action, message).await;
         Ok(())
     }
 }

@@ -12,10 +12,10 @@ use kube::{Api, ResourceExt as _};
 use milena_crds::names;
 use serde_json::Value;
 
-use crate::api::{MANAGER, within};
+use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
-use crate::ownership::{Claim, Owner, judge, with_owners};
+use crate::ownership::{Claim, Owner, classify, with_owners};
 
 /// The purpose of a Secret that the operator created, stored in its component label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,14 +46,14 @@ impl Component {
 
     /// Returns whether the Secret lives as long as the volumes. [`crate::cluster_identity`] sets the owners
     /// of such Secrets.
-    pub fn is_lasting(self) -> bool {
+    pub fn lives_with_volumes(self) -> bool {
         matches!(self, Self::Authority | Self::Credentials)
     }
 }
 
 /// The cached metadata of a Secret that the operator created.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Known {
+pub struct SecretMetadata {
     /// UID of the Secret.
     pub uid: String,
     /// The Secret's resourceVersion.
@@ -66,7 +66,7 @@ pub struct Known {
     pub certificate: Option<String>,
 }
 
-impl Known {
+impl SecretMetadata {
     /// Returns whether the Secret has changed since this resourceVersion.
     pub fn is_newer_than(&self, version: &str) -> bool {
         self.version.parse::<u64>().ok() > version.parse().ok()
@@ -88,7 +88,7 @@ impl Known {
 }
 
 /// The desired state of a Secret.
-pub struct Wanted<'a> {
+pub struct DesiredSecret<'a> {
     /// Name of the Secret.
     pub name: &'a str,
     /// Purpose of the Secret.
@@ -104,15 +104,15 @@ impl Owner {
     /// like the CA Secret cannot adopt it.
     pub fn claim(&self, secret: &Secret, component: Component) -> Claim {
         let is_component = secret.labels().get(names::COMPONENT).is_some_and(|one| one == component.name());
-        match judge(&secret.metadata, self) {
+        match classify(&secret.metadata, self) {
             Claim::Orphan if !is_component => Claim::Foreign,
             claim => claim,
         }
     }
 
     /// Builds a Secret for this owner, to replace a Secret with the owners `present`.
-    fn secret(&self, wanted: Wanted<'_>, present: &[OwnerReference]) -> Secret {
-        let own = (!wanted.component.is_lasting()).then(|| self.reference.clone());
+    fn secret(&self, wanted: DesiredSecret<'_>, present: &[OwnerReference]) -> Secret {
+        let own = (!wanted.component.lives_with_volumes()).then(|| self.reference.clone());
         let labels = [
             (names::CLUSTER, self.cluster.as_str()),
             (names::COMPONENT, wanted.component.name()),
@@ -160,7 +160,7 @@ impl<'a> Secrets<'a> {
 
     /// Reads a Secret from the API server.
     pub async fn get(&self, name: &str) -> Result<Option<Secret>, Error> {
-        within(self.api.get_opt(name)).await
+        with_timeout(self.api.get_opt(name)).await
     }
 
     /// Creates a Secret, or replaces the content of the Secret that was `found`. Returns [`Error::Conflict`]
@@ -169,13 +169,13 @@ impl<'a> Secrets<'a> {
         &self,
         found: Option<&Secret>,
         owner: &Owner,
-        wanted: Wanted<'_>,
+        wanted: DesiredSecret<'_>,
     ) -> Result<Secret, Error> {
         self.context.may_write()?;
         let parameters = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
         let component = wanted.component;
         let mut secret = owner.secret(wanted, found.map(Secret::owner_references).unwrap_or_default());
-        let Some(found) = found else { return within(self.api.create(&parameters, &secret)).await };
+        let Some(found) = found else { return with_timeout(self.api.create(&parameters, &secret)).await };
         let name = found.name_any();
         if owner.claim(found, component) == Claim::Foreign {
             let message =
@@ -183,7 +183,7 @@ impl<'a> Secrets<'a> {
             return Err(Error::Refused(message));
         }
         secret.metadata.resource_version = found.resource_version();
-        within(self.api.replace(&name, &parameters, &secret)).await
+        with_timeout(self.api.replace(&name, &parameters, &secret)).await
     }
 
     /// Sets the owner of a Secret without changing its content.
@@ -193,14 +193,18 @@ impl<'a> Secrets<'a> {
         let mut secret = found.clone();
         *secret.owner_references_mut() =
             with_owners(found.owner_references(), std::slice::from_ref(&owner.reference));
-        within(self.api.replace(&found.name_any(), &parameters, &secret)).await
+        with_timeout(self.api.replace(&found.name_any(), &parameters, &secret)).await
     }
 
     /// Creates the empty credentials Secret, to which brokers and the operator add one entry per user.
     pub async fn create_credentials(&self, cluster: &Owner) -> Result<(), Error> {
         let name = names::credentials_secret(&cluster.cluster);
-        let wanted =
-            Wanted { name: &name, component: Component::Credentials, data: Vec::new(), certificate: None };
+        let wanted = DesiredSecret {
+            name: &name,
+            component: Component::Credentials,
+            data: Vec::new(),
+            certificate: None,
+        };
         match self.put(None, cluster, wanted).await {
             Ok(_) | Err(Error::Conflict) => Ok(()),
             Err(error) => Err(error),
@@ -212,7 +216,7 @@ impl<'a> Secrets<'a> {
         self.context.may_write()?;
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
         // Only request the metadata, because the content can be a megabyte.
-        let got = within(self.api.patch_metadata(name, &parameters, &Patch::Merge(change))).await?;
+        let got = with_timeout(self.api.patch_metadata(name, &parameters, &Patch::Merge(change))).await?;
         Ok(got.resource_version().unwrap_or_default())
     }
 
@@ -220,7 +224,7 @@ impl<'a> Secrets<'a> {
     pub async fn delete(&self, name: &str, uid: Option<String>) -> Result<(), Error> {
         self.context.may_write()?;
         let parameters = DeleteParams::default().preconditions(Preconditions { uid, resource_version: None });
-        match within(self.api.delete(name, &parameters)).await {
+        match with_timeout(self.api.delete(name, &parameters)).await {
             Ok(_) | Err(Error::NotFound) => Ok(()),
             Err(error) => Err(error),
         }

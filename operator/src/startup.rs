@@ -21,8 +21,8 @@ use crate::backup;
 use crate::clock::Clock;
 use crate::cluster;
 use crate::context::Context;
-use crate::crds::{Definition, KINDS, MIRRORS};
-use crate::leader::Namespaces;
+use crate::crds::{CrdTracker, KINDS, MIRRORS};
+use crate::leader::NamespaceClaims;
 use crate::mirrors;
 use crate::partitions;
 use crate::secrets::{Component, rbac};
@@ -40,7 +40,7 @@ pub fn start(
     mirrors_synced: Sender<bool>,
     ended: &Sender<bool>,
 ) -> Arc<Clusters> {
-    let (claimed, clock) = (Namespaces::claim(context), Clock::start());
+    let (claimed, clock) = (NamespaceClaims::claim(context), Clock::start());
     let (namespaces, new_namespaces) = mpsc::unbounded_channel();
     let listed = Sender::new(BTreeSet::new());
     let (for_clusters, nodes) = (claimed.clone(), cluster::watch_nodes(context.client.clone()));
@@ -51,19 +51,19 @@ pub fn start(
         tokio::spawn(cluster::run(Arc::clone(&handle), begin.clone()));
         tokio::spawn(backup::run(Arc::clone(&handle), begin.clone()));
         tokio::spawn(anti_affinity::run(Arc::clone(&handle), begin.clone()));
-        tokio::spawn(cluster::tell_node_ranges(Arc::clone(&handle), begin.clone(), nodes.clone()));
+        tokio::spawn(cluster::publish_node_ranges(Arc::clone(&handle), begin.clone(), nodes.clone()));
         tokio::spawn(mirrors::run(Arc::clone(&handle), begin.clone(), clock));
         tokio::spawn(partitions::run(handle, begin.clone(), clock));
     }));
     users::start(&clusters, &claimed, listed.subscribe());
     tokio::spawn(watch_secrets(context.clone(), Arc::clone(&clusters), new_namespaces, listed));
     tokio::spawn(crate::namespaces::run(Arc::clone(&clusters), context.clone()));
-    tokio::spawn(cluster::sweep(context.clone()));
-    start_late_ones(context, &clusters, users_synced, ended);
+    tokio::spawn(cluster::revoke_orphaned_bindings(context.clone()));
+    start_optional_watches(context, &clusters, users_synced, ended);
     start_mirrors(context, &clusters, mirrors_synced, ended);
     crate::connect::start(context, &clusters, &claimed);
     crate::schemas::start(context, &clusters, &claimed, clock);
-    let starter = Starter { context, lists: Arc::new(Lists::new(synced)), may_be_refused: false, ended };
+    let starter = Starter { context, lists: Arc::new(PendingLists::new(synced)), is_optional: false, ended };
     let (scope, client) = (&context.scope, &context.client);
 
     let into = Arc::clone(&clusters);
@@ -101,15 +101,20 @@ pub fn start(
 
 /// Starts the watches that the first release did not have. The operator keeps working if its RBAC roles or
 /// CRDs are too old for them.
-fn start_late_ones(context: &Context, clusters: &Arc<Clusters>, synced: Sender<bool>, ended: &Sender<bool>) {
-    let starter = Starter { context, lists: Arc::new(Lists::new(synced)), may_be_refused: true, ended };
+fn start_optional_watches(
+    context: &Context,
+    clusters: &Arc<Clusters>,
+    synced: Sender<bool>,
+    ended: &Sender<bool>,
+) {
+    let starter = Starter { context, lists: Arc::new(PendingLists::new(synced)), is_optional: true, ended };
     let (scope, client) = (&context.scope, &context.client);
     let into = Arc::clone(clusters);
     let of_user: fn(&KafkaUser) -> Option<String> = |user| Some(user.cluster_name().to_owned());
     starter
         .add(scope.apis(client), "kafkausers", &Config::default(), of_user, move |change| into.user(change));
     let managed = Config::default().labels(&format!("{}={MANAGER}", names::MANAGED_BY));
-    for kind in cluster::outside_kinds() {
+    for kind in cluster::external_kinds() {
         let (into, plural) = (Arc::clone(clusters), kind.plural.clone());
         starter.add(scope.dynamic(client, &kind), &kind.plural, &managed, cluster_label, move |change| {
             into.owned(&plural, change);
@@ -120,7 +125,7 @@ fn start_late_ones(context: &Context, clusters: &Arc<Clusters>, synced: Sender<b
 
 /// Starts the KafkaMirror watch. It has its own sync flag, so that users do not wait for this even newer CRD.
 fn start_mirrors(context: &Context, clusters: &Arc<Clusters>, synced: Sender<bool>, ended: &Sender<bool>) {
-    let starter = Starter { context, lists: Arc::new(Lists::new(synced)), may_be_refused: true, ended };
+    let starter = Starter { context, lists: Arc::new(PendingLists::new(synced)), is_optional: true, ended };
     let (apis, into) = (context.scope.apis(&context.client), Arc::clone(clusters));
     let of_mirror: fn(&KafkaMirror) -> Option<String> = |mirror| Some(mirror.spec.cluster.clone());
     starter.add(apis, MIRRORS, &Config::default(), of_mirror, move |change| into.mirror(change));
@@ -150,7 +155,7 @@ async fn watch_secrets(
                 Api::namespaced(context.client.clone(), &namespace);
             let resource = "secrets".to_owned();
             let cluster_of = cluster_label;
-            let watch = Watch { api, config, resource, cluster_of, may_be_refused: true, definition: None };
+            let watch = Watch { api, config, resource, cluster_of, is_optional: true, definition: None };
             deliver(watch, context.metrics.clone(), move |change| {
                 let is_complete = matches!(change, Change::Listed);
                 clusters.secret(change);
@@ -166,8 +171,8 @@ async fn watch_secrets(
 /// Starts a group of watches.
 struct Starter<'a> {
     context: &'a Context,
-    lists: Arc<Lists>,
-    may_be_refused: bool,
+    lists: Arc<PendingLists>,
+    is_optional: bool,
     ended: &'a Sender<bool>,
 }
 
@@ -183,14 +188,13 @@ impl Starter<'_> {
         K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
     {
         for api in apis {
-            self.lists.one_more();
+            self.lists.add();
             let (sink, lists, mut listed) = (sink.clone(), Arc::clone(&self.lists), false);
-            let (resource, may_be_refused) = (resource.to_owned(), self.may_be_refused);
+            let (resource, is_optional) = (resource.to_owned(), self.is_optional);
             let definition = KINDS.iter().chain([&MIRRORS]).find(|kind| **kind == resource);
             let definition =
-                definition.map(|kind| Definition::new(self.context.client.clone(), kind, self.ended.clone()));
-            let watch =
-                Watch { api, config: config.clone(), resource, cluster_of, may_be_refused, definition };
+                definition.map(|kind| CrdTracker::new(self.context.client.clone(), kind, self.ended.clone()));
+            let watch = Watch { api, config: config.clone(), resource, cluster_of, is_optional, definition };
             tokio::spawn(deliver(watch, self.context.metrics.clone(), move |change| {
                 let complete = matches!(change, Change::Listed);
                 sink(change);
@@ -203,18 +207,18 @@ impl Starter<'_> {
 }
 
 /// Counts the initial lists that are still pending.
-struct Lists {
+struct PendingLists {
     missing: AtomicUsize,
     synced: Sender<bool>,
 }
 
-impl Lists {
+impl PendingLists {
     /// Starts at one, which the caller completes after it has started all watches.
     fn new(synced: Sender<bool>) -> Self {
         Self { missing: AtomicUsize::new(1), synced }
     }
 
-    fn one_more(&self) {
+    fn add(&self) {
         self.missing.fetch_add(1, Ordering::SeqCst);
     }
 

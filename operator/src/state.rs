@@ -27,10 +27,10 @@ use crate::brokers::Brokers;
 use crate::cache::{Cache, ClusterKey};
 use crate::clock::Clock;
 use crate::delegates::registry::DelegateRegistry;
-use crate::secrets::{Component, Known};
+use crate::secrets::{Component, SecretMetadata};
 use crate::watch::{Change, ObjectName, name_of, version_of};
 use backup_ledger::Ledger;
-use partitions::Objects;
+use partitions::ChunkIndex;
 use write_responses::Deletions;
 
 pub use partitions::Versions;
@@ -53,17 +53,17 @@ pub struct State {
     /// they need to see the last mirror's removal.
     pub had_mirrors: bool,
     /// The Secrets that the operator created for the cluster and its users.
-    pub secrets: BTreeMap<String, Known>,
+    pub secrets: BTreeMap<String, SecretMetadata>,
     /// Recent deletions of objects that the operator creates.
     deletions: Deletions,
     /// Topics and partitions.
     pub controller: Controller,
     /// Versions of the KafkaPartitions objects.
-    pub objects: Objects,
+    pub objects: ChunkIndex,
     /// Brokers and their liveness.
     pub brokers: Brokers,
     /// The state of the backup Secrets, and the objects that they must own.
-    pub copies: Ledger,
+    pub backup: Ledger,
     /// A message about brokers that share a node.
     pub shared_nodes: Option<String>,
     /// The node ranges annotation of the membership object. None while that object does not exist.
@@ -105,7 +105,7 @@ impl State {
     }
 
     /// Returns whether the cluster has external listeners, whose endpoints the operator manages.
-    fn is_reached_from_outside(&self) -> bool {
+    fn has_external_listeners(&self) -> bool {
         let listeners = self.cluster.iter().flat_map(|cluster| cluster.spec.listeners.iter().flatten());
         listeners.into_iter().any(|listener| listener.kind != ListenerType::Internal)
     }
@@ -123,7 +123,7 @@ pub struct Handle {
     /// Wakes the task that reconciles mirrors.
     pub wake_mirrors: Notify,
     /// Wakes the task that writes the backup Secrets.
-    pub wake_copies: Notify,
+    pub wake_backup: Notify,
     /// Wakes the task that publishes node ranges.
     pub wake_node_ranges: Notify,
 }
@@ -139,9 +139,9 @@ impl Handle {
             secrets: BTreeMap::new(),
             deletions: Deletions::default(),
             controller: Controller::new(&name.1),
-            objects: Objects::default(),
+            objects: ChunkIndex::default(),
             brokers: Brokers::default(),
-            copies: Ledger::default(),
+            backup: Ledger::default(),
             shared_nodes: None,
             node_ranges: None,
             planned: false,
@@ -153,7 +153,7 @@ impl Handle {
             wake_objects: Notify::new(),
             wake_partitions: Notify::new(),
             wake_mirrors: Notify::new(),
-            wake_copies: Notify::new(),
+            wake_backup: Notify::new(),
             wake_node_ranges: Notify::new(),
         }
     }
@@ -232,10 +232,10 @@ impl Clusters {
             // Secrets outlive a cluster, and their watch would not deliver them again.
             let empty = is_over && state.secrets.is_empty();
             state.closed = empty;
-            (wake, empty, std::mem::take(&mut state.copies.has_news))
+            (wake, empty, std::mem::take(&mut state.backup.has_changes))
         };
         if empty || has_copies {
-            handle.wake_copies.notify_one();
+            handle.wake_backup.notify_one();
         }
         if empty || matches!(wake, Wake::Objects | Wake::Both | Wake::ObjectsAndUsers | Wake::All) {
             handle.wake_objects.notify_one();
@@ -276,9 +276,9 @@ impl Clusters {
         self.change(&name, |state| {
             state.brokers.set_members_known(object.as_deref().is_some_and(members::are_known));
             if let Some(cluster) = &object {
-                state.copy_cluster(cluster);
+                state.back_up_cluster(cluster);
             }
-            state.copies.has_news |= state.cluster.is_some() != object.is_some();
+            state.backup.has_changes |= state.cluster.is_some() != object.is_some();
             state.set_cluster(object);
             Wake::All
         });
@@ -287,10 +287,10 @@ impl Clusters {
     /// Handles a change of an owned object of the kind `plural`.
     pub fn owned(&self, plural: &str, change: Change<DynamicObject>) {
         let deletion = Deletions::of(&change);
-        let Some((cluster, name, object)) = sort(change, cluster_label) else { return };
+        let Some((cluster, name, object)) = split_change(change, cluster_label) else { return };
         self.change(&cluster, |state| {
-            state.deletions.note(deletion);
-            state.copies.see(plural, &name, object.as_ref().map(|object| &object.metadata));
+            state.deletions.record(deletion);
+            state.backup.record_metadata(plural, &name, object.as_ref().map(|object| &object.metadata));
             let key = (plural.to_owned(), name);
             match object {
                 Some(object) => state.owned.insert(key, Arc::new(object)),
@@ -302,12 +302,13 @@ impl Clusters {
 
     /// Handles a change of a KafkaUser.
     pub fn user(&self, change: Change<KafkaUser>) {
-        let Some(change) = self.delegates.sort_out(change) else { return };
-        let Some((cluster, name, user)) = sort(change, |user| Some(user.cluster_name().to_owned())) else {
+        let Some(change) = self.delegates.record_change(change) else { return };
+        let Some((cluster, name, user)) = split_change(change, |user| Some(user.cluster_name().to_owned()))
+        else {
             return;
         };
         self.change(&cluster, |state| {
-            state.copy_user(&name, user.as_ref());
+            state.back_up_user(&name, user.as_ref());
             match user {
                 Some(user) => state.apply_user(user),
                 None => drop(state.users.remove(&name)),
@@ -318,12 +319,13 @@ impl Clusters {
 
     /// Handles a change of a KafkaMirror. A status-only change wakes no task.
     pub fn mirror(&self, change: Change<KafkaMirror>) {
-        let Some((cluster, name, mirror)) = sort(change, |mirror| Some(mirror.spec.cluster.clone())) else {
+        let Some((cluster, name, mirror)) = split_change(change, |mirror| Some(mirror.spec.cluster.clone()))
+        else {
             return;
         };
         self.change(&cluster, |state| {
             let wish = |one: &KafkaMirror| (one.uid(), one.metadata.generation, one.annotations().clone());
-            let is_news = state.mirrors.get(&name).map(|known| wish(known)) != mirror.as_ref().map(wish);
+            let is_changed = state.mirrors.get(&name).map(|known| wish(known)) != mirror.as_ref().map(wish);
             match mirror {
                 Some(mirror) => state.apply_mirror(mirror),
                 None => drop(state.mirrors.remove(&name)),
@@ -331,7 +333,7 @@ impl Clusters {
             match std::mem::replace(&mut state.had_mirrors, true) {
                 // Brokers need additional RBAC permissions for the first mirror.
                 false => Wake::All,
-                true if is_news => Wake::Mirrors,
+                true if is_changed => Wake::Mirrors,
                 true => Wake::Neither,
             }
         });
@@ -340,11 +342,11 @@ impl Clusters {
     /// Handles a change of a Secret that the operator created. The content is not cached.
     pub fn secret(&self, change: Change<PartialObjectMeta<Secret>>) {
         let deletion = Deletions::of(&change);
-        let Some((cluster, name, secret)) = sort(change, cluster_label) else { return };
+        let Some((cluster, name, secret)) = split_change(change, cluster_label) else { return };
         self.change(&cluster, |state| {
-            state.deletions.note(deletion);
-            state.copies.see("secrets", &name, secret.as_ref().map(|secret| &secret.metadata));
-            let known = secret.map(|secret| Known::of(&secret.metadata));
+            state.deletions.record(deletion);
+            state.backup.record_metadata("secrets", &name, secret.as_ref().map(|secret| &secret.metadata));
+            let known = secret.map(|secret| SecretMetadata::of(&secret.metadata));
             let before = match known.clone() {
                 Some(known) => state.secrets.insert(name, known),
                 None => state.secrets.remove(&name),
@@ -363,14 +365,16 @@ impl Clusters {
 
     /// Handles a change of a KafkaTopic.
     pub fn topic(&self, change: Change<KafkaTopic>) {
-        let Some(change) = self.delegates.sort_out(change) else { return };
+        let Some(change) = self.delegates.record_change(change) else { return };
         let removal =
             if matches!(change, Change::Deleted(_)) { Removal::Seen } else { Removal::FoundMissing };
-        let Some((cluster, name, topic)) = sort(change, |topic| Some(topic.cluster_name().to_owned())) else {
+        let Some((cluster, name, topic)) =
+            split_change(change, |topic| Some(topic.cluster_name().to_owned()))
+        else {
             return;
         };
         self.change(&cluster, |state| {
-            state.copy_topic(&name, topic.as_ref());
+            state.back_up_topic(&name, topic.as_ref());
             match topic {
                 Some(topic) => state.controller.apply_topic(Arc::new(topic.with_open_requests())),
                 // Without a KafkaCluster, the topic cannot be soft-deleted. Keep its data as that of a
@@ -388,13 +392,18 @@ impl Clusters {
     pub fn chunk(&self, change: Change<KafkaPartitions>) {
         let version = if let Change::Deleted(object) = &change { object.resource_version() } else { None };
         let deletion = Deletions::of(&change);
-        let Some((cluster, name, chunk)) = sort(change, |chunk| Some(chunk.spec.cluster.clone())) else {
+        let Some((cluster, name, chunk)) = split_change(change, |chunk| Some(chunk.spec.cluster.clone()))
+        else {
             return;
         };
         self.change(&cluster, |state| {
-            state.deletions.note(deletion);
+            state.deletions.record(deletion);
             if name == members::object_name(&cluster.1) {
-                state.copies.see("kafkapartitions", &name, chunk.as_ref().map(|chunk| &chunk.metadata));
+                state.backup.record_metadata(
+                    "kafkapartitions",
+                    &name,
+                    chunk.as_ref().map(|chunk| &chunk.metadata),
+                );
                 state.brokers.apply_members(chunk.as_ref());
                 let ranges =
                     |members: &KafkaPartitions| members.annotations().get(names::NODE_RANGES).cloned();
@@ -415,14 +424,14 @@ impl Clusters {
             return self.leases_broken();
         }
         let (now, live) = (self.clock.now(), matches!(change, Change::Applied(_)));
-        let Some((cluster, name, lease)) = sort(change, cluster_label) else { return };
+        let Some((cluster, name, lease)) = split_change(change, cluster_label) else { return };
         self.change(&cluster, |state| {
-            state.copies.see("leases", &name, lease.as_ref().map(|lease| &lease.metadata));
-            let news = match lease {
+            state.backup.record_metadata("leases", &name, lease.as_ref().map(|lease| &lease.metadata));
+            let is_changed = match lease {
                 Some(lease) => state.brokers.apply_lease(&cluster.1, &lease, live, now),
                 None => state.brokers.remove_lease(&cluster.1, &name),
             };
-            if news { Wake::Partitions } else { Wake::Neither }
+            if is_changed { Wake::Partitions } else { Wake::Neither }
         });
     }
 
@@ -438,13 +447,13 @@ impl Clusters {
     /// Handles a change of a broker's pod.
     pub fn pod(&self, change: Change<Pod>) {
         let now = self.clock.now();
-        let Some((cluster, name, pod)) = sort(change, cluster_label) else { return };
+        let Some((cluster, name, pod)) = split_change(change, cluster_label) else { return };
         self.change(&cluster, |state| {
-            let news = match pod {
+            let is_changed = match pod {
                 Some(pod) => state.brokers.apply_pod(&cluster.1, &pod, now),
                 None => state.brokers.remove_pod(&cluster.1, &name, now),
             };
-            match (news, state.is_reached_from_outside()) {
+            match (is_changed, state.has_external_listeners()) {
                 (true, true) => Wake::Both,
                 (true, false) => Wake::Partitions,
                 (false, true) => Wake::Objects,
@@ -455,7 +464,7 @@ impl Clusters {
 }
 
 /// Splits a change into the cluster, the object's name, and the object if it still exists.
-fn sort<K: Resource>(
+fn split_change<K: Resource>(
     change: Change<K>,
     cluster_of: fn(&K) -> Option<String>,
 ) -> Option<(ObjectName, String, Option<K>)> {

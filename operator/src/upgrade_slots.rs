@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_cluster_waits_by_its_own_number() {
+    fn each_cluster_applies_its_own_limit() {
         let slots = UpgradeSlots::default();
         let first = slots.take("a".to_owned(), 1).unwrap();
         assert_eq!(slots.take("b".to_owned(), 1).unwrap_err(), ["a"]);

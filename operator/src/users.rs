@@ -32,47 +32,51 @@ use crate::cache::ClusterKey;
 use crate::clock::unix_time;
 use crate::context::Context;
 use crate::error::Error;
-use crate::leader::Namespaces;
+use crate::leader::NamespaceClaims;
 use crate::ownership::Owner;
 use crate::reconciler::{self, Reconciler, Requeue};
-use crate::secrets::{Known, Secrets};
+use crate::secrets::{SecretMetadata, Secrets};
 use crate::state::{Clusters, Handle};
 use crate::watch::name_of;
 use credentials::Entries;
-use decide::{Step, Trouble};
+use decide::{Step, UserProblem};
 
 pub use password::jaas_config;
 
 /// Maximum number of users reconciled concurrently.
 const CONCURRENT_USERS: usize = 16;
 /// Batch size. The users of one batch become ready before the next batch starts.
-const TOGETHER: usize = 64;
+const BATCH_SIZE: usize = 64;
 /// Longest wait for the initial list of Secrets.
 const SECRETS_LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Polling interval for a user that is blocked by something that is not watched.
-const SOON: Duration = Duration::from_secs(15);
+const BLOCKED_POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// Polling interval for user-provided passwords and certificate renewals.
-const LATER: Duration = Duration::from_secs(300);
+const POLL_INTERVAL: Duration = Duration::from_secs(300);
 
 /// State that is kept between reconciles.
 #[derive(Default)]
-struct Memory {
+struct UsersState {
     entries: Option<Entries>,
     /// The version of the CA Secret, the time when it was read, and the cluster CA.
     authority: Option<(String, Instant, Result<Arc<Authority>, String>)>,
     /// When to check each user's Secret again if no event arrives.
-    again: BTreeMap<String, Instant>,
+    next_checks: BTreeMap<String, Instant>,
 }
 
 /// A snapshot of the cached state for one reconcile.
 struct Observed {
     cluster: Option<Owner>,
     users: Vec<Arc<KafkaUser>>,
-    secrets: BTreeMap<String, Known>,
+    secrets: BTreeMap<String, SecretMetadata>,
 }
 
 /// Starts the controller. `secrets_listed` has the namespaces whose Secrets have been listed.
-pub fn start(clusters: &Arc<Clusters>, claimed: &Namespaces, secrets_listed: Receiver<BTreeSet<String>>) {
+pub fn start(
+    clusters: &Arc<Clusters>,
+    claimed: &NamespaceClaims,
+    secrets_listed: Receiver<BTreeSet<String>>,
+) {
     let (keys, clusters, claimed) = (Arc::clone(&clusters.user_queue), Arc::clone(clusters), claimed.clone());
     reconciler::spawn(Arc::clone(&keys), keys.subscribe(), move |key: &Arc<ClusterKey>| {
         let (context, claim) = claimed.context_in(&key.namespace().unwrap_or_default());
@@ -81,7 +85,7 @@ pub fn start(clusters: &Arc<Clusters>, claimed: &Namespaces, secrets_listed: Rec
             context,
             _claim: claim,
             secrets_listed: Some(secrets_listed.clone()),
-            memory: Memory::default(),
+            saved: UsersState::default(),
         }
     });
 }
@@ -94,7 +98,7 @@ struct UsersReconciler {
     _claim: Arc<()>,
     /// None after the first reconcile.
     secrets_listed: Option<Receiver<BTreeSet<String>>>,
-    memory: Memory,
+    saved: UsersState,
 }
 
 impl Reconciler for UsersReconciler {
@@ -106,7 +110,7 @@ impl Reconciler for UsersReconciler {
         .without_max_times();
 
     async fn wait_until_active(&mut self) -> bool {
-        self.context.working().await && self.context.knows_users().await
+        self.context.wait_until_active().await && self.context.wait_for_user_cache().await
     }
 
     async fn reconcile(&mut self, key: Arc<ClusterKey>) -> Result<Requeue, Error> {
@@ -116,7 +120,7 @@ impl Reconciler for UsersReconciler {
             let _ = timeout(SECRETS_LIST_TIMEOUT, listed.wait_for(|listed| listed.contains(&name.0))).await;
         }
         let handle = self.clusters.find(&name).ok_or(Error::NotFound)?;
-        round(&handle, &self.context, &observe(&handle), &mut self.memory).await.map(Requeue::After)
+        reconcile_all(&handle, &self.context, &observe(&handle), &mut self.saved).await.map(Requeue::After)
     }
 }
 
@@ -136,25 +140,25 @@ fn observe(handle: &Handle) -> Observed {
 }
 
 /// The result for one user.
-struct Done {
+struct UserOutcome {
     user: Arc<KafkaUser>,
     /// The user's new entry for the credentials Secret, if any.
     entry: Option<(String, String)>,
-    result: Result<(), Trouble>,
+    result: Result<(), UserProblem>,
 }
 
 /// Reconciles all users. Returns the delay until the next reconcile if no event arrives.
-async fn round(
+async fn reconcile_all(
     handle: &Handle,
     context: &Context,
     observed: &Observed,
-    memory: &mut Memory,
+    saved: &mut UsersState,
 ) -> Result<Duration, Error> {
     let Some(cluster) = &observed.cluster else {
-        *memory = Memory::default();
-        let lost = observed.users.iter().map(|user| (Arc::clone(user), Err(Trouble::no_cluster(user))));
+        *saved = UsersState::default();
+        let lost = observed.users.iter().map(|user| (Arc::clone(user), Err(UserProblem::no_cluster(user))));
         write_statuses(handle, context, lost.collect()).await?;
-        return Ok(LATER);
+        return Ok(POLL_INTERVAL);
     };
     let is_paused =
         |user: &KafkaUser| user.annotations().get(names::PAUSED).is_some_and(|value| value == "true");
@@ -163,36 +167,40 @@ async fn round(
     let credentials = names::credentials_secret(&cluster.cluster);
     let version = observed.secrets.get(&credentials).map(|known| known.version.as_str());
     let has_passwords = users.iter().any(|user| decide::has_password(user));
-    if memory.entries.as_ref().is_none_or(|entries| Some(entries.version()) != version)
+    if saved.entries.as_ref().is_none_or(|entries| Some(entries.version()) != version)
         && (version.is_some() || has_passwords)
     {
-        memory.entries = Some(credentials::load(context, cluster).await?);
+        saved.entries = Some(credentials::load(context, cluster).await?);
     }
-    if let Some(entries) = &mut memory.entries {
+    if let Some(entries) = &mut saved.entries {
         let stale = entries.stale(&observed.users);
         entries.write(context, cluster, stale.into_iter().map(|key| (key, None)).collect()).await?;
     }
     if users.iter().any(|user| decide::has_certificate(user)) {
-        refresh_authority(context, cluster, observed, memory).await?;
+        refresh_authority(context, cluster, observed, saved).await?;
     }
-    for some in due(&users, observed, memory).chunks(TOGETHER) {
-        carry_out(handle, context, cluster, some, memory).await?;
+    for some in due_steps(&users, observed, saved).chunks(BATCH_SIZE) {
+        reconcile_batch(handle, context, cluster, some, saved).await?;
     }
-    let next = memory.again.values().min().map(|at| at.saturating_duration_since(Instant::now()));
-    Ok(next.unwrap_or(LATER).min(LATER))
+    let next = saved.next_checks.values().min().map(|at| at.saturating_duration_since(Instant::now()));
+    Ok(next.unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL))
 }
 
 /// Returns the step to take for each user that is due.
-fn due(users: &[&Arc<KafkaUser>], observed: &Observed, memory: &mut Memory) -> Vec<(Arc<KafkaUser>, Step)> {
+fn due_steps(
+    users: &[&Arc<KafkaUser>],
+    observed: &Observed,
+    saved: &mut UsersState,
+) -> Vec<(Arc<KafkaUser>, Step)> {
     let now = Instant::now();
-    memory.again.retain(|_, at| *at > now);
-    let signer = memory.authority.as_ref().and_then(|(_, _, authority)| authority.as_ref().ok());
-    let signer = signer.map(|authority| certificate::mark(authority));
+    saved.next_checks.retain(|_, at| *at > now);
+    let signer = saved.authority.as_ref().and_then(|(_, _, authority)| authority.as_ref().ok());
+    let signer = signer.map(|authority| certificate::ca_fingerprint(authority));
     let step = |user: &&Arc<KafkaUser>| {
         let name = user.name_any();
-        let entry = memory.entries.as_ref().and_then(|entries| entries.secret_of(&user.user_name()));
+        let entry = saved.entries.as_ref().and_then(|entries| entries.secret_of(&user.user_name()));
         let step = decide::decide(user, observed.secrets.get(&name), entry, signer.as_deref(), unix_time());
-        let is_waiting = step == Step::LookAgain && memory.again.contains_key(&name);
+        let is_waiting = step == Step::PollPassword && saved.next_checks.contains_key(&name);
         (!is_waiting).then(|| (Arc::clone(user), step))
     };
     users.iter().filter_map(step).collect()
@@ -200,42 +208,42 @@ fn due(users: &[&Arc<KafkaUser>], observed: &Observed, memory: &mut Memory) -> V
 
 /// Reconciles a batch of users: writes their Secrets concurrently, then all their credentials entries in one
 /// patch, then their statuses.
-async fn carry_out(
+async fn reconcile_batch(
     handle: &Handle,
     context: &Context,
     cluster: &Owner,
     some: &[(Arc<KafkaUser>, Step)],
-    memory: &mut Memory,
+    saved: &mut UsersState,
 ) -> Result<(), Error> {
-    let authority = memory.authority.as_ref().map(|(_, _, authority)| authority.clone());
+    let authority = saved.authority.as_ref().map(|(_, _, authority)| authority.clone());
     let work = stream::iter(some.to_vec())
-        .map(|(user, step)| look_after(handle, context, cluster, user, step, authority.clone()));
-    let answers: Vec<Result<Done, Error>> = work.buffer_unordered(CONCURRENT_USERS).collect().await;
+        .map(|(user, step)| reconcile_user(handle, context, cluster, user, step, authority.clone()));
+    let results: Vec<Result<UserOutcome, Error>> = work.buffer_unordered(CONCURRENT_USERS).collect().await;
     let (mut done, mut failed) = (Vec::new(), Ok(()));
-    for answer in answers {
-        match answer {
+    for response in results {
+        match response {
             Ok(one) => done.push(one),
             Err(error) => failed = Err(error),
         }
     }
     let new =
         done.iter().filter_map(|one| one.entry.clone()).map(|(key, entry)| (key, Some(entry))).collect();
-    if let Some(entries) = &mut memory.entries {
+    if let Some(entries) = &mut saved.entries {
         match entries.write(context, cluster, new).await {
             Ok(()) => {}
             // A Secret holds at most 1 MiB.
             Err(Error::Refused(why)) => {
                 for one in done.iter_mut().filter(|one| one.entry.is_some()) {
-                    one.result = Err(Trouble::new("PasswordNotStored", why.clone()));
+                    one.result = Err(UserProblem::new("PasswordNotStored", why.clone()));
                 }
             }
             Err(error) => return Err(error),
         }
     }
     for one in &done {
-        let wait = if one.result.is_err() { SOON } else { LATER };
-        if one.result.is_err() || decide::brings_password(&one.user) {
-            memory.again.insert(one.user.name_any(), Instant::now() + wait);
+        let wait = if one.result.is_err() { BLOCKED_POLL_INTERVAL } else { POLL_INTERVAL };
+        if one.result.is_err() || decide::has_password_reference(&one.user) {
+            saved.next_checks.insert(one.user.name_any(), Instant::now() + wait);
         }
     }
     write_statuses(handle, context, done.into_iter().map(|one| (one.user, one.result)).collect()).await?;
@@ -247,45 +255,48 @@ async fn refresh_authority(
     context: &Context,
     cluster: &Owner,
     observed: &Observed,
-    memory: &mut Memory,
+    saved: &mut UsersState,
 ) -> Result<(), Error> {
     let known = observed.secrets.get(&names::ca_secret(&cluster.cluster));
     let version = known.map(|known| known.version.clone()).unwrap_or_default();
-    if memory.authority.as_ref().is_some_and(|(before, read, _)| *before == version && read.elapsed() < LATER)
+    if saved
+        .authority
+        .as_ref()
+        .is_some_and(|(before, read, _)| *before == version && read.elapsed() < POLL_INTERVAL)
     {
         return Ok(());
     }
-    let kept = ca::keep(context, cluster, unix_time()).await?;
-    memory.authority = Some((version, Instant::now(), kept.map(Arc::new)));
+    let kept = ca::ensure(context, cluster, unix_time()).await?;
+    saved.authority = Some((version, Instant::now(), kept.map(Arc::new)));
     Ok(())
 }
 
 /// Creates or updates one user's password or certificate.
-async fn look_after(
+async fn reconcile_user(
     handle: &Handle,
     context: &Context,
     cluster: &Owner,
     user: Arc<KafkaUser>,
     step: Step,
     authority: Option<Result<Arc<Authority>, String>>,
-) -> Result<Done, Error> {
+) -> Result<UserOutcome, Error> {
     let secrets = Secrets::new(context, &cluster.namespace);
     let owner = Owner {
         namespace: cluster.namespace.clone(),
         cluster: cluster.cluster.clone(),
         reference: user.controller_owner_ref(&()).unwrap_or_default(),
     };
-    let remember = |secret: Known| handle.state().take_secret_answer(user.name_any(), secret);
+    let remember = |secret: SecretMetadata| handle.state().apply_secret_response(user.name_any(), secret);
     let mut entry = None;
     let result = match step {
         Step::Settled => Ok(()),
-        Step::Wrong(trouble) => Err(trouble),
+        Step::Invalid(problem) => Err(problem),
         Step::RemoveSecret { uid } => {
             secrets.delete(&user.name_any(), Some(uid)).await?;
             Ok(())
         }
-        Step::Password | Step::LookAgain => {
-            let made = password::make(&secrets, &owner, &user, step == Step::LookAgain).await?;
+        Step::Password | Step::PollPassword => {
+            let made = password::sync_password(&secrets, &owner, &user, step == Step::PollPassword).await?;
             made.map(|made| {
                 if let Some(made) = made {
                     remember(made.secret);
@@ -295,28 +306,28 @@ async fn look_after(
         }
         Step::Certificate => match authority {
             Some(Ok(authority)) => {
-                certificate::make(&secrets, &owner, &user, &authority).await?.map(remember)
+                certificate::issue(&secrets, &owner, &user, &authority).await?.map(remember)
             }
-            Some(Err(why)) => Err(Trouble::new("AuthorityNotUsable", why)),
+            Some(Err(why)) => Err(UserProblem::new("AuthorityNotUsable", why)),
             None => return Err(Error::Conflict),
         },
     };
-    Ok(Done { user, entry, result })
+    Ok(UserOutcome { user, entry, result })
 }
 
 async fn write_statuses(
     handle: &Handle,
     context: &Context,
-    verdicts: Vec<(Arc<KafkaUser>, Result<(), Trouble>)>,
+    verdicts: Vec<(Arc<KafkaUser>, Result<(), UserProblem>)>,
 ) -> Result<(), Error> {
     let writes = stream::iter(verdicts).map(|(user, verdict)| status::write(context, user, verdict));
-    let answers: Vec<Result<Option<KafkaUser>, Error>> =
+    let results: Vec<Result<Option<KafkaUser>, Error>> =
         writes.buffer_unordered(CONCURRENT_USERS).collect().await;
     let mut failed = Ok(());
-    for answer in answers {
-        match answer {
-            Ok(written) => written.into_iter().for_each(|user| handle.state().take_user_answer(user)),
-            Err(error) if error.is_harmless() => {}
+    for response in results {
+        match response {
+            Ok(written) => written.into_iter().for_each(|user| handle.state().apply_user_response(user)),
+            Err(error) if error.is_benign() => {}
             Err(error) => failed = Err(error),
         }
     }

@@ -18,7 +18,7 @@ use kube::{
 use milena_kubeclient::{Guarded, WatchBackoff};
 use serde::de::DeserializeOwned;
 
-use crate::{crds::Definition, metrics::Metrics};
+use crate::{crds::CrdTracker, metrics::Metrics};
 
 /// The annotation in which kubectl stores the last applied configuration.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -33,7 +33,7 @@ const BATCH: usize = 256;
 const REFUSED_WATCH_DELAY: Duration = Duration::from_secs(10);
 /// The delay only applies once a watch has been rejected for this long, because CRDs that are being installed
 /// appear within moments.
-const LASTING_REFUSAL: Duration = Duration::from_secs(30);
+const REJECTION_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 /// Namespace and name of an object.
 pub type ObjectName = (String, String);
@@ -72,9 +72,9 @@ pub struct Watch<K: Resource> {
     pub cluster_of: fn(&K) -> Option<String>,
     /// Whether the watch is optional. If the permission or the kind is missing, the operator logs that once
     /// and retries slowly.
-    pub may_be_refused: bool,
+    pub is_optional: bool,
     /// The kind's CRD, if it is one of Milena's.
-    pub definition: Option<Definition>,
+    pub definition: Option<CrdTracker>,
 }
 
 /// Passes every change to `sink`, forever. If objects are deleted because their CRD is, it stops delivering
@@ -90,28 +90,28 @@ where
         .boxed();
     let (mut refused_since, mut definition) = (None, watch.definition);
     while let Some(events) = stream.next().await {
-        let mut is_wished = false;
+        let mut is_intentional = false;
         for event in events {
             match event {
                 Ok(event) => {
-                    metrics.saw(&watch.resource);
+                    metrics.record_watch_event(&watch.resource);
                     refused_since.take_if(|_| matches!(event, Event::InitDone));
                     if let Some(definition) = &mut definition {
-                        if !is_wished && index.loses(&event) {
+                        if !is_intentional && index.removes_known(&event) {
                             // One check covers the whole batch.
-                            is_wished = definition.stands().await;
-                            if !is_wished {
-                                definition.tell_end();
+                            is_intentional = definition.still_exists().await;
+                            if !is_intentional {
+                                definition.signal_deletion();
                                 return std::future::pending().await;
                             }
                         }
                         if matches!(event, Event::InitDone) {
-                            definition.note().await;
+                            definition.record().await;
                         }
                     }
                     index.take(event, watch.cluster_of, &mut sink);
                 }
-                Err(error) if watch.may_be_refused && is_refusal(&error) => {
+                Err(error) if watch.is_optional && is_unavailable(&error) => {
                     if refused_since.is_none() {
                         tracing::warn!(
                             resource = watch.resource,
@@ -120,7 +120,7 @@ where
                              RBAC roles and CRDs with the matching chart version"
                         );
                     }
-                    if refused_since.get_or_insert_with(Instant::now).elapsed() >= LASTING_REFUSAL {
+                    if refused_since.get_or_insert_with(Instant::now).elapsed() >= REJECTION_GRACE_PERIOD {
                         tokio::time::sleep(REFUSED_WATCH_DELAY).await;
                     }
                 }
@@ -134,7 +134,7 @@ where
 }
 
 /// Returns whether the watch is forbidden or the kind does not exist.
-fn is_refusal(error: &watcher::Error) -> bool {
+fn is_unavailable(error: &watcher::Error) -> bool {
     let (watcher::Error::InitialListFailed(cause)
     | watcher::Error::WatchStartFailed(cause)
     | watcher::Error::WatchFailed(cause)) = error
@@ -154,7 +154,7 @@ struct Index {
 
 impl Index {
     /// Returns whether an event removes a known object.
-    fn loses<K: Resource>(&self, event: &Event<Guarded<K>>) -> bool {
+    fn removes_known<K: Resource>(&self, event: &Event<Guarded<K>>) -> bool {
         match event {
             Event::Delete(object) => self.known.contains_key(&name_of(object)),
             Event::InitDone => self.known.keys().any(|name| !self.listed.contains(name)),
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deletion_that_nobody_saw_is_told_apart() {
+    fn missed_deletion_is_reported_as_missing() {
         let mut index = Index::default();
         let first = vec![
             Event::Init,
@@ -302,14 +302,14 @@ mod tests {
             Event::Delete(object("never seen", "x")),
         ];
         assert_eq!(seen(&mut index, first), ["found a", "found b", "listed", "deleted a"]);
-        let gone = |name| index.loses(&Event::Delete(Guarded(Ok(object(name, "x")))));
+        let gone = |name| index.removes_known(&Event::Delete(Guarded(Ok(object(name, "x")))));
         assert_eq!(["a", "b"].map(gone), [false, true]);
         let again = vec![Event::Init, Event::InitApply(object("c", "x")), Event::InitDone];
         assert_eq!(seen(&mut index, again), ["found c", "missing b of x", "listed"]);
     }
 
     #[test]
-    fn an_object_that_cannot_be_read_hides_no_other_and_is_not_missing() {
+    fn unparsable_object_is_skipped_and_not_missing() {
         let mut index = Index::default();
         seen(&mut index, vec![Event::Apply(object("a", "x"))]);
         let metadata = object("a", "x").metadata;
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_that_changes_its_cluster_is_gone_for_the_former() {
+    fn moved_object_is_missing_from_previous_cluster() {
         let mut index = Index::default();
         let events = vec![Event::Apply(object("a", "x")), Event::Apply(object("a", "y"))];
         assert_eq!(seen(&mut index, events), ["applied a", "missing a of x", "applied a"]);

@@ -27,7 +27,7 @@ fn yaml_files(folder: &Path) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn the_chart_has_the_definitions() {
+fn chart_contains_current_crds() {
     let definitions = yaml_files(&root().join("crds"));
     assert!(!definitions.is_empty());
     let chart = yaml_files(&root().join("charts/milena/files/crds"));
@@ -40,14 +40,14 @@ fn the_chart_has_the_definitions() {
 }
 
 #[test]
-fn the_newest_version_in_the_changelog_is_that_of_the_workspace() {
+fn changelog_version_matches_workspace() {
     let changelog = fs::read_to_string(root().join("CHANGELOG.md")).unwrap();
     let mut sections = changelog.lines().filter_map(|line| line.strip_prefix("## "));
     assert_eq!(sections.find(|title| *title != "Unreleased"), Some(env!("CARGO_PKG_VERSION")));
 }
 
 #[test]
-fn the_chart_has_the_version_of_the_workspace() {
+fn chart_version_matches_workspace() {
     let chart = fs::read_to_string(root().join("charts/milena/Chart.yaml")).unwrap();
     let chart: serde_yaml::Value = serde_yaml::from_str(&chart).unwrap();
     for field in ["version", "appVersion"] {
@@ -98,7 +98,7 @@ fn variable<'a>(pod: &'a Value, name: &str) -> &'a Value {
 }
 
 #[test]
-fn kubernetes_is_1_31_or_newer_whatever_its_suffix() {
+fn requires_kubernetes_1_31_with_any_suffix() {
     let Some(helm) = Helm::find() else { return };
     for version in ["1.31.0", "v1.31.2-eks-7f9249a", "v1.31.0-gke.1000", "v1.33.1+k3s1"] {
         helm.template(&["--kube-version", version]).unwrap();
@@ -107,7 +107,7 @@ fn kubernetes_is_1_31_or_newer_whatever_its_suffix() {
 }
 
 #[test]
-fn names_are_overridden_and_the_selector_stays() {
+fn name_overrides_keep_the_selector() {
     let Some(helm) = Helm::find() else { return };
     for (values, name) in [
         ("nameOverride=", "kafka-milena"),
@@ -140,7 +140,7 @@ fn digests_and_pull_secrets_reach_the_operator_and_the_brokers() {
 }
 
 #[test]
-fn pods_name_no_user_unless_they_are_told_to() {
+fn pods_have_no_fixed_user_by_default() {
     let Some(helm) = Helm::find() else { return };
     let mut security = json!({ "runAsNonRoot": true, "seccompProfile": { "type": "RuntimeDefault" } });
     // The value is absent after `helm upgrade --reuse-values`.
@@ -154,7 +154,7 @@ fn pods_name_no_user_unless_they_are_told_to() {
 }
 
 #[test]
-fn there_is_a_flow_schema_where_the_installer_can_make_one() {
+fn flow_schema_defaults_to_cluster_wide_installs() {
     let Some(helm) = Helm::find() else { return };
     let in_namespaces =
         "watchNamespaces={shop},rbac.nodes=false,rbac.tokenReviews=false,rbac.aggregate=false";
@@ -171,7 +171,7 @@ fn there_is_a_flow_schema_where_the_installer_can_make_one() {
 }
 
 #[test]
-fn external_metrics_are_served_only_where_they_are_asked_for() {
+fn external_metrics_are_opt_in() {
     let Some(helm) = Helm::find() else { return };
     // The value is absent after `helm upgrade --reuse-values`.
     for values in ["externalMetrics.enabled=false", "externalMetrics=null"] {

@@ -22,7 +22,7 @@ pub fn trim(node: Node) -> Node {
 }
 
 /// Returns whether a node is ready and accepts pods with these options.
-pub fn takes(node: &Node, options: &PodOptions) -> bool {
+pub fn accepts_pods(node: &Node, options: &PodOptions) -> bool {
     let spec = node.spec.clone().unwrap_or_default();
     let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let is_ready = conditions.any(|one| one.type_ == "Ready" && one.status == "True");
@@ -45,21 +45,23 @@ fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
 }
 
 /// Returns whether a volume's node affinity allows this node.
-pub fn reaches(node: &Node, volume: &PersistentVolume) -> bool {
+pub fn can_mount(node: &Node, volume: &PersistentVolume) -> bool {
     let affinity = volume.spec.as_ref().and_then(|spec| spec.node_affinity.as_ref());
     let Some(required) = affinity.and_then(|affinity| affinity.required.as_ref()) else { return true };
-    required.node_selector_terms.iter().any(|term| selects(term, node))
+    required.node_selector_terms.iter().any(|term| matches_term(term, node))
 }
 
-fn selects(term: &NodeSelectorTerm, node: &Node) -> bool {
+fn matches_term(term: &NodeSelectorTerm, node: &Node) -> bool {
     let (name, labels) = (node.name_any(), node.labels());
-    let by_label = |one: &NodeSelectorRequirement| is_met(one, labels.get(&one.key).map(String::as_str));
-    let by_field =
-        |one: &NodeSelectorRequirement| is_met(one, (one.key == "metadata.name").then_some(name.as_str()));
+    let by_label =
+        |one: &NodeSelectorRequirement| matches_requirement(one, labels.get(&one.key).map(String::as_str));
+    let by_field = |one: &NodeSelectorRequirement| {
+        matches_requirement(one, (one.key == "metadata.name").then_some(name.as_str()))
+    };
     term.match_expressions.iter().flatten().all(by_label) && term.match_fields.iter().flatten().all(by_field)
 }
 
-fn is_met(requirement: &NodeSelectorRequirement, value: Option<&str>) -> bool {
+fn matches_requirement(requirement: &NodeSelectorRequirement, value: Option<&str>) -> bool {
     let is_named = || requirement.values.iter().flatten().any(|one| Some(one.as_str()) == value);
     match requirement.operator.as_str() {
         "In" => is_named(),
@@ -98,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_takes_brokers_or_not() {
+    fn node_must_be_ready_tolerated_and_selected() {
         let control = json!({ "taints": [{ "key": "control", "effect": "NoSchedule" }] });
         let tolerant = json!({ "tolerations": [{ "key": "control", "operator": "Exists" }] });
         for (spec, ready, options, takes_it) in [
@@ -113,7 +115,7 @@ mod tests {
         ] {
             let text = format!("{spec} {options}");
             assert_eq!(
-                takes(&node(spec, ready), &serde_json::from_value(options).unwrap()),
+                accepts_pods(&node(spec, ready), &serde_json::from_value(options).unwrap()),
                 takes_it,
                 "{text}"
             );
@@ -121,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_may_be_bound_to_its_node() {
+    fn volume_node_affinity_restricts_nodes() {
         let volume = |affinity: Value| -> PersistentVolume {
             serde_json::from_value(json!({ "metadata": {}, "spec": { "nodeAffinity": affinity } })).unwrap()
         };
@@ -138,7 +140,7 @@ mod tests {
             (on("zone", "Exists", &[]), true),
             (on("zone", "DoesNotExist", &[]), false),
         ] {
-            assert_eq!(reaches(&node, &volume), is_there, "{volume:?}");
+            assert_eq!(can_mount(&node, &volume), is_there, "{volume:?}");
         }
     }
 }

@@ -8,11 +8,11 @@ use kube::core::PartialObjectMeta;
 use milena_crds::{KafkaCluster, KafkaPartitions};
 use milena_internal::introduction::members;
 
-use super::save::{noted, secret_name, selector};
-use crate::api::within;
+use super::save::{recorded_crd_uids, secret_name, selector};
+use crate::api::with_timeout;
 use crate::cluster_identity;
 use crate::context::Context;
-use crate::crds::Uids;
+use crate::crds::CrdUids;
 use crate::error::Error;
 use crate::state::Handle;
 
@@ -21,10 +21,10 @@ const WHEN_DELETED: &str = "/spec/persistentVolumeClaimRetentionPolicy/whenDelet
 
 /// Deletes the backup Secrets of a cluster that has no KafkaCluster, unless the KafkaCluster is about to be
 /// restored.
-pub async fn drop_all(context: &Context, handle: &Handle) -> Result<(), Error> {
+pub async fn delete_backup_secrets(context: &Context, handle: &Handle) -> Result<(), Error> {
     let (namespace, cluster) = &handle.name;
     let api: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
-    let found = match within(api.list_metadata(&selector(cluster))).await {
+    let found = match with_timeout(api.list_metadata(&selector(cluster))).await {
         Ok(found) => found.items,
         // The operator has access to Secrets as long as backup Secrets exist, so there are none.
         Err(Error::Refused(_)) => Vec::new(),
@@ -33,19 +33,19 @@ pub async fn drop_all(context: &Context, handle: &Handle) -> Result<(), Error> {
     let first = found.iter().find(|one| one.name_any() == secret_name(cluster, 0));
     let first = first.filter(|first| first.metadata.deletion_timestamp.is_none());
     let Some(uid) = first.and_then(|first| first.uid()) else { return Ok(()) };
-    let is_tied = handle.state().copies.owns_brokers(&uid);
+    let owns_brokers = handle.state().backup.owns_brokers(&uid);
     // A restore from a backup creates Secrets before the KafkaCluster.
-    if !is_tied && !handle.state().copies.had_cluster {
+    if !owns_brokers && !handle.state().backup.had_cluster {
         return Ok(());
     }
     // Bypass the cache, because this deletion removes the brokers.
     let clusters: Api<KafkaCluster> = Api::namespaced(context.client.clone(), namespace);
-    let is_there = within(clusters.get_opt(cluster)).await?.is_some();
-    let now = Uids::read(&context.client).await?;
+    let exists = with_timeout(clusters.get_opt(cluster)).await?.is_some();
+    let now = CrdUids::read(&context.client).await?;
     let has_ended = |one: &PartialObjectMeta<Secret>| {
-        noted(one.annotations()).is_some_and(|noted| noted.ended_by(&now).next().is_some())
+        recorded_crd_uids(one.annotations()).is_some_and(|noted| noted.replaced_kinds(&now).next().is_some())
     };
-    if is_there || is_tied && found.iter().any(has_ended) {
+    if exists || owns_brokers && found.iter().any(has_ended) {
         return Err(Error::Conflict);
     }
     let is_orphaned = was_orphaned(context, handle).await?;
@@ -57,8 +57,8 @@ pub async fn drop_all(context: &Context, handle: &Handle) -> Result<(), Error> {
         );
     } else {
         tracing::info!(namespace, cluster, "KafkaCluster was deleted; deleting its objects");
-        let volumes_go = is_tied && do_volumes_go(handle);
-        cluster_identity::settle_secrets(handle, context, volumes_go).await?;
+        let deletes_volumes = owns_brokers && are_volumes_deleted(handle);
+        cluster_identity::clean_up_secrets(handle, context, deletes_volumes).await?;
     }
     // Delete the first Secret last, because it owns the RoleBinding that grants access to Secrets.
     for secret in found.into_iter().rev() {
@@ -68,12 +68,12 @@ pub async fn drop_all(context: &Context, handle: &Handle) -> Result<(), Error> {
             propagation_policy: is_orphaned.then_some(PropagationPolicy::Orphan),
             ..DeleteParams::default()
         };
-        match within(api.delete(&secret.name_any(), &parameters)).await {
+        match with_timeout(api.delete(&secret.name_any(), &parameters)).await {
             Ok(_) | Err(Error::NotFound | Error::Conflict) => {}
             Err(error) => return Err(error),
         }
     }
-    handle.state().copies.had_cluster = false;
+    handle.state().backup.had_cluster = false;
     Ok(())
 }
 
@@ -81,13 +81,13 @@ pub async fn drop_all(context: &Context, handle: &Handle) -> Result<(), Error> {
 /// owner, so any other deletion removes it. This also works if the operator was down during the deletion.
 async fn was_orphaned(context: &Context, handle: &Handle) -> Result<bool, Error> {
     let api: Api<KafkaPartitions> = Api::namespaced(context.client.clone(), &handle.name.0);
-    let found = within(api.get_metadata_opt(&members::object_name(&handle.name.1))).await?;
+    let found = with_timeout(api.get_metadata_opt(&members::object_name(&handle.name.1))).await?;
     Ok(found.is_some_and(|found| found.owner_references().is_empty()))
 }
 
 /// Returns whether every StatefulSet deletes its PVCs with it. The StatefulSets decide this, not the last
 /// spec of the KafkaCluster.
-fn do_volumes_go(handle: &Handle) -> bool {
+fn are_volumes_deleted(handle: &Handle) -> bool {
     let state = handle.state();
     let mut sets = state.owned.iter().filter(|((plural, _), _)| plural == "statefulsets").peekable();
     sets.peek().is_some()

@@ -8,19 +8,19 @@ use kube::api::{Api, ApiResource};
 use kube::{Resource as _, ResourceExt as _};
 use milena_crds::{KafkaPartitions, KafkaUser};
 
-use crate::api::{owner, within};
+use crate::api::{owner, with_timeout};
 use crate::cluster;
 use crate::context::Context;
 use crate::error::Error;
 use crate::ownership::{Owner, adopt};
 use crate::secrets::Secrets;
 use crate::state::Handle;
-use crate::state::backup_ledger::{Name, Owned, Part};
+use crate::state::backup_ledger::{Name, Owned, OwnerPolicy};
 
 /// The change to make to an object's owners.
-enum Step {
+enum OwnerChange {
     /// Set this owner, plus the first backup Secret.
-    Tie(OwnerReference),
+    SetBoth(OwnerReference),
     /// Set only this owner.
     Adopt(OwnerReference),
     /// Delete the object, which is the Secret of a deleted KafkaUser.
@@ -29,14 +29,18 @@ enum Step {
 
 /// Adds missing owner references to all objects of a cluster, including after the KafkaCluster was re-created
 /// or restored.
-pub async fn tie(context: &Context, handle: &Handle, first: &OwnerReference) -> Result<(), Error> {
+pub async fn add_missing_owners(
+    context: &Context,
+    handle: &Handle,
+    first: &OwnerReference,
+) -> Result<(), Error> {
     let mut result = Ok(());
-    for ((plural, name), step) in untied(context, handle, first) {
+    for ((plural, name), step) in pending_owner_changes(context, handle, first) {
         let Some(kind) = kind_of(&plural) else { continue };
         let (reference, second) = match step {
-            Step::Tie(reference) => (reference, Some(first)),
-            Step::Adopt(reference) => (reference, None),
-            Step::Delete => {
+            OwnerChange::SetBoth(reference) => (reference, Some(first)),
+            OwnerChange::Adopt(reference) => (reference, None),
+            OwnerChange::Delete => {
                 delete_users_secret(context, handle, &name).await?;
                 continue;
             }
@@ -46,7 +50,7 @@ pub async fn tie(context: &Context, handle: &Handle, first: &OwnerReference) -> 
             Ok(got) => {
                 let mut state = handle.state();
                 if !state.is_deleted_since(&got) {
-                    state.copies.see(&plural, &name, Some(&got));
+                    state.backup.record_metadata(&plural, &name, Some(&got));
                 }
             }
             Err(Error::NotFound) => {}
@@ -61,14 +65,18 @@ pub async fn tie(context: &Context, handle: &Handle, first: &OwnerReference) -> 
 /// Deletes the Secret of a KafkaUser that no longer exists.
 async fn delete_users_secret(context: &Context, handle: &Handle, name: &str) -> Result<(), Error> {
     let users: Api<KafkaUser> = Api::namespaced(context.client.clone(), &handle.name.0);
-    if within(users.get_opt(name)).await?.is_some() {
+    if with_timeout(users.get_opt(name)).await?.is_some() {
         return Ok(());
     }
     Secrets::new(context, &handle.name.0).delete(name, None).await
 }
 
 /// Returns the objects that lack an owner or must be deleted.
-fn untied(context: &Context, handle: &Handle, first: &OwnerReference) -> Vec<(Name, Step)> {
+fn pending_owner_changes(
+    context: &Context,
+    handle: &Handle,
+    first: &OwnerReference,
+) -> Vec<(Name, OwnerChange)> {
     let state = handle.state();
     let knows_users = *context.users_synced.borrow();
     let cluster = state.cluster.as_ref();
@@ -81,20 +89,24 @@ fn untied(context: &Context, handle: &Handle, first: &OwnerReference) -> Vec<(Na
     let step = |(name, owned): (&Name, &Owned)| {
         let has = |one: &OwnerReference| owned.owners.contains(&one.uid);
         let step = match owned.part {
-            Part::Lasting if !cluster.spec.storage.delete_with_cluster => None,
-            Part::Lasting | Part::Ordinary => (!has(&main) || !has(first)).then(|| Step::Tie(main.clone())),
-            Part::Members => (!has(&main)).then(|| Step::Adopt(main.clone())),
-            Part::Users if !knows_users => None,
+            OwnerPolicy::WithVolumes if !cluster.spec.storage.delete_with_cluster => None,
+            OwnerPolicy::WithVolumes | OwnerPolicy::Ordinary => {
+                (!has(&main) || !has(first)).then(|| OwnerChange::SetBoth(main.clone()))
+            }
+            OwnerPolicy::Members => (!has(&main)).then(|| OwnerChange::Adopt(main.clone())),
+            OwnerPolicy::Users if !knows_users => None,
             // The user reconciler adopts the Secret after it has checked the content.
-            Part::Users => match state.users.get(&name.1).and_then(|user| user.controller_owner_ref(&())) {
-                Some(user) => (has(&user) && !has(first)).then_some(Step::Tie(user)),
-                // Without a second owner, Kubernetes garbage collects it.
-                None => has(first).then_some(Step::Delete),
-            },
+            OwnerPolicy::Users => {
+                match state.users.get(&name.1).and_then(|user| user.controller_owner_ref(&())) {
+                    Some(user) => (has(&user) && !has(first)).then_some(OwnerChange::SetBoth(user)),
+                    // Without a second owner, Kubernetes garbage collects it.
+                    None => has(first).then_some(OwnerChange::Delete),
+                }
+            }
         };
         Some((name.clone(), step?))
     };
-    state.copies.owned().filter_map(step).collect()
+    state.backup.owned().filter_map(step).collect()
 }
 
 fn kind_of(plural: &str) -> Option<ApiResource> {
@@ -103,6 +115,6 @@ fn kind_of(plural: &str) -> Option<ApiResource> {
         ApiResource::erase::<Lease>(&()),
         ApiResource::erase::<KafkaPartitions>(&()),
     ];
-    let all = cluster::kinds().into_iter().chain(cluster::outside_kinds()).chain(others);
+    let all = cluster::kinds().into_iter().chain(cluster::external_kinds()).chain(others);
     all.into_iter().find(|kind| kind.plural == plural)
 }

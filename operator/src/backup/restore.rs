@@ -14,9 +14,9 @@ use serde_json::json;
 use tokio::sync::watch::{Receiver, Sender};
 use tokio::time::sleep;
 
-use super::save::{note, noted, secret_name, selector};
-use crate::api::{MANAGER, Scope, within};
-use crate::crds::Uids;
+use super::save::{crd_uids_annotation, recorded_crd_uids, secret_name, selector};
+use crate::api::{MANAGER, Scope, with_timeout};
+use crate::crds::CrdUids;
 use crate::error::Error;
 use crate::secrets::text;
 use crate::state::cluster_label;
@@ -25,13 +25,13 @@ use crate::watch::ObjectName;
 /// Delay after a failure.
 const RECREATE_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Delay between checks for a missing CRD.
-const MISSING: Duration = Duration::from_secs(1);
+const MISSING_CRD_DELAY: Duration = Duration::from_secs(1);
 /// Maximum number of resources created concurrently.
 const CONCURRENT_RECREATIONS: usize = 16;
 
 /// Sets `leader` once this replica has `held` the Lease and all resources are re-created. Until then,
 /// reconcilers would treat missing resources as deleted.
-pub async fn lead_once_all_is_back(
+pub async fn lead_after_restore(
     client: Client,
     scope: Scope,
     mut held: Receiver<bool>,
@@ -40,7 +40,7 @@ pub async fn lead_once_all_is_back(
     while held.wait_for(|held| *held).await.is_ok() {
         let mut until_lost = held.clone();
         tokio::select! {
-            () = bring_all_back(&client, &scope) => drop(leader.send_replace(true)),
+            () = recreate_with_retries(&client, &scope) => drop(leader.send_replace(true)),
             _ = until_lost.wait_for(|held| !held) => continue,
         }
         let is_over = held.wait_for(|held| !held).await.is_err();
@@ -52,7 +52,7 @@ pub async fn lead_once_all_is_back(
     leader.send_replace(false);
 }
 
-async fn bring_all_back(client: &Client, scope: &Scope) {
+async fn recreate_with_retries(client: &Client, scope: &Scope) {
     loop {
         match recreate_in_all_clusters(client, scope).await {
             Ok(()) => return,
@@ -60,7 +60,7 @@ async fn bring_all_back(client: &Client, scope: &Scope) {
                 tracing::warn!(reason, "cannot re-create resources that were deleted with their CRDs");
                 return;
             }
-            Err(Error::NotFound) => sleep(MISSING).await,
+            Err(Error::NotFound) => sleep(MISSING_CRD_DELAY).await,
             Err(error) => {
                 tracing::warn!(%error, "cannot check whether resources must be re-created from the backup Secrets; retrying");
                 sleep(RECREATE_RETRY_DELAY).await;
@@ -70,35 +70,35 @@ async fn bring_all_back(client: &Client, scope: &Scope) {
 }
 
 async fn recreate_in_all_clusters(client: &Client, scope: &Scope) -> Result<(), Error> {
-    let uids = Uids::read(client).await?;
+    let uids = CrdUids::read(client).await?;
     // Find clusters by their StatefulSets, because the operator can only read Secrets in namespaces with a
     // cluster. Use the API server's cache, because elections wait for this list.
     let ours = ListParams::default().labels(&format!("{}={MANAGER}", names::MANAGED_BY)).match_any();
     let mut clusters: BTreeMap<ObjectName, BTreeSet<String>> = BTreeMap::new();
     for api in scope.apis::<StatefulSet>(client) {
-        for set in within(api.list_metadata(&ours)).await? {
+        for set in with_timeout(api.list_metadata(&ours)).await? {
             let Some(cluster) = set.namespace().zip(cluster_label(&set)) else { continue };
             let owners = set.owner_references().iter().map(|owner| owner.uid.clone());
             clusters.entry(cluster).or_default().extend(owners);
         }
     }
-    let looks: Vec<_> = clusters
+    let checks: Vec<_> = clusters
         .iter()
-        .map(|(cluster, owners)| recreate_if_definitions_ended(client, cluster, owners, &uids))
+        .map(|(cluster, owners)| recreate_if_crds_replaced(client, cluster, owners, &uids))
         .collect();
-    stream::iter(looks).buffer_unordered(CONCURRENT_RECREATIONS).try_collect().await
+    stream::iter(checks).buffer_unordered(CONCURRENT_RECREATIONS).try_collect().await
 }
 
 /// Re-creates a cluster's resources if their CRDs were replaced. `owners` holds the owner UIDs of its
 /// StatefulSets.
-async fn recreate_if_definitions_ended(
+async fn recreate_if_crds_replaced(
     client: &Client,
     (namespace, cluster): &ObjectName,
     owners: &BTreeSet<String>,
-    uids: &Uids,
+    uids: &CrdUids,
 ) -> Result<(), Error> {
     let api: Api<Secret> = Api::namespaced(client.clone(), namespace);
-    let first = match within(api.get_metadata(&secret_name(cluster, 0))).await {
+    let first = match with_timeout(api.get_metadata(&secret_name(cluster, 0))).await {
         Ok(first) => first,
         Err(Error::NotFound) => return Ok(()),
         Err(Error::Refused(reason)) => {
@@ -115,42 +115,51 @@ async fn recreate_if_definitions_ended(
     };
     // Backup Secrets that were themselves restored own nothing and record outdated or foreign CRD UIDs. In
     // that case the restore tool brings back the resources.
-    let is_tied = first.uid().is_some_and(|uid| owners.contains(&uid));
-    match is_tied && noted(first.annotations()).is_some_and(|noted| noted.ended_by(uids).next().is_some()) {
-        true => bring_back(client, namespace, cluster, uids).await,
+    let owns_brokers = first.uid().is_some_and(|uid| owners.contains(&uid));
+    match owns_brokers
+        && recorded_crd_uids(first.annotations())
+            .is_some_and(|noted| noted.replaced_kinds(uids).next().is_some())
+    {
+        true => recreate_resources(client, namespace, cluster, uids).await,
         false => Ok(()),
     }
 }
 
 /// Re-creates the resources of one cluster that were deleted with their CRDs.
-async fn bring_back(client: &Client, namespace: &str, cluster: &str, uids: &Uids) -> Result<(), Error> {
+async fn recreate_resources(
+    client: &Client,
+    namespace: &str,
+    cluster: &str,
+    uids: &CrdUids,
+) -> Result<(), Error> {
     let api: Api<Secret> = Api::namespaced(client.clone(), namespace);
-    let secrets = within(api.list(&selector(cluster))).await?.items;
-    let first = secrets.iter().find_map(|secret| Some((secret.name_any(), noted(secret.annotations())?)));
+    let secrets = with_timeout(api.list(&selector(cluster))).await?.items;
+    let first =
+        secrets.iter().find_map(|secret| Some((secret.name_any(), recorded_crd_uids(secret.annotations())?)));
     let Some((first, before)) = first else { return Ok(()) };
-    if before.lacks_one_in(uids) {
+    if before.any_missing_from(uids) {
         return Err(Error::NotFound);
     }
-    for plural in before.ended_by(uids) {
+    for plural in before.replaced_kinds(uids) {
         let prefix = format!("{plural}.");
-        let copies = secrets.iter().flat_map(|secret| {
+        let backup = secrets.iter().flat_map(|secret| {
             let keys = secret.data.iter().flat_map(BTreeMap::keys).filter(|key| key.starts_with(&prefix));
             keys.filter_map(|key| text(secret, key))
         });
-        let copies: Vec<String> = copies.collect();
+        let backup: Vec<String> = backup.collect();
         tracing::info!(
             namespace,
             cluster,
             resource = plural,
-            count = copies.len(),
+            count = backup.len(),
             "re-creating resources from the backup Secrets"
         );
-        let made = stream::iter(copies).map(|copy| create_from_copy(client, namespace, copy));
+        let made = stream::iter(backup).map(|copy| create_from_copy(client, namespace, copy));
         made.buffer_unordered(CONCURRENT_RECREATIONS).try_collect::<()>().await?;
     }
-    let patch = Patch::Merge(json!({ "metadata": { "annotations": note(uids)? } }));
+    let patch = Patch::Merge(json!({ "metadata": { "annotations": crd_uids_annotation(uids)? } }));
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-    within(api.patch_metadata(&first, &parameters, &patch)).await?;
+    with_timeout(api.patch_metadata(&first, &parameters, &patch)).await?;
     Ok(())
 }
 
@@ -162,9 +171,9 @@ async fn create_from_copy(client: &Client, namespace: &str, copy: String) -> Res
     let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(GROUP, VERSION, &kind));
     let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &resource);
     let parameters = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
-    match within(api.create(&parameters, &object)).await {
+    match with_timeout(api.create(&parameters, &object)).await {
         Err(Error::Conflict) if kind == "KafkaTopic" => {
-            give_id(client, namespace, &name, object.annotations().get(names::TOPIC_ID)).await?;
+            restore_topic_id(client, namespace, &name, object.annotations().get(names::TOPIC_ID)).await?;
         }
         Ok(_) | Err(Error::Conflict) => {}
         Err(Error::Terminating) => return Ok(()),
@@ -183,21 +192,27 @@ async fn create_from_copy(client: &Client, namespace: &str, copy: String) -> Res
     // Restore the list of handled requests, because a GitOps tool may apply their annotations again.
     if let Some(status) = object.data.get("status").filter(|status| !status.is_null()) {
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-        within(api.patch_status(&name, &parameters, &Patch::Merge(json!({ "status": status })))).await?;
+        with_timeout(api.patch_status(&name, &parameters, &Patch::Merge(json!({ "status": status }))))
+            .await?;
     }
     Ok(())
 }
 
 /// Gives a KafkaTopic that a user re-created its previous topic id, unless it already specifies an id.
-async fn give_id(client: &Client, namespace: &str, name: &str, id: Option<&String>) -> Result<(), Error> {
+async fn restore_topic_id(
+    client: &Client,
+    namespace: &str,
+    name: &str,
+    id: Option<&String>,
+) -> Result<(), Error> {
     let api: Api<KafkaTopic> = Api::namespaced(client.clone(), namespace);
-    let (Some(found), Some(id)) = (within(api.get_opt(name)).await?, id) else { return Ok(()) };
+    let (Some(found), Some(id)) = (with_timeout(api.get_opt(name)).await?, id) else { return Ok(()) };
     if found.topic_id() != found.own_id() || found.annotations().contains_key(names::TOPIC_ID) {
         return Ok(());
     }
     let metadata =
         json!({ "resourceVersion": found.resource_version(), "annotations": { names::TOPIC_ID: id } });
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-    within(api.patch(name, &parameters, &Patch::Merge(json!({ "metadata": metadata })))).await?;
+    with_timeout(api.patch(name, &parameters, &Patch::Merge(json!({ "metadata": metadata })))).await?;
     Ok(())
 }

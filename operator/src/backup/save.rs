@@ -10,10 +10,10 @@ use kube::{Resource as _, ResourceExt as _};
 use milena_crds::{KafkaTopic, KafkaUser, names};
 use serde_json::json;
 
-use super::owners::tie;
-use crate::api::{MANAGER, list_paged, owner, within};
+use super::owners::add_missing_owners;
+use crate::api::{MANAGER, list_paged, owner, with_timeout};
 use crate::context::Context;
-use crate::crds::Uids;
+use crate::crds::CrdUids;
 use crate::error::Error;
 use crate::ownership::Owner;
 use crate::secrets::{rbac, text};
@@ -24,18 +24,18 @@ use crate::state::backup_ledger::Changes;
 /// Component label of the backup Secrets.
 const COMPONENT: &str = "copies";
 /// Annotation of the first backup Secret: the UIDs of the CRDs at the time of the backup, as JSON.
-const DEFINITIONS: &str = "milena.dev/definitions";
+const CRD_UIDS_ANNOTATION: &str = "milena.dev/definitions";
 /// Page size of lists.
-const PAGE: u32 = 500;
+const PAGE_SIZE: u32 = 500;
 
 /// Reads the CRD UIDs from the annotations of the first backup Secret.
-pub fn noted(annotations: &BTreeMap<String, String>) -> Option<Uids> {
-    serde_json::from_str(annotations.get(DEFINITIONS)?).ok()
+pub fn recorded_crd_uids(annotations: &BTreeMap<String, String>) -> Option<CrdUids> {
+    serde_json::from_str(annotations.get(CRD_UIDS_ANNOTATION)?).ok()
 }
 
 /// Returns the annotation that records the CRD UIDs.
-pub fn note(uids: &Uids) -> Result<BTreeMap<String, String>, Error> {
-    Ok([(DEFINITIONS.to_owned(), serde_json::to_string(uids)?)].into())
+pub fn crd_uids_annotation(uids: &CrdUids) -> Result<BTreeMap<String, String>, Error> {
+    Ok([(CRD_UIDS_ANNOTATION.to_owned(), serde_json::to_string(uids)?)].into())
 }
 
 /// Returns the name of the backup Secret with this number.
@@ -59,43 +59,43 @@ pub async fn write(context: &Context, handle: &Handle) -> Result<(), Error> {
     let api: Api<Secret> = Api::namespaced(context.client.clone(), &handle.name.0);
     let owned_by =
         |reference| Owner { namespace: handle.name.0.clone(), cluster: handle.name.1.clone(), reference };
-    let is_open = handle.state().copies.is_open();
+    let is_open = handle.state().backup.is_open();
     let uid = handle.state().cluster.as_ref().and_then(|cluster| cluster.uid());
     if let Some(uid) = uid.filter(|_| !is_open) {
         rbac::obtain(context, &owned_by(owner(&handle.name.1, &uid))).await?;
     }
     let (first, noted) = first_secret(context, handle, &api).await?;
     if !is_open {
-        rbac::extend_to(context, &owned_by(first.clone())).await?;
-        let opened = open(context, handle, &api).await;
-        opened.inspect_err(|_| handle.state().copies.close())?;
+        rbac::add_backup_owner(context, &owned_by(first.clone())).await?;
+        let opened = open_ledger(context, handle, &api).await;
+        opened.inspect_err(|_| handle.state().backup.close())?;
     }
     // Backup Secrets that own nothing are new or restored. Their CRD UIDs may come from another Kubernetes
     // cluster.
-    let is_tied = handle.state().copies.owns_brokers(&first.uid);
-    if !is_tied || handle.state().copies.has_due() {
-        let now = Uids::read(&context.client).await?;
+    let owns_brokers = handle.state().backup.owns_brokers(&first.uid);
+    if !owns_brokers || handle.state().backup.has_due() {
+        let now = CrdUids::read(&context.client).await?;
         // A missing resource may have been deleted with its CRD, so its copy must not be removed.
-        if is_tied && noted.ended_by(&now).next().is_some() {
+        if owns_brokers && noted.replaced_kinds(&now).next().is_some() {
             return Err(Error::Conflict);
         }
         if now != noted {
-            let patch = Patch::Merge(json!({ "metadata": { "annotations": note(&now)? } }));
-            within(api.patch_metadata(&first.name, &patching(), &patch)).await?;
+            let patch = Patch::Merge(json!({ "metadata": { "annotations": crd_uids_annotation(&now)? } }));
+            with_timeout(api.patch_metadata(&first.name, &patch_params(), &patch)).await?;
         }
     }
-    let mut writes = handle.state().copies.take().into_iter();
+    let mut writes = handle.state().backup.take().into_iter();
     while let Some((number, changes)) = writes.next() {
-        match write_one(context, handle, &api, number, &changes).await {
-            Ok(()) => handle.state().copies.wrote(number, changes),
+        match write_secret(context, handle, &api, number, &changes).await {
+            Ok(()) => handle.state().backup.wrote(number, changes),
             Err(error) => {
                 let unwritten = changes.into_iter().chain(writes.flat_map(|(_, changes)| changes));
-                handle.state().copies.failed(unwritten.collect());
+                handle.state().backup.failed(unwritten.collect());
                 return Err(error);
             }
         }
     }
-    tie(context, handle, &first).await
+    add_missing_owners(context, handle, &first).await
 }
 
 /// Returns an owner reference to the first backup Secret and the CRD UIDs that it records. Creates the Secret
@@ -104,23 +104,23 @@ async fn first_secret(
     context: &Context,
     handle: &Handle,
     api: &Api<Secret>,
-) -> Result<(OwnerReference, Uids), Error> {
+) -> Result<(OwnerReference, CrdUids), Error> {
     let name = secret_name(&handle.name.1, 0);
-    let found = match within(api.get_metadata(&name)).await {
+    let found = match with_timeout(api.get_metadata(&name)).await {
         Ok(found) if found.metadata.deletion_timestamp.is_some() => {
-            handle.state().copies.close();
+            handle.state().backup.close();
             return Err(Error::Conflict);
         }
         Ok(found) => found.metadata,
         Err(Error::NotFound) => {
-            let mut secret = empty(handle, 0);
-            secret.metadata.annotations = Some(note(&Uids::read(&context.client).await?)?);
+            let mut secret = empty_secret(handle, 0);
+            secret.metadata.annotations = Some(crd_uids_annotation(&CrdUids::read(&context.client).await?)?);
             context.may_write()?;
-            within(api.create(&parameters(), &secret)).await?.metadata
+            with_timeout(api.create(&post_params(), &secret)).await?.metadata
         }
         Err(error) => return Err(error),
     };
-    let noted = found.annotations.as_ref().and_then(noted).unwrap_or_default();
+    let noted = found.annotations.as_ref().and_then(recorded_crd_uids).unwrap_or_default();
     let owner = OwnerReference {
         api_version: Secret::api_version(&()).into_owned(),
         kind: Secret::kind(&()).into_owned(),
@@ -132,7 +132,7 @@ async fn first_secret(
     Ok((owner, noted))
 }
 
-fn empty(handle: &Handle, number: u32) -> Secret {
+fn empty_secret(handle: &Handle, number: u32) -> Secret {
     let (namespace, cluster) = &handle.name;
     // Omit the instance label: Argo CD would prune a Secret that has it and no owner.
     let labels = [
@@ -150,15 +150,15 @@ fn empty(handle: &Handle, number: u32) -> Secret {
     Secret { metadata, ..Secret::default() }
 }
 
-fn parameters() -> PostParams {
+fn post_params() -> PostParams {
     PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() }
 }
 
-fn patching() -> PatchParams {
+fn patch_params() -> PatchParams {
     PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() }
 }
 
-async fn write_one(
+async fn write_secret(
     context: &Context,
     handle: &Handle,
     api: &Api<Secret>,
@@ -171,10 +171,10 @@ async fn write_one(
     let data: BTreeMap<&String, Option<ByteString>> =
         changes.iter().map(|(key, text)| (key, text.as_ref().map(bytes))).collect();
     let patch = Patch::Merge(json!({ "data": data }));
-    match within(api.patch_metadata(&name, &patching(), &patch)).await {
+    match with_timeout(api.patch_metadata(&name, &patch_params(), &patch)).await {
         Err(Error::NotFound) if number > 0 => {
-            within(api.create(&parameters(), &empty(handle, number))).await?;
-            within(api.patch_metadata(&name, &patching(), &patch)).await?;
+            with_timeout(api.create(&post_params(), &empty_secret(handle, number))).await?;
+            with_timeout(api.patch_metadata(&name, &patch_params(), &patch)).await?;
         }
         written => drop(written?),
     }
@@ -182,16 +182,16 @@ async fn write_one(
 }
 
 /// Reads the existing copies, and queues a write for every resource that differs from its copy.
-async fn open(context: &Context, handle: &Handle, api: &Api<Secret>) -> Result<(), Error> {
+async fn open_ledger(context: &Context, handle: &Handle, api: &Api<Secret>) -> Result<(), Error> {
     let mut there = Vec::new();
-    for secret in within(api.list(&selector(&handle.name.1))).await? {
+    for secret in with_timeout(api.list(&selector(&handle.name.1))).await? {
         let Some(number) = number_of(&handle.name.1, &secret.name_any()) else { continue };
         let keys = secret.data.iter().flat_map(BTreeMap::keys);
         there.extend(keys.filter_map(|key| Some((number, key.clone(), text(&secret, key)?))));
     }
     // The ledger tracks changes from now on. Resources that already exist are listed once.
-    handle.state().copies.open(there);
-    let ((namespace, cluster), pages) = (&handle.name, ListParams::default().limit(PAGE));
+    handle.state().backup.open(there);
+    let ((namespace, cluster), pages) = (&handle.name, ListParams::default().limit(PAGE_SIZE));
     let topics = Api::<KafkaTopic>::namespaced(context.client.clone(), namespace);
     let topics = list_paged(&topics, pages.clone(), |topic| {
         (topic.cluster_name() == cluster)
@@ -206,9 +206,9 @@ async fn open(context: &Context, handle: &Handle, api: &Api<Secret>) -> Result<(
     let listed: Changes = topics.into_iter().chain(users).collect();
     let mut state = handle.state();
     if let Some(cluster) = state.cluster.clone() {
-        state.copy_cluster(&cluster);
+        state.back_up_cluster(&cluster);
     }
-    state.copies.note_listed(listed, &key("kafkaclusters", &handle.name.1));
+    state.backup.record_listed(listed, &key("kafkaclusters", &handle.name.1));
     Ok(())
 }
 
@@ -217,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_found_by_their_names() {
+    fn secret_number_round_trips_through_name() {
         for number in [0, 1, 12] {
             assert_eq!(number_of("demo", &secret_name("demo", number)), Some(number));
         }

@@ -12,35 +12,35 @@ use milena_internal::{Endpoint, PublicKey, read_operator};
 /// Duration of a Lease that does not specify a duration.
 const DEFAULT_DURATION: Duration = Duration::from_secs(3);
 /// First internal protocol version in which brokers can list the topics in their log directories.
-const LISTS_TOPICS: u32 = 2;
+const DISK_TOPICS_VERSION: u32 = 2;
 /// First version in which brokers keep the logs of soft-deleted topics.
-const KEEPS_DELETED: u32 = 3;
+const SOFT_DELETE_VERSION: u32 = 3;
 /// First version in which brokers report disk usage and traffic.
-const TELLS_USAGE: u32 = 4;
+const USAGE_VERSION: u32 = 4;
 /// First version in which brokers support KafkaMirrors.
-const FOLLOWS_MIRRORS: u32 = 5;
+const MIRRORS_VERSION: u32 = 5;
 /// First version in which brokers have a schema registry.
-const ANSWERS_SCHEMAS: u32 = 6;
+const SCHEMAS_VERSION: u32 = 6;
 
 /// A parsed Lease.
 #[derive(Clone, Debug)]
-pub struct Said {
+pub struct ParsedLease {
     /// The fields whose changes require a reconcile.
-    pub facts: Facts,
+    pub published: PublishedState,
     /// The Lease's resourceVersion.
     pub version: String,
     /// Lease duration.
     pub duration: Duration,
     /// The renew time, which changes with every renewal.
-    pub stamp: String,
+    pub renew_time: String,
     /// Bytes that new replicas still have to copy from this broker. It changes with every renewal and
     /// triggers no reconcile.
-    pub to_send: i64,
+    pub bytes_to_send: i64,
 }
 
 /// The state that a broker publishes in its Lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Facts {
+pub struct PublishedState {
     pub epoch: i64,
     pub broker: Broker,
     /// The zone that the operator wrote.
@@ -49,7 +49,7 @@ pub struct Facts {
     /// Internal port and public key. None for brokers of the first release.
     pub internal: Option<Endpoint>,
     /// Whether the broker forwards the operator's requests to its schema registry.
-    pub answers_schemas: bool,
+    pub serves_schemas: bool,
     /// The operator key that the broker trusts.
     pub operator: Option<PublicKey>,
     /// Milena version.
@@ -65,7 +65,7 @@ pub struct Facts {
 }
 
 /// Parses a broker's Lease. Returns None if it is not a broker's Lease or is not filled in yet.
-pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, Said)> {
+pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
     let id = names::broker_of_lease(cluster, lease.metadata.name.as_deref()?)?;
     let spec = lease.spec.as_ref()?;
     let note = |name: &str| lease.annotations().get(name).filter(|text| !text.is_empty());
@@ -75,13 +75,13 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, Said)> {
     if namespace.zip(lease.metadata.namespace.as_deref()).is_some_and(|(named, own)| named != own) {
         return None;
     }
-    let life = spec.lease_transitions?;
-    let epoch = i64::from(life);
-    let internal = note(names::INTERNAL_ENDPOINT).and_then(|text| Endpoint::read(text, life));
+    let incarnation = spec.lease_transitions?;
+    let epoch = i64::from(incarnation);
+    let internal = note(names::INTERNAL_ENDPOINT).and_then(|text| Endpoint::read(text, incarnation));
     // A broker of the first release does not write this annotation, so it would be left over from an earlier
     // incarnation.
-    let understands = note(names::INTERNAL_VERSION).filter(|_| internal.is_some());
-    let understands = understands.and_then(|text| text.parse::<u32>().ok()).unwrap_or(1);
+    let protocol_version = note(names::INTERNAL_VERSION).filter(|_| internal.is_some());
+    let protocol_version = protocol_version.and_then(|text| text.parse::<u32>().ok()).unwrap_or(1);
     let broker = Broker {
         liveness: Liveness::Unknown,
         epoch,
@@ -90,24 +90,24 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, Said)> {
         draining: note(names::DRAINING).is_some_and(|text| text == "true"),
         offline: note(names::OFFLINE_PARTITIONS).and_then(|text| text.parse().ok()).unwrap_or_default(),
         older: note(names::OLDER_STATES).and_then(|text| text.parse().ok()).unwrap_or_default(),
-        lists_topics: understands >= LISTS_TOPICS,
+        lists_topics: protocol_version >= DISK_TOPICS_VERSION,
         node: None,
-        keeps_deleted: understands >= KEEPS_DELETED,
-        tells_usage: understands >= TELLS_USAGE,
-        follows_mirrors: understands >= FOLLOWS_MIRRORS,
+        keeps_deleted: protocol_version >= SOFT_DELETE_VERSION,
+        tells_usage: protocol_version >= USAGE_VERSION,
+        follows_mirrors: protocol_version >= MIRRORS_VERSION,
         deleted_for_good: note(names::DELETED_FOR_GOOD)
             .and_then(|text| text.parse().ok())
             .unwrap_or_default(),
     };
     let is_held = spec.holder_identity.as_ref().is_some_and(|holder| !holder.is_empty());
-    let facts = Facts {
+    let published = PublishedState {
         epoch,
         broker,
         zone: note(names::ZONE).cloned(),
         pod_ip: note(names::POD_IP).cloned(),
         internal,
-        answers_schemas: understands >= ANSWERS_SCHEMAS,
-        operator: note(names::OPERATOR_KEY).and_then(|text| read_operator(text, life)),
+        serves_schemas: protocol_version >= SCHEMAS_VERSION,
+        operator: note(names::OPERATOR_KEY).and_then(|text| read_operator(text, incarnation)),
         version: note(names::BROKER_VERSION).cloned(),
         object_storage: note(names::OBJECT_STORAGE).filter(|_| is_held).cloned(),
         acquired: spec.acquire_time.as_ref().map(|time| time.0),
@@ -115,13 +115,13 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, Said)> {
         is_marked: note(names::BELIEVED_DEAD).is_some_and(|text| *text == epoch.to_string()),
     };
     let seconds = spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
-    let to_send = note(names::BYTES_TO_SEND).and_then(|text| text.parse().ok());
-    let said = Said {
-        facts,
+    let bytes_to_send = note(names::BYTES_TO_SEND).and_then(|text| text.parse().ok());
+    let parsed = ParsedLease {
+        published,
         version: lease.resource_version().unwrap_or_default(),
         duration: seconds.map_or(DEFAULT_DURATION, Duration::from_secs),
-        stamp: spec.renew_time.as_ref().map(|time| time.0.to_string()).unwrap_or_default(),
-        to_send: to_send.filter(|bytes| is_held && *bytes > 0).unwrap_or_default(),
+        renew_time: spec.renew_time.as_ref().map(|time| time.0.to_string()).unwrap_or_default(),
+        bytes_to_send: bytes_to_send.filter(|bytes| is_held && *bytes > 0).unwrap_or_default(),
     };
-    Some((id, said))
+    Some((id, parsed))
 }

@@ -12,7 +12,7 @@ use milena_crds::KafkaPartitions;
 use milena_internal::operator_annotation;
 use serde_json::json;
 
-use super::{Brokers, Missing, Unproven, Untold};
+use super::{Brokers, MembershipChanges, MissingOperatorKey, UnverifiedBroker};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -51,7 +51,7 @@ fn terminated(at: &str) -> serde_json::Value {
 }
 
 fn liveness(brokers: &Brokers, broker: i32, now: Duration) -> Liveness {
-    brokers.judge(now).get(&broker).map_or(Liveness::Dead, |broker| broker.liveness)
+    brokers.evaluate(now).get(&broker).map_or(Liveness::Dead, |broker| broker.liveness)
 }
 
 /// Returns one broker that has just renewed its Lease.
@@ -63,7 +63,7 @@ fn running() -> Brokers {
 }
 
 #[test]
-fn renewals_are_no_news() {
+fn renewal_is_not_a_change() {
     let mut brokers = running();
     for second in 1..10 {
         assert!(!brokers.apply_lease("demo", &lease(0, 1, second), true, SECOND * second));
@@ -80,11 +80,11 @@ fn renewals_are_no_news() {
         .unwrap()
         .insert("milena.dev/draining".to_owned(), "true".to_owned());
     assert!(brokers.apply_lease("demo", &draining, true, SECOND * 11));
-    assert!(brokers.judge(SECOND * 11)[&0].draining);
+    assert!(brokers.evaluate(SECOND * 11)[&0].draining);
 }
 
 #[test]
-fn what_a_list_shows_may_be_old() {
+fn listed_lease_has_unknown_liveness() {
     let mut brokers = Brokers::default();
     brokers.apply_lease("demo", &lease(0, 1, 0), false, Duration::ZERO);
     assert_eq!(liveness(&brokers, 0, Duration::ZERO), Liveness::Unknown);
@@ -96,7 +96,7 @@ fn what_a_list_shows_may_be_old() {
 }
 
 #[test]
-fn a_lease_that_is_not_renewed_expires() {
+fn unrenewed_lease_expires() {
     let brokers = running();
     assert_eq!(brokers.next_expiry(Duration::ZERO), Some(SECOND * 3));
     assert_eq!(liveness(&brokers, 0, SECOND * 2), Liveness::Alive);
@@ -105,7 +105,7 @@ fn a_lease_that_is_not_renewed_expires() {
 }
 
 #[test]
-fn a_lease_given_back_is_dead_at_once() {
+fn released_lease_means_dead_immediately() {
     let mut brokers = running();
     let mut released = lease(0, 1, 1);
     released.spec.as_mut().unwrap().holder_identity = None;
@@ -114,7 +114,7 @@ fn a_lease_given_back_is_dead_at_once() {
 }
 
 #[test]
-fn a_lease_that_another_hand_gives_back_or_deletes_decides_nothing() {
+fn connected_broker_survives_foreign_lease_release_or_deletion() {
     let mut given_back = lease(0, 1, 1);
     given_back.spec.as_mut().unwrap().holder_identity = None;
     let mut short = lease(0, 1, 1);
@@ -141,20 +141,20 @@ fn a_lease_that_another_hand_gives_back_or_deletes_decides_nothing() {
 }
 
 #[test]
-fn many_that_expire_together_are_not_believed() {
+fn simultaneous_expiries_are_suspicious() {
     let mut brokers = running();
     brokers.apply_lease("demo", &lease(1, 1, 0), true, Duration::ZERO);
     let late = SECOND * 3;
     assert!(brokers.is_suspicious(late));
     assert_eq!(brokers.expired(late).len(), 2);
     assert_eq!(liveness(&brokers, 0, late), Liveness::Unknown);
-    brokers.apply_answer(0, late);
-    brokers.apply_end(1, 1, late);
+    brokers.apply_probe_response(0, late);
+    brokers.apply_exit(1, 1, late);
     assert_eq!((liveness(&brokers, 0, late), liveness(&brokers, 1, late)), (Liveness::Alive, Liveness::Dead));
 }
 
 #[test]
-fn a_container_that_ended_took_its_process_with_it() {
+fn terminated_container_means_dead() {
     for (finished, dead) in [("2026-01-01T00:00:12Z", true), ("2026-01-01T00:00:10Z", false)] {
         let mut brokers = running();
         assert_eq!(brokers.apply_pod("demo", &pod(0, terminated(finished)), SECOND), dead, "{finished}");
@@ -173,10 +173,10 @@ fn a_container_that_ended_took_its_process_with_it() {
 }
 
 #[test]
-fn services_lead_to_pods_that_stay() {
+fn reachable_label_follows_pod_termination() {
     let mut brokers = running();
-    let (stays, mut goes) = (pod(0, json!({ "running": {} })), pod(0, json!({ "running": {} })));
-    assert!(!brokers.apply_pod("demo", &stays, SECOND));
+    let (is_running, mut goes) = (pod(0, json!({ "running": {} })), pod(0, json!({ "running": {} })));
+    assert!(!brokers.apply_pod("demo", &is_running, SECOND));
     goes.metadata.deletion_timestamp = Some(Time(Timestamp::UNIX_EPOCH));
     assert!(brokers.apply_pod("demo", &goes, SECOND), "the label must be removed");
     goes.metadata.labels = None;
@@ -186,7 +186,7 @@ fn services_lead_to_pods_that_stay() {
 }
 
 #[test]
-fn leases_that_make_no_sense_are_left_out() {
+fn invalid_leases_are_ignored() {
     let mut brokers = Brokers::default();
     let mut wrong = lease(0, 1, 0);
     wrong.metadata.annotations = None;
@@ -194,11 +194,11 @@ fn leases_that_make_no_sense_are_left_out() {
     let mut other = lease(0, 1, 0);
     other.metadata.name = Some("demo-x".to_owned());
     assert!(!brokers.apply_lease("demo", &other, true, Duration::ZERO));
-    assert!(brokers.judge(Duration::ZERO).is_empty());
+    assert!(brokers.evaluate(Duration::ZERO).is_empty());
 }
 
 #[test]
-fn the_version_is_told_when_it_is_one() {
+fn version_is_reported_only_if_uniform() {
     let mut brokers = running();
     assert_eq!(brokers.version(&[0].into()).as_deref(), Some("0.1.0"));
     assert_eq!(brokers.version(&[0, 1].into()), None, "one is missing");
@@ -210,28 +210,28 @@ fn the_version_is_told_when_it_is_one() {
 }
 
 #[test]
-fn a_lease_that_names_partitions_is_news_and_is_believed() {
+fn offline_partitions_annotation_is_applied() {
     let mut brokers = running();
-    let mut troubled = lease(0, 1, 1);
+    let mut with_offline_partitions = lease(0, 1, 1);
     let text = "67e55044-10b1-426f-9247-bb680e5fe0c8/3,4";
-    troubled
+    with_offline_partitions
         .metadata
         .annotations
         .get_or_insert_default()
         .insert("milena.dev/offline-partitions".into(), text.into());
-    assert!(brokers.apply_lease("demo", &troubled, true, SECOND), "more than a renewal");
-    let offline = brokers.judge(SECOND)[&0].offline.clone();
+    assert!(brokers.apply_lease("demo", &with_offline_partitions, true, SECOND), "more than a renewal");
+    let offline = brokers.evaluate(SECOND)[&0].offline.clone();
     assert_eq!(offline.to_string(), text);
-    assert_eq!(brokers.troubled().into_iter().collect::<Vec<_>>(), [(0, offline)]);
+    assert_eq!(brokers.with_offline_partitions().into_iter().collect::<Vec<_>>(), [(0, offline)]);
     assert!(brokers.apply_lease("demo", &lease(0, 1, 2), true, 2 * SECOND));
-    assert!(brokers.troubled().is_empty(), "repaired");
+    assert!(brokers.with_offline_partitions().is_empty(), "repaired");
 }
 
 #[test]
-fn a_dead_broker_is_marked_once_and_again_in_another_life() {
+fn dead_broker_is_marked_once_per_epoch() {
     let mut brokers = running();
     assert!(brokers.unmarked(SECOND).is_empty());
-    brokers.apply_end(0, 1, SECOND);
+    brokers.apply_exit(0, 1, SECOND);
     let told: Vec<_> = brokers.unmarked(SECOND).into_iter().map(|one| (one.broker, one.epoch)).collect();
     assert_eq!(told, [(0, 1)]);
     let mut noted = lease(0, 1, 0);
@@ -248,7 +248,7 @@ fn a_dead_broker_is_marked_once_and_again_in_another_life() {
 }
 
 #[test]
-fn a_broker_that_left_in_order_is_not_marked() {
+fn cleanly_stopped_broker_is_not_marked() {
     let mut brokers = running();
     let mut released = lease(0, 1, 1);
     released.spec.as_mut().unwrap().holder_identity = None;
@@ -258,7 +258,7 @@ fn a_broker_that_left_in_order_is_not_marked() {
 }
 
 #[test]
-fn a_broker_that_does_not_know_its_rack_is_in_the_zone_of_its_node() {
+fn rack_defaults_to_node_zone() {
     let mut brokers = Brokers::default();
     let mut placed = pod(0, json!({ "running": {} }));
     placed.spec.get_or_insert_default().node_name = Some("north-1".to_owned());
@@ -266,8 +266,8 @@ fn a_broker_that_does_not_know_its_rack_is_in_the_zone_of_its_node() {
     assert!(!brokers.apply_pod("demo", &placed, Duration::ZERO));
     brokers.apply_zone("north-1".to_owned(), Some("north".to_owned()));
     brokers.apply_lease("demo", &lease(0, 1, 0), true, Duration::ZERO);
-    assert_eq!(brokers.judge(Duration::ZERO)[&0].rack.as_deref(), Some("north"));
-    assert_eq!(brokers.unzoned().len(), 1, "the zone must be written to the Lease");
+    assert_eq!(brokers.evaluate(Duration::ZERO)[&0].rack.as_deref(), Some("north"));
+    assert_eq!(brokers.zone_updates().len(), 1, "the zone must be written to the Lease");
 
     let noted = |name: &str, zone: &str| {
         let mut lease = lease(0, 1, 1);
@@ -275,17 +275,17 @@ fn a_broker_that_does_not_know_its_rack_is_in_the_zone_of_its_node() {
         lease
     };
     brokers.apply_lease("demo", &noted("milena.dev/zone", "south"), true, SECOND);
-    assert_eq!(brokers.unzoned().len(), 1, "it ran elsewhere before");
-    assert_eq!(brokers.judge(SECOND)[&0].rack.as_deref(), Some("north"));
+    assert_eq!(brokers.zone_updates().len(), 1, "it ran elsewhere before");
+    assert_eq!(brokers.evaluate(SECOND)[&0].rack.as_deref(), Some("north"));
     brokers.apply_lease("demo", &noted("milena.dev/zone", "north"), true, SECOND);
-    assert_eq!(brokers.unzoned(), vec![]);
+    assert_eq!(brokers.zone_updates(), vec![]);
     brokers.apply_lease("demo", &noted("milena.dev/rack", "east"), true, SECOND);
-    assert_eq!(brokers.unzoned(), vec![], "the broker's own rack takes precedence");
-    assert_eq!(brokers.judge(SECOND)[&0].rack.as_deref(), Some("east"));
+    assert_eq!(brokers.zone_updates(), vec![], "the broker's own rack takes precedence");
+    assert_eq!(brokers.evaluate(SECOND)[&0].rack.as_deref(), Some("east"));
 }
 
 #[test]
-fn what_moves_lack_is_summed_up_and_is_no_news() {
+fn bytes_to_send_are_summed_without_reconcile() {
     let mut brokers = running();
     brokers.apply_lease("demo", &lease(1, 1, 0), true, Duration::ZERO);
     for (broker, bytes) in [(0, "700"), (1, "300"), (1, "200")] {
@@ -305,14 +305,14 @@ fn what_moves_lack_is_summed_up_and_is_no_news() {
 }
 
 #[test]
-fn a_broker_is_in_the_zone_of_the_node_that_it_runs_on_now() {
+fn zone_follows_current_node() {
     let mut brokers = running();
     let on = |node: Option<&str>| {
         let mut pod = pod(0, json!({ "running": {} }));
         pod.spec.get_or_insert_default().node_name = node.map(str::to_owned);
         pod
     };
-    let rack = |brokers: &Brokers| brokers.judge(Duration::ZERO)[&0].rack.clone();
+    let rack = |brokers: &Brokers| brokers.evaluate(Duration::ZERO)[&0].rack.clone();
     assert!(!brokers.apply_pod("demo", &on(None), Duration::ZERO), "not scheduled yet");
     assert!(brokers.apply_pod("demo", &on(Some("a")), Duration::ZERO));
     assert!(!brokers.apply_pod("demo", &on(Some("a")), Duration::ZERO));
@@ -333,11 +333,11 @@ fn a_broker_is_in_the_zone_of_the_node_that_it_runs_on_now() {
 }
 
 #[test]
-fn a_broker_is_told_the_operators_key_once_in_each_life() {
+fn operator_key_is_published_once_per_epoch() {
     let (mine, other) = ("5c".repeat(32).parse().unwrap(), "a0".repeat(32).parse().unwrap());
     let mut brokers = running();
-    let untold = |broker, epoch| vec![Untold { broker, epoch }];
-    assert_eq!(brokers.untold(mine), untold(0, 1));
+    let missing_key = |broker, epoch| vec![MissingOperatorKey { broker, epoch }];
+    assert_eq!(brokers.lacking_operator_key(mine), missing_key(0, 1));
     let told = |epoch: i32, key, life: i32| {
         let mut lease = lease(0, epoch, 1);
         let note = operator_annotation(key, life);
@@ -345,19 +345,23 @@ fn a_broker_is_told_the_operators_key_once_in_each_life() {
         lease
     };
     brokers.apply_lease("demo", &told(1, other, 1), true, SECOND);
-    assert_eq!(brokers.untold(mine), untold(0, 1), "another replica was the leader before");
+    assert_eq!(
+        brokers.lacking_operator_key(mine),
+        missing_key(0, 1),
+        "another replica was the leader before"
+    );
     assert!(brokers.apply_lease("demo", &told(1, mine, 1), true, SECOND));
-    assert_eq!(brokers.untold(mine), []);
+    assert_eq!(brokers.lacking_operator_key(mine), []);
     brokers.apply_lease("demo", &told(2, mine, 1), true, SECOND);
-    assert_eq!(brokers.untold(mine), untold(0, 2), "the broker has restarted");
+    assert_eq!(brokers.lacking_operator_key(mine), missing_key(0, 2), "the broker has restarted");
     let mut released = lease(0, 2, 2);
     released.spec.as_mut().unwrap().holder_identity = None;
     brokers.apply_lease("demo", &released, true, SECOND);
-    assert_eq!(brokers.untold(mine), [], "the broker has stopped");
+    assert_eq!(brokers.lacking_operator_key(mine), [], "the broker has stopped");
 }
 
 #[test]
-fn a_broker_without_a_key_is_reached_at_the_clients_port() {
+fn broker_without_key_uses_client_port() {
     let mut brokers = running();
     let address = |brokers: &Brokers| brokers.processes()[&0].address().unwrap().to_string();
     assert_eq!(address(&brokers), "127.0.0.1:9092");
@@ -373,7 +377,7 @@ fn a_broker_without_a_key_is_reached_at_the_clients_port() {
 }
 
 #[test]
-fn a_late_answer_brings_back_neither_a_former_life_nor_a_deleted_lease() {
+fn late_response_restores_no_old_epoch_or_deleted_lease() {
     let at = |epoch, version: &str| {
         let mut lease = lease(0, epoch, 1);
         lease.metadata.resource_version = Some(version.to_owned());
@@ -383,12 +387,12 @@ fn a_late_answer_brings_back_neither_a_former_life_nor_a_deleted_lease() {
     let epochs =
         |brokers: &Brokers| brokers.processes().into_values().map(|one| one.epoch).collect::<Vec<_>>();
     brokers.apply_lease("demo", &at(2, "10"), true, now);
-    brokers.take_lease_answer("demo", &at(1, "9"), now);
+    brokers.apply_lease_response("demo", &at(1, "9"), now);
     assert_eq!(epochs(&brokers), [2]);
-    brokers.take_lease_answer("demo", &at(3, "11"), now);
+    brokers.apply_lease_response("demo", &at(3, "11"), now);
     assert_eq!(epochs(&brokers), [3]);
     brokers.remove_lease("demo", "demo-0");
-    brokers.take_lease_answer("demo", &at(3, "11"), now);
+    brokers.apply_lease_response("demo", &at(3, "11"), now);
     assert!(epochs(&brokers).is_empty());
 }
 
@@ -402,7 +406,7 @@ fn members(annotations: &[(&str, &str)]) -> KafkaPartitions {
     .unwrap()
 }
 
-fn runs_at(address: &str) -> Pod {
+fn pod_at(address: &str) -> Pod {
     let mut pod = pod(0, json!({ "running": {} }));
     pod.spec.get_or_insert_default().service_account_name = Some("demo-broker".to_owned());
     pod.status.get_or_insert_default().pod_ip = Some(address.to_owned());
@@ -410,7 +414,7 @@ fn runs_at(address: &str) -> Pod {
 }
 
 #[test]
-fn a_lease_does_not_say_where_a_known_broker_is_nor_its_key() {
+fn registration_overrides_lease_address_and_key() {
     let (own, strangers) = ("5c".repeat(32), "a0".repeat(32));
     let mut brokers = running();
     let mut forged = lease(0, 1, 1);
@@ -440,7 +444,7 @@ fn a_lease_does_not_say_where_a_known_broker_is_nor_its_key() {
 }
 
 #[test]
-fn restored_objects_do_not_lead_to_the_brokers_that_they_were_copied_from() {
+fn restored_objects_do_not_point_to_original_brokers() {
     let in_clone = |endpoint: &str, epoch| {
         let mut lease = lease(0, epoch, 1);
         lease.metadata.namespace = Some("clone".to_owned());
@@ -457,10 +461,10 @@ fn restored_objects_do_not_lead_to_the_brokers_that_they_were_copied_from() {
 }
 
 #[test]
-fn a_broker_is_to_prove_its_key_where_it_is_known_by_another() {
+fn changed_key_must_be_verified() {
     let (mine, key, next) = ("5c".repeat(32), "a0".repeat(32), "b1".repeat(32));
     let operator = mine.parse().unwrap();
-    let said = |epoch: i32, key: Option<&str>| {
+    let parsed = |epoch: i32, key: Option<&str>| {
         let mut lease = lease(0, epoch, 1);
         let endpoint = key.map(|key| format!("epoch={epoch} port=9091 key={key}"));
         let annotations = lease.metadata.annotations.as_mut().unwrap();
@@ -468,27 +472,40 @@ fn a_broker_is_to_prove_its_key_where_it_is_known_by_another() {
         lease
     };
     let mut brokers = Brokers::default();
-    brokers.apply_lease("demo", &said(1, Some(&key)), true, SECOND);
-    assert_eq!(brokers.missing(operator, &[0].into()).unproven, [], "no pod runs");
-    assert!(brokers.apply_pod("demo", &runs_at("10.0.0.5"), SECOND), "the new address is a change");
-    let unproven =
-        |epoch, port| vec![Unproven { broker: 0, epoch, address: "10.0.0.5".parse().unwrap(), port }];
-    let missing = brokers.missing(operator, &[0].into());
-    assert!(missing.operator && missing.unproven == unproven(1, Some(9091)) && !brokers.has_all_members());
+    brokers.apply_lease("demo", &parsed(1, Some(&key)), true, SECOND);
+    assert_eq!(brokers.membership_changes(operator, &[0].into()).unverified, [], "no pod runs");
+    assert!(brokers.apply_pod("demo", &pod_at("10.0.0.5"), SECOND), "the new address is a change");
+    let unverified =
+        |epoch, port| vec![UnverifiedBroker { broker: 0, epoch, address: "10.0.0.5".parse().unwrap(), port }];
+    let missing = brokers.membership_changes(operator, &[0].into());
+    assert!(
+        missing.operator && missing.unverified == unverified(1, Some(9091)) && !brokers.has_all_members()
+    );
 
     let known = format!("epoch=1 address=10.0.0.5 port=9091 key={key}");
     brokers.apply_members(Some(&members(&[("milena.dev/operator", &mine), ("milena.dev/broker-0", &known)])));
-    assert_eq!(brokers.missing(operator, &[0].into()), Missing::default());
+    assert_eq!(brokers.membership_changes(operator, &[0].into()), MembershipChanges::default());
     assert!(brokers.has_all_members());
-    brokers.apply_lease("demo", &said(2, Some(&next)), true, SECOND);
-    assert_eq!(brokers.missing(operator, &[0].into()).unproven, unproven(2, Some(9091)), "another process");
-    brokers.apply_lease("demo", &said(3, None), true, SECOND);
-    assert_eq!(brokers.missing(operator, &[0].into()).unproven, unproven(3, None), "of the first release");
+    brokers.apply_lease("demo", &parsed(2, Some(&next)), true, SECOND);
+    assert_eq!(
+        brokers.membership_changes(operator, &[0].into()).unverified,
+        unverified(2, Some(9091)),
+        "another process"
+    );
+    brokers.apply_lease("demo", &parsed(3, None), true, SECOND);
+    assert_eq!(
+        brokers.membership_changes(operator, &[0].into()).unverified,
+        unverified(3, None),
+        "of the first release"
+    );
     brokers.remove_pod("demo", "demo-0", SECOND);
-    assert!(brokers.missing(operator, &[].into()).departed.is_empty(), "its Lease is still held");
+    assert!(brokers.membership_changes(operator, &[].into()).departed.is_empty(), "its Lease is still held");
     brokers.remove_lease("demo", "demo-0");
     assert_eq!(
-        (brokers.missing(operator, &[0].into()).departed, brokers.missing(operator, &[].into()).departed),
+        (
+            brokers.membership_changes(operator, &[0].into()).departed,
+            brokers.membership_changes(operator, &[].into()).departed
+        ),
         (vec![], vec![0])
     );
 }

@@ -10,33 +10,33 @@ use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
 use milena_crds::names;
 
-use super::build::Desired;
+use super::build::DesiredObject;
 use super::diff::{self, Applied, Reason};
 use super::stateful_sets::STATEFUL_SETS;
-use super::validate::{Invalid, Resolved};
+use super::validate::{Invalid, ResolvedCluster};
 use super::{Observed, roll, volumes};
-use crate::api::{MANAGER, within};
+use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
 use crate::ownership::{self, Claim};
 use crate::state::{Handle, OwnedName};
 
 /// Why the cluster's objects could not be applied.
-pub enum Problem {
+pub enum ApplyError {
     /// A problem that only the user can fix. Retrying does not help.
     Spec(Invalid),
     /// An error that may be transient.
     Error(Error),
 }
 
-impl<E: Into<Error>> From<E> for Problem {
+impl<E: Into<Error>> From<E> for ApplyError {
     fn from(error: E) -> Self {
         Self::Error(error.into())
     }
 }
 
 /// Converts an API server error into a reason and message for the status.
-pub fn refusal(error: &Error) -> Option<Invalid> {
+pub fn to_status_problem(error: &Error) -> Option<Invalid> {
     match error {
         Error::Refused(message) => Some(Invalid { reason: "Refused", message: message.clone() }),
         Error::Api(error) => Some(Invalid { reason: "ApiServerTrouble", message: error.to_string() }),
@@ -44,54 +44,54 @@ pub fn refusal(error: &Error) -> Option<Invalid> {
     }
 }
 
-/// Applies the objects that differ, in order, then prunes the rest. If `is_blind`, the operator cannot read
+/// Applies the objects that differ, in order, then prunes the rest. If `cannot_read_secrets`, the operator cannot read
 /// Secrets, so `desired` is incomplete and nothing is pruned.
 pub async fn apply(
     handle: &Handle,
     context: &Context,
     observed: &Observed,
-    cluster: &Resolved,
-    desired: Vec<Desired>,
-    is_blind: bool,
-    memory: &mut HashMap<OwnedName, Applied>,
-) -> Result<(), Problem> {
+    cluster: &ResolvedCluster,
+    desired: Vec<DesiredObject>,
+    cannot_read_secrets: bool,
+    saved: &mut HashMap<OwnedName, Applied>,
+) -> Result<(), ApplyError> {
     let retiring = cluster.pools.retiring.iter().map(|set| (STATEFUL_SETS.to_owned(), set.clone()));
     let mut wanted: BTreeSet<OwnedName> = retiring.collect();
     for desired in desired {
         let name: OwnedName = (desired.resource.plural.clone(), desired.object.name_any());
         let live = observed.owned.get(&name).map(Arc::as_ref);
         if let Some(live) = live.filter(|_| name.0 == STATEFUL_SETS) {
-            volumes::make_way(context, cluster, &desired.object, live).await?;
+            volumes::delete_if_templates_differ(context, cluster, &desired.object, live).await?;
         }
         let sent = diff::hash(&desired.object);
-        if let Some(reason) = diff::decide(&desired.object, sent, live, memory.get(&name).copied()) {
-            let got = put(context, cluster, &desired, sent, live).await?;
-            let is_put_back = diff::is_put_back(reason, memory.contains_key(&name), live, &got);
-            memory.insert(name.clone(), Applied { sent, got: diff::fingerprint(&got) });
-            handle.state().take_owned_answer(name.clone(), got);
-            if is_put_back {
-                tell_put_back(context, observed, &desired.object, reason).await;
+        if let Some(reason) = diff::decide(&desired.object, sent, live, saved.get(&name).copied()) {
+            let got = apply_object(context, cluster, &desired, sent, live).await?;
+            let is_reverted = diff::reverted_drift(reason, saved.contains_key(&name), live, &got);
+            saved.insert(name.clone(), Applied { sent, got: diff::fingerprint(&got) });
+            handle.state().apply_owned_response(name.clone(), got);
+            if is_reverted {
+                publish_drift_event(context, observed, &desired.object, reason).await;
             }
-        } else if let (None, Some(live)) = (memory.get(&name), live) {
-            memory.insert(name.clone(), Applied { sent, got: diff::fingerprint(live) });
+        } else if let (None, Some(live)) = (saved.get(&name), live) {
+            saved.insert(name.clone(), Applied { sent, got: diff::fingerprint(live) });
         }
         wanted.insert(name);
     }
-    memory.retain(|name, _| wanted.contains(name));
-    if !is_blind {
+    saved.retain(|name, _| wanted.contains(name));
+    if !cannot_read_secrets {
         prune(handle, context, observed, &wanted).await?;
     }
     Ok(())
 }
 
 /// Applies one object.
-async fn put(
+async fn apply_object(
     context: &Context,
-    cluster: &Resolved,
-    desired: &Desired,
+    cluster: &ResolvedCluster,
+    desired: &DesiredObject,
     sent: u64,
     live: Option<&DynamicObject>,
-) -> Result<DynamicObject, Problem> {
+) -> Result<DynamicObject, ApplyError> {
     context.may_write()?;
     let api: Api<DynamicObject> =
         Api::namespaced_with(context.client.clone(), &cluster.namespace, &desired.resource);
@@ -99,18 +99,18 @@ async fn put(
     // An object with this name but without the label is not in the cache, and may belong to someone else.
     let present = match live {
         Some(live) => Some(live.clone()),
-        None => within(api.get_opt(&name)).await?,
+        None => with_timeout(api.get_opt(&name)).await?,
     };
     if let Some(present) = present {
-        belongs(context, &present, cluster, &desired.resource).await?;
+        check_ownership(context, &present, cluster, &desired.resource).await?;
         roll::clear_partition(&api, &present).await?;
     }
     let mut object = desired.object.clone();
-    object.annotations_mut().insert(names::APPLIED.to_owned(), diff::text(sent));
+    object.annotations_mut().insert(names::APPLIED.to_owned(), diff::format_hash(sent));
     tracing::info!(namespace = cluster.namespace, kind = desired.resource.kind, name, "applying an object");
     let parameters = PatchParams::apply(MANAGER).force();
-    let mut answer = within(api.patch(&name, &parameters, &Patch::Apply(&object))).await;
-    if let (Err(Error::Refused(reason)), Some(otherwise)) = (&answer, &desired.otherwise) {
+    let mut response = with_timeout(api.patch(&name, &parameters, &Patch::Apply(&object))).await;
+    if let (Err(Error::Refused(reason)), Some(fallback)) = (&response, &desired.fallback) {
         tracing::warn!(
             namespace = cluster.namespace,
             kind = desired.resource.kind,
@@ -119,28 +119,28 @@ async fn put(
             "no permission to apply the object in full; applying a reduced version. Upgrade the operator's \
              RBAC roles"
         );
-        answer = within(api.patch(&name, &parameters, &Patch::Apply(otherwise))).await;
+        response = with_timeout(api.patch(&name, &parameters, &Patch::Apply(fallback))).await;
     }
-    let mut got = answer?;
+    let mut got = response?;
     got.managed_fields_mut().clear();
     Ok(got)
 }
 
 /// Checks that an existing object belongs to the cluster, and adopts it if it was restored or orphaned.
 /// Foreign and terminating objects are never adopted.
-async fn belongs(
+async fn check_ownership(
     context: &Context,
     present: &DynamicObject,
-    cluster: &Resolved,
+    cluster: &ResolvedCluster,
     resource: &ApiResource,
-) -> Result<(), Problem> {
+) -> Result<(), ApplyError> {
     if present.metadata.deletion_timestamp.is_some() {
-        return Err(Problem::Error(Error::Conflict));
+        return Err(ApplyError::Error(Error::Conflict));
     }
     let (name, kind, owner) = (present.name_any(), &resource.kind, cluster.owner());
-    let mut claim = ownership::judge(&present.metadata, &owner);
+    let mut claim = ownership::classify(&present.metadata, &owner);
     if claim == Claim::Orphan {
-        claim = ownership::judge(&ownership::adopt(context, resource, &name, &owner, None).await?, &owner);
+        claim = ownership::classify(&ownership::adopt(context, resource, &name, &owner, None).await?, &owner);
     }
     if claim == Claim::Own {
         return Ok(());
@@ -149,7 +149,7 @@ async fn belongs(
         "the {kind} {name} exists and does not belong to this KafkaCluster; delete it, or create the KafkaCluster \
          under another name"
     );
-    Err(Problem::Spec(Invalid { reason: "NameTaken", message }))
+    Err(ApplyError::Spec(Invalid { reason: "NameTaken", message }))
 }
 
 /// Deletes the cluster's objects that are no longer needed.
@@ -158,20 +158,20 @@ async fn prune(
     context: &Context,
     observed: &Observed,
     wanted: &BTreeSet<OwnedName>,
-) -> Result<(), Problem> {
+) -> Result<(), ApplyError> {
     let uid = observed.cluster.uid();
     for (name, live) in &observed.owned {
         let ours = live.owner_references().iter().any(|owner| Some(&owner.uid) == uid.as_ref());
         if wanted.contains(name) || !ours || live.metadata.deletion_timestamp.is_some() {
             continue;
         }
-        let mut kinds = super::kinds().into_iter().chain(super::outside_kinds());
+        let mut kinds = super::kinds().into_iter().chain(super::external_kinds());
         let Some(resource) = kinds.find(|kind| kind.plural == name.0) else { continue };
         context.may_write()?;
         let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), &handle.name.0, &resource);
         let same = Preconditions { uid: live.uid(), resource_version: None };
         tracing::info!(namespace = handle.name.0, kind = resource.kind, name = name.1, "deleting an object");
-        match within(api.delete(&name.1, &DeleteParams::default().preconditions(same))).await {
+        match with_timeout(api.delete(&name.1, &DeleteParams::default().preconditions(same))).await {
             Ok(_) | Err(Error::NotFound) => {}
             Err(error) => return Err(error.into()),
         }
@@ -180,11 +180,13 @@ async fn prune(
 }
 
 /// Publishes an Event about an object whose drift was reverted.
-async fn tell_put_back(context: &Context, observed: &Observed, object: &DynamicObject, reason: Reason) {
+async fn publish_drift_event(context: &Context, observed: &Observed, object: &DynamicObject, reason: Reason) {
     let kind = object.types.as_ref().map_or("object", |types| types.kind.as_str());
     let what = if reason == Reason::Absent { "deleted" } else { "modified outside the operator" };
     let note = format!("The {kind} {} was {what} and has been restored", object.name_any());
     // Events with the same reason and action are merged into a series that keeps the first message.
     let action = format!("Apply{kind}");
-    context.tell(&observed.cluster.object_ref(&()), EventType::Warning, "PutBack", &action, note).await;
+    context
+        .publish_event(&observed.cluster.object_ref(&()), EventType::Warning, "PutBack", &action, note)
+        .await;
 }

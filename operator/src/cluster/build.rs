@@ -18,9 +18,9 @@ use milena_controller::Evictable;
 use milena_crds::names;
 use serde::Serialize;
 
-use super::listeners::Prepared;
+use super::listeners::ResolvedListeners;
 use super::pools::Pool;
-use super::validate::Resolved;
+use super::validate::ResolvedCluster;
 use crate::api::{MANAGER, owner};
 
 pub use config::{FILE, properties, restart_settings};
@@ -45,19 +45,19 @@ pub fn kinds() -> [ApiResource; 7] {
 
 /// Returns the kinds that a KafkaCluster only owns if it has external listeners. The operator also works
 /// without permission to read them.
-pub fn outside_kinds() -> [ApiResource; 1] {
+pub fn external_kinds() -> [ApiResource; 1] {
     [ApiResource::erase::<k8s_openapi::api::discovery::v1::EndpointSlice>(&())]
 }
 
 /// The desired state of one object.
 #[derive(Clone, Debug)]
-pub struct Desired {
+pub struct DesiredObject {
     /// The kind of the object.
     pub resource: ApiResource,
     /// The object as it is sent to the API server.
     pub object: DynamicObject,
     /// A reduced version to apply if the API server rejects `object`.
-    pub otherwise: Option<DynamicObject>,
+    pub fallback: Option<DynamicObject>,
 }
 
 /// Builds all objects of the cluster, in apply order. `evictable` says which brokers the partitions can
@@ -66,27 +66,31 @@ pub struct Desired {
 /// # Errors
 /// Fails if an object cannot be serialized.
 pub fn build(
-    cluster: &Resolved,
+    cluster: &ResolvedCluster,
     evictable: Evictable,
-    served: Option<&Prepared>,
-) -> Result<Vec<Desired>, serde_json::Error> {
-    let role = erase(rbac::role(cluster)).and_then(|role| {
-        Ok(Desired { otherwise: Some(erase(rbac::role_without_users(cluster))?.object), ..role })
+    served: Option<&ResolvedListeners>,
+) -> Result<Vec<DesiredObject>, serde_json::Error> {
+    let role = to_dynamic(rbac::role(cluster)).and_then(|role| {
+        Ok(DesiredObject { fallback: Some(to_dynamic(rbac::role_without_users(cluster))?.object), ..role })
     });
     let before = [
-        erase(rbac::service_account(cluster)),
+        to_dynamic(rbac::service_account(cluster)),
         role,
-        erase(rbac::role_binding(cluster)),
-        config::config_map(cluster).and_then(erase),
-        erase(network::headless_service(cluster)),
-        erase(network::bootstrap_service(cluster)),
-        erase(network::disruption_budget(cluster, evictable)),
+        to_dynamic(rbac::role_binding(cluster)),
+        config::config_map(cluster).and_then(to_dynamic),
+        to_dynamic(network::headless_service(cluster)),
+        to_dynamic(network::bootstrap_service(cluster)),
+        to_dynamic(network::disruption_budget(cluster, evictable)),
     ];
-    let brokers =
-        cluster.pools.pods.iter().map(|(broker, pod)| erase(network::broker_service(cluster, *broker, pod)));
+    let brokers = cluster
+        .pools
+        .pods
+        .iter()
+        .map(|(broker, pod)| to_dynamic(network::broker_service(cluster, *broker, pod)));
     let zookeeper =
-        cluster.spec.zookeeper.as_ref().map(|asked| erase(network::zookeeper_service(cluster, asked)));
-    let for_listeners = served.map(|served| for_listeners(cluster, served)).transpose()?.unwrap_or_default();
+        cluster.spec.zookeeper.as_ref().map(|asked| to_dynamic(network::zookeeper_service(cluster, asked)));
+    let for_listeners =
+        served.map(|served| listener_objects(cluster, served)).transpose()?.unwrap_or_default();
     before
         .into_iter()
         .chain(brokers)
@@ -96,15 +100,15 @@ pub fn build(
         .collect()
 }
 
-fn with_template(cluster: &Resolved, pool: &Pool) -> Result<Desired, serde_json::Error> {
-    let mut set = erase(stateful_set::stateful_set(cluster, pool))?;
-    if let Some(place) = set.object.data.pointer_mut("/spec/template") {
-        *place = template(cluster, pool, &pool.basis)?;
+fn with_template(cluster: &ResolvedCluster, pool: &Pool) -> Result<DesiredObject, serde_json::Error> {
+    let mut set = to_dynamic(stateful_set::stateful_set(cluster, pool))?;
+    if let Some(location) = set.object.data.pointer_mut("/spec/template") {
+        *location = template(cluster, pool, &pool.basis)?;
     }
     Ok(set)
 }
 
-fn erase<K>(mut object: K) -> Result<Desired, serde_json::Error>
+fn to_dynamic<K>(mut object: K) -> Result<DesiredObject, serde_json::Error>
 where
     K: kube::Resource<DynamicType = ()> + Serialize,
 {
@@ -113,22 +117,25 @@ where
         annotations.entry(name.to_owned()).or_insert_with(|| value.to_owned());
     }
     let object = serde_json::from_value(serde_json::to_value(object)?)?;
-    Ok(Desired { resource: ApiResource::erase::<K>(&()), object, otherwise: None })
+    Ok(DesiredObject { resource: ApiResource::erase::<K>(&()), object, fallback: None })
 }
 
 /// Builds the objects for `spec.listeners`: the ConfigMap with the CA certificate, and the Services and
 /// EndpointSlices for external clients.
-fn for_listeners(cluster: &Resolved, served: &Prepared) -> Result<Vec<Desired>, serde_json::Error> {
+fn listener_objects(
+    cluster: &ResolvedCluster,
+    served: &ResolvedListeners,
+) -> Result<Vec<DesiredObject>, serde_json::Error> {
     let mut all = Vec::new();
     if let Some(certificates) = &served.authority {
-        all.push(erase(config::authority(cluster, certificates))?);
+        all.push(to_dynamic(config::ca_config_map(cluster, certificates))?);
     }
-    for listener in cluster.outside_listeners() {
+    for listener in cluster.external_listeners() {
         for service in external_access::services(cluster, listener) {
-            all.push(erase(service)?);
+            all.push(to_dynamic(service)?);
         }
-        for slice in external_access::endpoint_slices(cluster, listener, &served.places) {
-            all.push(erase(slice)?);
+        for slice in external_access::endpoint_slices(cluster, listener, &served.locations) {
+            all.push(to_dynamic(slice)?);
         }
     }
     Ok(all)
@@ -140,7 +147,7 @@ fn pool_label(pool: &Pool) -> Option<(String, String)> {
 }
 
 /// Returns list parameters that select the brokers' pods or PVCs.
-pub fn selected(cluster: &str) -> ListParams {
+pub fn list_params(cluster: &str) -> ListParams {
     ListParams::default().labels(&selector_text(cluster))
 }
 
@@ -170,7 +177,7 @@ fn labels(cluster: &str) -> BTreeMap<String, String> {
 }
 
 /// Returns the metadata of an object that the KafkaCluster owns.
-pub fn metadata(cluster: &Resolved, name: String) -> ObjectMeta {
+pub fn metadata(cluster: &ResolvedCluster, name: String) -> ObjectMeta {
     ObjectMeta {
         name: Some(name),
         namespace: Some(cluster.namespace.clone()),

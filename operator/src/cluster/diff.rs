@@ -24,7 +24,7 @@ pub enum Reason {
     /// The object does not exist.
     Absent,
     /// The desired state has changed.
-    Wanted,
+    SpecChanged,
     /// Another writer has changed the object.
     Edited,
 }
@@ -40,9 +40,9 @@ pub fn decide(
 ) -> Option<Reason> {
     let Some(live) = live else { return Some(Reason::Absent) };
     let known = last.filter(|last| last.sent == sent);
-    if live.annotations().get(names::APPLIED) != Some(&text(sent)) {
+    if live.annotations().get(names::APPLIED) != Some(&format_hash(sent)) {
         // If this process last sent the same hash, another writer changed the annotation.
-        return Some(if known.is_some() { Reason::Edited } else { Reason::Wanted });
+        return Some(if known.is_some() { Reason::Edited } else { Reason::SpecChanged });
     }
     let right = match known {
         Some(last) => last.got == fingerprint(live),
@@ -54,7 +54,7 @@ pub fn decide(
 /// Returns whether an apply reverted another writer's change to `live`. `got` is the response. If
 /// `was_applied` is false, this process has never applied the object, so an absent object is new and was not
 /// deleted.
-pub fn is_put_back(
+pub fn reverted_drift(
     reason: Reason,
     was_applied: bool,
     live: Option<&DynamicObject>,
@@ -65,7 +65,7 @@ pub fn is_put_back(
         // Additions by other writers can survive an apply, such as the timestamp of `kubectl rollout
         // restart`.
         Reason::Edited => live.is_some_and(|live| fingerprint(live) != fingerprint(got)),
-        Reason::Wanted => false,
+        Reason::SpecChanged => false,
     }
 }
 
@@ -73,22 +73,22 @@ pub fn is_put_back(
 pub fn hash(desired: &DynamicObject) -> u64 {
     let annotations = desired.annotations();
     let noted = if annotations.is_empty() { 0 } else { fnv1a(json!(annotations).to_string().as_bytes()) };
-    content(desired, |_| true) ^ noted
+    hash_content(desired, |_| true) ^ noted
 }
 
 /// Formats a hash for the annotation.
-pub fn text(hash: u64) -> String {
+pub fn format_hash(hash: u64) -> String {
     format!("{hash:016x}")
 }
 
 /// Returns the hash of everything in a live object that an apply could change. It excludes the status,
 /// server-managed metadata and the annotations of other controllers.
 pub fn fingerprint(live: &DynamicObject) -> u64 {
-    content(live, |field| field != "status")
+    hash_content(live, |field| field != "status")
         ^ fnv1a(live.annotations().get(names::APPLIED).map_or(b"", |text| text.as_bytes()))
 }
 
-fn content(object: &DynamicObject, counts: impl Fn(&str) -> bool) -> u64 {
+fn hash_content(object: &DynamicObject, counts: impl Fn(&str) -> bool) -> u64 {
     let fields = object.data.as_object().into_iter().flatten();
     let data: BTreeMap<&String, &Value> = fields.filter(|(name, _)| counts(name)).collect();
     // Only the controller reference counts. The backup Secret is added as a second owner separately.

@@ -19,13 +19,13 @@ const EMPTY: &str = "BrokersEmpty";
 /// Returns the `BrokersEmpty` condition.
 pub fn condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
     let text = cluster.annotations().get(names::EMPTY_BROKERS)?;
-    let (value, reason, message) = verdict(cluster, text, summary);
+    let (value, reason, message) = drain_state(cluster, text, summary);
     Some(status::condition(cluster, EMPTY, value, reason, message))
 }
 
 /// Returns the drain, replacement, listener and upgrade conditions whose reason changed and deserves an
 /// Event.
-pub fn news<'a>(
+pub fn changed_conditions<'a>(
     cluster: &KafkaCluster,
     status: &'a KafkaClusterStatus,
 ) -> impl Iterator<Item = (EventType, &'a Condition)> {
@@ -34,7 +34,7 @@ pub fn news<'a>(
         .iter()
         .filter(|now| [EMPTY, REPLACED, LISTENERS, UPGRADED].contains(&now.type_.as_str()));
     ours.filter(|now| {
-        status::condition_before(cluster, &now.type_).is_none_or(|before| before.reason != now.reason)
+        status::previous_condition(cluster, &now.type_).is_none_or(|before| before.reason != now.reason)
     })
     .filter_map(|now| match now.reason.as_str() {
         "BrokersEmpty" | "FirstBroker" => Some((EventType::Normal, now)),
@@ -44,8 +44,12 @@ pub fn news<'a>(
     })
 }
 
-fn verdict(cluster: &KafkaCluster, text: &str, summary: &Summary) -> (&'static str, &'static str, String) {
-    if let Some(message) = unknown(cluster, names::EMPTY_BROKERS, text) {
+fn drain_state(
+    cluster: &KafkaCluster,
+    text: &str,
+    summary: &Summary,
+) -> (&'static str, &'static str, String) {
+    if let Some(message) = check_broker_ids(cluster, names::EMPTY_BROKERS, text) {
         return ("False", "UnknownBrokers", message);
     }
     let left: Vec<String> = summary
@@ -70,7 +74,7 @@ fn verdict(cluster: &KafkaCluster, text: &str, summary: &Summary) -> (&'static s
             format!("{left}: remove the annotation {} from the cluster", names::PAUSED),
         );
     }
-    if let Some(why) = in_the_way(summary) {
+    if let Some(why) = blocked_reason(summary) {
         return ("False", "EmptyingBlocked", format!("{left}: {why}"));
     }
     if summary.moving == 0 && !summary.away.is_empty() {
@@ -83,7 +87,7 @@ fn verdict(cluster: &KafkaCluster, text: &str, summary: &Summary) -> (&'static s
 }
 
 /// Returns an error message if an annotation lists ids that are not brokers of the cluster.
-pub fn unknown(cluster: &KafkaCluster, annotation: &str, text: &str) -> Option<String> {
+pub fn check_broker_ids(cluster: &KafkaCluster, annotation: &str, text: &str) -> Option<String> {
     let ids = cluster.spec.broker_ids();
     let is_broker = |id: &str| plain(id).parse().is_ok_and(|id: i32| ids.contains(&id));
     let wrong: Vec<&str> = text.split(',').map(str::trim).filter(|id| !is_broker(id)).collect();
@@ -108,7 +112,7 @@ pub fn progress(summary: &Summary) -> String {
 }
 
 /// Returns why partitions cannot be moved off brokers and how to fix that, or None if they can.
-pub fn in_the_way(summary: &Summary) -> Option<String> {
+pub fn blocked_reason(summary: &Summary) -> Option<String> {
     let mut all = Vec::new();
     if !summary.stuck.is_empty() {
         all.push(format!(
@@ -144,13 +148,13 @@ mod tests {
         cluster
     }
 
-    fn told(empty: &str, summary: &Summary) -> (String, String, String) {
+    fn reported(empty: &str, summary: &Summary) -> (String, String, String) {
         let condition = condition(&cluster(Some(empty)), summary).unwrap();
         (condition.status, condition.reason, condition.message)
     }
 
     #[test]
-    fn it_says_how_far_it_is_and_when_it_is_done() {
+    fn reports_progress_and_completion() {
         assert_eq!(condition(&cluster(None), &Summary::default()), None);
         let busy = Summary {
             emptying: [(1, 5)].into(),
@@ -160,41 +164,41 @@ mod tests {
             staying: 2,
             ..Summary::default()
         };
-        let (status, reason, message) = told("1", &busy);
+        let (status, reason, message) = reported("1", &busy);
         assert_eq!((status.as_str(), reason.as_str()), ("False", "Emptying"));
         assert!(message.contains("broker 1 has 5 replicas") && message.contains("4 partitions have moved"));
-        let (status, reason, _) = told("1", &Summary { emptying: [(1, 0)].into(), ..Summary::default() });
+        let (status, reason, _) = reported("1", &Summary { emptying: [(1, 0)].into(), ..Summary::default() });
         assert_eq!((status.as_str(), reason.as_str()), ("True", "BrokersEmpty"));
     }
 
     #[test]
-    fn it_says_what_stands_in_the_way_and_what_to_do() {
+    fn reports_obstacles_with_remedies() {
         let has = Summary { emptying: [(1, 2)].into(), to_move: 2, staying: 2, ..Summary::default() };
         let wide = Summary { stuck: vec!["wide".to_owned()], ..has.clone() };
-        let (_, reason, message) = told("1", &wide);
+        let (_, reason, message) = reported("1", &wide);
         assert_eq!(reason, "EmptyingBlocked");
         assert!(
             message.contains("the 2 remaining brokers") && message.contains("wide. Lower spec.replicas"),
             "{message}"
         );
         let paused = Summary { left_alone: vec!["still".to_owned()], ..has.clone() };
-        assert!(told("1", &paused).2.contains("still. Remove the annotation milena.dev/paused from"));
-        let (_, reason, message) = told("1", &Summary { away: [0].into(), ..has });
+        assert!(reported("1", &paused).2.contains("still. Remove the annotation milena.dev/paused from"));
+        let (_, reason, message) = reported("1", &Summary { away: [0].into(), ..has });
         assert_eq!(reason, "WaitingForBrokers");
         assert!(message.contains("waiting for broker 0"), "{message}");
         for text in ["7", "one", "1;2", ""] {
-            assert_eq!(told(text, &Summary::default()).1, "UnknownBrokers", "{text}");
+            assert_eq!(reported(text, &Summary::default()).1, "UnknownBrokers", "{text}");
         }
     }
 
     #[test]
-    fn people_are_told_once() {
+    fn event_is_published_once() {
         let mut cluster = cluster(Some("1"));
         let summary = Summary { emptying: [(1, 0)].into(), ..Summary::default() };
         let conditions = condition(&cluster, &summary).into_iter().collect();
         let status = KafkaClusterStatus { conditions, ..KafkaClusterStatus::default() };
-        assert_eq!(news(&cluster, &status).next().unwrap().0, EventType::Normal);
+        assert_eq!(changed_conditions(&cluster, &status).next().unwrap().0, EventType::Normal);
         cluster.status = Some(status.clone());
-        assert_eq!(news(&cluster, &status).next(), None);
+        assert_eq!(changed_conditions(&cluster, &status).next(), None);
     }
 }

@@ -12,81 +12,88 @@ mod token_reviews;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use k8s_openapi::api::core::v1::{Secret, Service};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::{
+    api::core::v1::{Secret, Service},
+    apimachinery::pkg::apis::meta::v1::Condition,
+};
 use kube::core::DynamicObject;
-use milena_crds::KafkaCluster;
-use milena_crds::listeners::{LISTENERS_KEY, ListenerType, ServedListeners};
-use milena_crds::names;
+use milena_crds::{
+    KafkaCluster,
+    listeners::{LISTENERS_KEY, ListenerType, ServedListeners},
+    names,
+};
 
-use super::validate::{Invalid, Resolved};
-use super::{Observed, build, status};
-use crate::ca;
-use crate::clock::unix_time;
-use crate::context::Context;
-use crate::error::Error;
-use crate::secrets::{Component, Secrets, Wanted, rbac, text};
+use super::{
+    Observed, build, status,
+    validate::{Invalid, ResolvedCluster},
+};
+use crate::{
+    ca,
+    clock::unix_time,
+    context::Context,
+    error::Error,
+    secrets::{Component, DesiredSecret, Secrets, rbac, text},
+};
 
-pub use plan::{Plan, Trouble};
-pub use pod_locations::Place;
-pub use token_reviews::sweep;
+pub use plan::{ListenerProblem, Plan};
+pub use pod_locations::PodLocation;
+pub use token_reviews::revoke_orphaned_bindings;
 
 /// Condition type: whether the listeners are served as specified.
 pub const LISTENERS: &str = "Listeners";
 /// Polling interval for user-provided Secrets.
-const SECRETS: Duration = Duration::from_secs(15);
+const SECRET_POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// Maximum interval between certificate expiry checks.
-const LONGEST: Duration = Duration::from_secs(3600);
+const MAX_EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// State that is kept between reconciles.
 #[derive(Default)]
-pub struct Memory {
-    nodes: pod_locations::Nodes,
-    reviews: token_reviews::Memory,
+pub struct ListenersState {
+    nodes: pod_locations::NodeAddressCache,
+    reviews: token_reviews::BindingState,
     /// Whether the listener config was cleared after `spec.listeners` was removed.
-    is_withdrawn: bool,
+    is_cleared: bool,
     /// Whether the operator has already tried to obtain access to Secrets.
-    has_asked: bool,
+    has_requested_access: bool,
 }
 
 /// The resolved listeners of a cluster.
 #[derive(Default)]
-pub struct Prepared {
+pub struct ResolvedListeners {
     /// The listener config and its problems.
     pub plan: Plan,
     /// The certificates of the cluster CA, if there is a CA.
     pub authority: Option<String>,
     /// The brokers' pods, if the cluster has external listeners.
-    pub places: Vec<Place>,
+    pub locations: Vec<PodLocation>,
     /// The listener config that brokers currently serve.
     pub before: Option<ServedListeners>,
     /// The Secret that holds the current listener config.
     pub document: Option<Secret>,
     /// Whether the operator lacks permission to read Secrets.
-    pub without_rights: bool,
+    pub lacks_secret_access: bool,
     /// Whether the user provides the CA. Its Secret is not watched, so renewals must be polled for.
-    pub has_own_authority: bool,
+    pub has_user_ca: bool,
 }
 
-impl Prepared {
+impl ResolvedListeners {
     /// Returns the first problem that prevents clients from connecting.
     pub fn problem(&self) -> Option<Invalid> {
-        let trouble = self.plan.troubles.iter().find(|trouble| trouble.is_unserved)?;
-        Some(Invalid { reason: trouble.reason, message: trouble.message.clone() })
+        let problem = self.plan.problems.iter().find(|problem| problem.is_unserved)?;
+        Some(Invalid { reason: problem.reason, message: problem.message.clone() })
     }
 
     /// Returns the delay until the next reconcile if no event arrives.
-    pub fn next_look(&self, cluster: &Resolved) -> Duration {
+    pub fn next_check(&self, cluster: &ResolvedCluster) -> Duration {
         let has_secrets =
             cluster.spec.listeners.iter().flatten().any(|one| !plan::secrets_of(one).is_empty());
-        if has_secrets || self.without_rights || self.has_own_authority {
-            return SECRETS;
+        if has_secrets || self.lacks_secret_access || self.has_user_ca {
+            return SECRET_POLL_INTERVAL;
         }
         let seconds = u64::try_from(self.plan.renewal.saturating_sub(unix_time())).unwrap_or(0);
-        Duration::from_secs(seconds).clamp(SECRETS, LONGEST)
+        Duration::from_secs(seconds).clamp(SECRET_POLL_INTERVAL, MAX_EXPIRY_CHECK_INTERVAL)
     }
 }
 
@@ -94,20 +101,20 @@ impl Prepared {
 pub async fn prepare(
     context: &Context,
     observed: &Observed,
-    cluster: &Resolved,
-    memory: &mut Memory,
-) -> Result<Option<Prepared>, Error> {
-    if !memory.has_asked {
+    cluster: &ResolvedCluster,
+    saved: &mut ListenersState,
+) -> Result<Option<ResolvedListeners>, Error> {
+    if !saved.has_requested_access {
         rbac::obtain(context, &cluster.owner()).await?;
-        memory.has_asked = true;
+        saved.has_requested_access = true;
     }
     let Some(listeners) = &cluster.spec.listeners else { return Ok(None) };
     let secrets = Secrets::new(context, &cluster.namespace);
     let document = match secrets.get(&names::listeners_secret(&cluster.name)).await {
         Ok(secret) => secret,
         Err(Error::Refused(reason)) => {
-            memory.has_asked = false;
-            return Ok(Some(refused(&reason)));
+            saved.has_requested_access = false;
+            return Ok(Some(without_secret_access(&reason)));
         }
         Err(error) => return Err(error),
     };
@@ -118,27 +125,27 @@ pub async fn prepare(
         if !given.contains_key(name) {
             match secrets.get(name).await {
                 Ok(secret) => given.insert(name.to_owned(), secret),
-                Err(Error::Refused(reason)) => return Ok(Some(refused(&reason))),
+                Err(Error::Refused(reason)) => return Ok(Some(without_secret_access(&reason))),
                 Err(error) => return Err(error),
             };
         }
     }
     let now = unix_time();
-    let (authority, broken) = match ca::keep(context, &cluster.owner(), now).await? {
+    let (authority, ca_error) = match ca::ensure(context, &cluster.owner(), now).await? {
         Ok(authority) => (Some(authority), None),
         Err(why) => (None, Some(why)),
     };
-    let places = match cluster.outside_listeners().next() {
+    let locations = match cluster.external_listeners().next() {
         Some(_) => pod_locations::find(context, cluster).await?,
         None => Vec::new(),
     };
-    let mut outside = BTreeMap::new();
-    for listener in cluster.outside_listeners() {
+    let mut external = BTreeMap::new();
+    for listener in cluster.external_listeners() {
         let named = |name| observed.owned.get(&("services".to_owned(), name)).and_then(|live| parse(live));
         let service = named(names::external_service(&cluster.name, &listener.name));
         let found = match listener.kind {
             ListenerType::NodePort => {
-                let hosts = memory.nodes.hosts(context, &places).await;
+                let hosts = saved.nodes.hosts(context, &locations).await;
                 addresses::of_node_ports(cluster, service.as_ref(), &hosts)
             }
             _ => addresses::of_load_balancer(cluster, service.as_ref(), |broker| {
@@ -146,20 +153,28 @@ pub async fn prepare(
                 is_own.then(|| named(build::service_of_broker(cluster, listener, broker))).flatten()
             }),
         };
-        outside.insert(listener.name.clone(), found);
+        external.insert(listener.name.clone(), found);
     }
-    let material = plan::Material {
+    let inputs = plan::PlanInputs {
         authority: authority.as_ref(),
-        broken: broken.as_deref(),
+        ca_error: ca_error.as_deref(),
         secrets: &given,
         before: before.as_ref(),
-        outside: &outside,
+        external: &external,
         now,
     };
-    let plan = plan::plan(cluster, &material);
+    let plan = plan::plan(cluster, &inputs);
     let authority = authority.map(|authority| authority.certificates().to_owned());
-    let has_own_authority = !observed.secrets.contains(&names::ca_secret(&cluster.name));
-    Ok(Some(Prepared { plan, authority, places, before, document, without_rights: false, has_own_authority }))
+    let has_user_ca = !observed.secrets.contains(&names::ca_secret(&cluster.name));
+    Ok(Some(ResolvedListeners {
+        plan,
+        authority,
+        locations,
+        before,
+        document,
+        lacks_secret_access: false,
+        has_user_ca,
+    }))
 }
 
 fn parse(live: &DynamicObject) -> Option<Service> {
@@ -167,20 +182,20 @@ fn parse(live: &DynamicObject) -> Option<Service> {
 }
 
 /// Returns the result for an operator that may not read Secrets.
-fn refused(reason: &str) -> Prepared {
+fn without_secret_access(reason: &str) -> ResolvedListeners {
     let message = format!(
         "spec.listeners is ignored because the operator has no permission to read Secrets: reinstall its \
          RBAC roles with the matching chart version ({reason})"
     );
-    let trouble = Trouble { reason: "NoRightToSecrets", message, is_unserved: true };
-    let plan = Plan { troubles: vec![trouble], ..Plan::default() };
-    Prepared { plan, without_rights: true, ..Prepared::default() }
+    let problem = ListenerProblem { reason: "NoRightToSecrets", message, is_unserved: true };
+    let plan = Plan { problems: vec![problem], ..Plan::default() };
+    ResolvedListeners { plan, lacks_secret_access: true, ..ResolvedListeners::default() }
 }
 
 /// Returns the `Listeners` condition, which is only present while there is a problem.
-pub fn condition(cluster: &KafkaCluster, prepared: &Prepared) -> Option<Condition> {
-    let first = prepared.plan.troubles.first()?;
-    let all: Vec<&str> = prepared.plan.troubles.iter().map(|trouble| trouble.message.as_str()).collect();
+pub fn condition(cluster: &KafkaCluster, prepared: &ResolvedListeners) -> Option<Condition> {
+    let first = prepared.plan.problems.first()?;
+    let all: Vec<&str> = prepared.plan.problems.iter().map(|problem| problem.message.as_str()).collect();
     Some(status::condition(cluster, LISTENERS, "False", first.reason, all.join("; ")))
 }
 
@@ -188,25 +203,25 @@ pub fn condition(cluster: &KafkaCluster, prepared: &Prepared) -> Option<Conditio
 pub async fn publish(
     context: &Context,
     observed: &Observed,
-    cluster: &Resolved,
-    prepared: Option<&Prepared>,
-    memory: &mut Memory,
+    cluster: &ResolvedCluster,
+    prepared: Option<&ResolvedListeners>,
+    saved: &mut ListenersState,
 ) -> Result<(), Error> {
     let secrets = Secrets::new(context, &cluster.namespace);
     let name = names::listeners_secret(&cluster.name);
     match prepared {
-        None if observed.secrets.contains(&name) && !memory.is_withdrawn => {
-            withdraw(&secrets, cluster, &name).await?;
-            memory.is_withdrawn = true;
+        None if observed.secrets.contains(&name) && !saved.is_cleared => {
+            clear_config(&secrets, cluster, &name).await?;
+            saved.is_cleared = true;
         }
         None => {}
-        Some(prepared) if prepared.without_rights => return Ok(()),
+        Some(prepared) if prepared.lacks_secret_access => return Ok(()),
         Some(prepared) => {
-            memory.is_withdrawn = false;
+            saved.is_cleared = false;
             if prepared.before.as_ref() != Some(&prepared.plan.served) {
                 let document = serde_json::to_string(&prepared.plan.served)?;
                 tracing::info!(namespace = cluster.namespace, name, "writing the listener config");
-                let wanted = Wanted {
+                let wanted = DesiredSecret {
                     name: &name,
                     component: Component::Listeners,
                     data: vec![(LISTENERS_KEY, document)],
@@ -220,22 +235,22 @@ pub async fn publish(
             }
         }
     }
-    token_reviews::bind(context, cluster, &mut memory.reviews).await
+    token_reviews::bind(context, cluster, &mut saved.reviews).await
 }
 
 /// Removes the listener config but keeps its Secret. Brokers can then tell this from an accidentally deleted
 /// Secret, which must not make them open a plaintext port.
-async fn withdraw(secrets: &Secrets<'_>, cluster: &Resolved, name: &str) -> Result<(), Error> {
+async fn clear_config(secrets: &Secrets<'_>, cluster: &ResolvedCluster, name: &str) -> Result<(), Error> {
     let found = secrets.get(name).await?;
     if found.as_ref().is_none_or(|found| text(found, LISTENERS_KEY).is_none()) {
         return Ok(());
     }
-    let wanted = Wanted { name, component: Component::Listeners, data: Vec::new(), certificate: None };
+    let wanted = DesiredSecret { name, component: Component::Listeners, data: Vec::new(), certificate: None };
     secrets.put(found.as_ref(), &cluster.owner(), wanted).await?;
     Ok(())
 }
 
 /// Cleans up the objects of a deleted cluster that Kubernetes does not garbage collect.
-pub async fn forget(context: &Context, namespace: &str, name: &str, memory: &mut Memory) {
-    token_reviews::unbind(context, namespace, name, &mut memory.reviews).await;
+pub async fn clean_up(context: &Context, namespace: &str, name: &str, saved: &mut ListenersState) {
+    token_reviews::unbind(context, namespace, name, &mut saved.reviews).await;
 }

@@ -8,9 +8,9 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use kube::api::{Api, ListParams};
 
-use super::validate::Resolved;
+use super::validate::ResolvedCluster;
 use super::volumes;
-use crate::api::within;
+use crate::api::with_timeout;
 use crate::context::Context;
 use crate::error::Error;
 
@@ -24,7 +24,11 @@ const NODE_RETURN_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 const NODE_LABELS: [&str; 4] = ["/hostname", "/node", "/nodename", "/nodeid"];
 
 /// Returns the brokers among `pods` that wait for a lost node, with the name of that node.
-pub async fn find(context: &Context, cluster: &Resolved, pods: &[Pod]) -> Result<Vec<(i32, String)>, Error> {
+pub async fn find(
+    context: &Context,
+    cluster: &ResolvedCluster,
+    pods: &[Pod],
+) -> Result<Vec<(i32, String)>, Error> {
     let now = Timestamp::now();
     let waits =
         |name: &String| pods.iter().any(|pod| pod.name_any() == *name && has_waited_for_node(pod, now));
@@ -54,9 +58,9 @@ pub async fn find(context: &Context, cluster: &Resolved, pods: &[Pod]) -> Result
 async fn lost_node(context: &Context, claim: &PersistentVolumeClaim) -> Result<Option<String>, Error> {
     let name = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref());
     let Some(name) = name.filter(|name| !name.is_empty()) else { return Ok(None) };
-    let volume = within(Api::<PersistentVolume>::all(context.client.clone()).get(name)).await?;
+    let volume = with_timeout(Api::<PersistentVolume>::all(context.client.clone()).get(name)).await?;
     let Some((node, selected)) = only_node(&volume) else { return Ok(None) };
-    let nodes = within(Api::<Node>::all(context.client.clone()).list(&selected)).await?;
+    let nodes = with_timeout(Api::<Node>::all(context.client.clone()).list(&selected)).await?;
     Ok(nodes.iter().all(is_out_of_service).then_some(node))
 }
 
@@ -96,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_volume_of_one_node_is_lost_with_it() {
+    fn only_node_local_volumes_can_be_lost() {
         let selected = |terms: Value| {
             let spec = json!({ "nodeAffinity": { "required": { "nodeSelectorTerms": terms } } });
             let (node, selected) =

@@ -20,7 +20,7 @@ use tokio::sync::watch::{Receiver, Sender};
 use tokio::time::sleep;
 
 use super::is_paused;
-use crate::api::{MANAGER, NODES_PER_PAGE, ZONE_LABEL, within};
+use crate::api::{MANAGER, NODES_PER_PAGE, ZONE_LABEL, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
 use crate::state::Handle;
@@ -28,7 +28,7 @@ use crate::state::Handle;
 use nodes::{Nodes, ZonedNode};
 
 /// Delay before retrying after listing or watching Nodes was forbidden.
-const REFUSED_NODES_DELAY: Duration = Duration::from_secs(300);
+const FORBIDDEN_RETRY_DELAY: Duration = Duration::from_secs(300);
 /// Delay after an API server error.
 const NODES_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Minimum interval between writes. Every broker receives each write, and Nodes often join in batches.
@@ -44,7 +44,7 @@ pub fn watch_nodes(client: Client) -> Receiver<Option<Nodes>> {
         let mut was_refused = false;
         loop {
             match follow_nodes(Api::all(client.clone()), &known).await {
-                Err(error) if is_refusal(&error) => {
+                Err(error) if is_forbidden(&error) => {
                     if !std::mem::replace(&mut was_refused, true) {
                         tracing::info!(%error, "no permission to watch nodes; client zones cannot be derived from them");
                     }
@@ -52,7 +52,7 @@ pub fn watch_nodes(client: Client) -> Receiver<Option<Nodes>> {
                     if matches!(error, watcher::Error::InitialListFailed(_)) {
                         known.send_replace(Some(Nodes::new()));
                     }
-                    sleep(REFUSED_NODES_DELAY).await;
+                    sleep(FORBIDDEN_RETRY_DELAY).await;
                 }
                 ended => {
                     let error = ended.err().map(tracing::field::display);
@@ -65,7 +65,7 @@ pub fn watch_nodes(client: Client) -> Receiver<Option<Nodes>> {
     receiver
 }
 
-fn is_refusal(error: &watcher::Error) -> bool {
+fn is_forbidden(error: &watcher::Error) -> bool {
     use watcher::Error::{InitialListFailed, WatchStartFailed};
     matches!(error, InitialListFailed(kube::Error::Api(status)) | WatchStartFailed(kube::Error::Api(status)) if status.is_forbidden())
 }
@@ -97,22 +97,22 @@ async fn follow_nodes(api: Api<Node>, known: &Sender<Option<Nodes>>) -> Result<(
 }
 
 /// Keeps the annotation of one cluster up to date until the cluster is gone or the operator stops.
-pub async fn tell_node_ranges(handle: Arc<Handle>, context: Context, mut nodes: Receiver<Option<Nodes>>) {
-    let mut has_true_pod_ranges = true;
-    while context.working().await && !handle.is_closed() {
-        let (cluster, told, pods) = {
+pub async fn publish_node_ranges(handle: Arc<Handle>, context: Context, mut nodes: Receiver<Option<Nodes>>) {
+    let mut uses_pod_cidrs = true;
+    while context.wait_until_active().await && !handle.is_closed() {
+        let (cluster, published, pods) = {
             let state = handle.state();
             (state.cluster.clone(), state.node_ranges.clone(), state.brokers.pod_addresses())
         };
         let cluster = cluster.filter(|one| !is_paused(one) && one.metadata.deletion_timestamp.is_none());
         let wanted = nodes.borrow_and_update().as_ref().zip(cluster).map(|(nodes, cluster)| {
-            has_true_pod_ranges = nodes::are_pod_ranges_true(nodes, &pods).unwrap_or(has_true_pod_ranges);
+            uses_pod_cidrs = nodes::pods_use_node_cidrs(nodes, &pods).unwrap_or(uses_pod_cidrs);
             let is_wanted = cluster.spec.zones.as_ref().is_none_or(|zones| zones.from_nodes);
-            if is_wanted { nodes::annotation(nodes, has_true_pod_ranges) } else { String::new() }
+            if is_wanted { nodes::annotation(nodes, uses_pod_cidrs) } else { String::new() }
         });
-        if let Some((wanted, _)) = wanted.zip(told).filter(|(wanted, told)| wanted != told) {
+        if let Some((wanted, _)) = wanted.zip(published).filter(|(wanted, published)| wanted != published) {
             match write_ranges(&handle, &context, &wanted).await {
-                Err(error) if !error.is_harmless() => {
+                Err(error) if !error.is_benign() => {
                     let (namespace, name) = &handle.name;
                     tracing::warn!(namespace, name, %error, "failed to publish the nodes' address ranges; retrying");
                 }
@@ -134,5 +134,5 @@ async fn write_ranges(handle: &Handle, context: &Context, ranges: &str) -> Resul
     let text = Some(ranges).filter(|ranges| !ranges.is_empty());
     let patch = Patch::Merge(json!({ "metadata": { "annotations": { names::NODE_RANGES: text } } }));
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-    within(api.patch(&object_name(cluster), &parameters, &patch)).await.map(drop)
+    with_timeout(api.patch(&object_name(cluster), &parameters, &patch)).await.map(drop)
 }

@@ -80,7 +80,7 @@ pub fn identity(spec: &KafkaClusterSpec) -> BTreeMap<String, String> {
 
 /// Adds the pod labels and annotations for workload identity. Clouds inject the identity at pod creation, so
 /// a change must restart the pods.
-pub fn mark_pods(
+pub fn add_workload_identity(
     spec: &KafkaClusterSpec,
     labels: &mut BTreeMap<String, String>,
     annotations: &mut BTreeMap<String, String>,
@@ -96,17 +96,18 @@ pub fn mark_pods(
 }
 
 /// Builds the condition from the status in each broker's Lease, which is `Ready` or `Reason: message`.
-pub fn condition(cluster: &KafkaCluster, said: &BTreeMap<i32, String>) -> Option<Condition> {
+pub fn condition(cluster: &KafkaCluster, reported: &BTreeMap<i32, String>) -> Option<Condition> {
     // Without spec.objectStorage there is a condition only while a broker reports that it needs a bucket.
     let url = || cluster.spec.object_storage.as_ref().map(|storage| &storage.url);
     let brokers = cluster.spec.broker_ids();
-    let mut troubled = said.iter().filter(|(id, text)| brokers.contains(id) && *text != READY);
-    let (value, reason, message) = if let Some((id, text)) = troubled.next() {
+    let mut with_offline_partitions =
+        reported.iter().filter(|(id, text)| brokers.contains(id) && *text != READY);
+    let (value, reason, message) = if let Some((id, text)) = with_offline_partitions.next() {
         let is_reason = |(reason, _): &(&str, &str)| {
             (1..64).contains(&reason.len()) && reason.chars().all(|one| one.is_ascii_alphabetic())
         };
         let (reason, message) = text.split_once(": ").filter(is_reason).unwrap_or(("Failing", text));
-        let others = match troubled.count() {
+        let others = match with_offline_partitions.count() {
             0 => String::new(),
             count => format!(" (and {count} more)"),
         };
@@ -115,7 +116,7 @@ pub fn condition(cluster: &KafkaCluster, said: &BTreeMap<i32, String>) -> Option
             reason,
             format!("broker {id}{others}: {}", message.chars().take(MAX_MESSAGE).collect::<String>()),
         )
-    } else if brokers.iter().any(|id| said.contains_key(id)) {
+    } else if brokers.iter().any(|id| reported.contains_key(id)) {
         ("True", READY, format!("brokers write to {}", url()?))
     } else {
         url()?;
@@ -143,11 +144,11 @@ mod tests {
     }
 
     #[test]
-    fn the_condition_repeats_the_first_broker_that_has_trouble() {
+    fn condition_reports_first_failing_broker() {
         let cluster = KafkaCluster::new("demo", spec(json!({ "objectStorage": { "url": "s3://b/p" } })));
-        let told = |said: &[(i32, &str)]| {
-            let said = said.iter().map(|(id, text)| (*id, (*text).to_owned())).collect();
-            let Condition { status, reason, message, .. } = condition(&cluster, &said).unwrap();
+        let told = |reported: &[(i32, &str)]| {
+            let reported = reported.iter().map(|(id, text)| (*id, (*text).to_owned())).collect();
+            let Condition { status, reason, message, .. } = condition(&cluster, &reported).unwrap();
             format!("{status} {reason} {message}")
         };
         assert!(told(&[]).starts_with("Unknown Waiting"));
@@ -162,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn an_origin_lies_beside_the_own_prefix_and_at_a_real_time() {
+    fn origin_needs_distinct_prefix_and_valid_timestamp() {
         let of = |url: &str, moment: &str| {
             check(&spec(
                 json!({ "objectStorage": { "url": url }, "copyOf": { "url": "s3://b/prod", "moment": moment } }),

@@ -6,14 +6,14 @@ use kube::ResourceExt as _;
 use kube::api::{Api, ListParams};
 
 use super::stateful_sets;
-use super::validate::Resolved;
-use crate::api::within;
+use super::validate::ResolvedCluster;
+use crate::api::with_timeout;
 use crate::context::Context;
 use crate::error::Error;
 
 /// The reason why a broker is not running.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Obstacle {
+pub struct PodFailure {
     /// Whether the API server rejects the pod.
     pub is_refusal: bool,
     /// The pod's name and the cause.
@@ -21,7 +21,11 @@ pub struct Obstacle {
 }
 
 /// Returns the obstacle of the first broker for which Kubernetes reports one. `pods` are the existing pods.
-pub async fn find(context: &Context, cluster: &Resolved, pods: &[Pod]) -> Result<Option<Obstacle>, Error> {
+pub async fn find(
+    context: &Context,
+    cluster: &ResolvedCluster,
+    pods: &[Pod],
+) -> Result<Option<PodFailure>, Error> {
     let pod_of = |name: &str| pods.iter().find(|pod| pod.name_any() == name);
     // One request is enough, because a StatefulSet stops at the first rejected pod.
     if let Some(name) = cluster.pools.pods.values().find(|name| pod_of(name).is_none()) {
@@ -29,7 +33,7 @@ pub async fn find(context: &Context, cluster: &Resolved, pods: &[Pod]) -> Result
         if let Some(why) =
             last_warning(context, cluster, &format!("involvedObject.name={set},reason=FailedCreate")).await?
         {
-            return Ok(Some(Obstacle {
+            return Ok(Some(PodFailure {
                 is_refusal: true,
                 message: format!("{name} cannot be created: {why}"),
             }));
@@ -48,7 +52,7 @@ pub async fn find(context: &Context, cluster: &Resolved, pods: &[Pod]) -> Result
         };
         why = last_warning(context, cluster, &about).await?.or(why);
     }
-    Ok(why.map(|why| Obstacle { is_refusal: false, message: format!("{name} is not running: {why}") }))
+    Ok(why.map(|why| PodFailure { is_refusal: false, message: format!("{name} is not running: {why}") }))
 }
 
 fn is_pending(pod: &Pod) -> bool {
@@ -78,14 +82,21 @@ fn why_not_running(pod: &Pod) -> Option<String> {
 
 /// Returns the message of the newest Warning Event that matches `fields`, or None if the operator may not
 /// read Events.
-async fn last_warning(context: &Context, cluster: &Resolved, fields: &str) -> Result<Option<String>, Error> {
+async fn last_warning(
+    context: &Context,
+    cluster: &ResolvedCluster,
+    fields: &str,
+) -> Result<Option<String>, Error> {
     let api: Api<Event> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let events =
-        match within(api.list(&ListParams::default().fields(&format!("type=Warning,{fields}")))).await {
-            Ok(events) => events.items,
-            Err(Error::Refused(_)) => return Ok(None),
-            Err(error) => return Err(error),
-        };
+    let events = match with_timeout(
+        api.list(&ListParams::default().fields(&format!("type=Warning,{fields}"))),
+    )
+    .await
+    {
+        Ok(events) => events.items,
+        Err(Error::Refused(_)) => return Ok(None),
+        Err(error) => return Err(error),
+    };
     let when = |event: &Event| {
         event.last_timestamp.as_ref().or(event.metadata.creation_timestamp.as_ref()).map(|time| time.0)
     };

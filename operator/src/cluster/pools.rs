@@ -9,8 +9,8 @@ use milena_crds::names;
 use serde_json::Value;
 
 use super::build::check_additions;
-use super::stateful_sets::{self, Sets};
-use super::template_revisions::Basis;
+use super::stateful_sets::{self, StatefulSets};
+use super::template_revisions::TemplateInputs;
 use super::validate::{Invalid, MAX_NAME};
 use super::{quantity, volumes};
 
@@ -32,7 +32,7 @@ pub struct Pool {
     /// Scheduling options and additions for the pods.
     pub pod: PodOptions,
     /// The revision of the pod template.
-    pub basis: Basis,
+    pub basis: TemplateInputs,
 }
 
 /// All StatefulSets of a cluster.
@@ -54,11 +54,12 @@ pub struct Pools {
 pub fn resolve(
     name: &str,
     spec: &KafkaClusterSpec,
-    live: &Sets,
+    live: &StatefulSets,
     in_use: &BTreeSet<i32>,
 ) -> Result<Pools, Invalid> {
     let all = [None].into_iter().chain(spec.pools.iter().map(Some));
-    let mut wanted = all.map(|pool| as_written(name, spec, pool)).collect::<Result<Vec<Pool>, Invalid>>()?;
+    let mut wanted =
+        all.map(|pool| pool_from_spec(name, spec, pool)).collect::<Result<Vec<Pool>, Invalid>>()?;
     // Two processes with the same broker id would fence each other forever.
     let mut owners = BTreeMap::new();
     let running = live.iter().map(|(set, object)| (set, stateful_sets::ids(object)));
@@ -74,7 +75,7 @@ pub fn resolve(
     }
     let taken: BTreeSet<i32> = owners.into_keys().collect();
     for pool in &mut wanted {
-        keep_what_is_used(pool, live, in_use, &taken)?;
+        retain_used_brokers_and_volumes(pool, live, in_use, &taken)?;
     }
     let retiring: Vec<(&str, Range<i32>)> = live
         .iter()
@@ -89,7 +90,11 @@ pub fn resolve(
 }
 
 /// Validates a pool as it is written in the spec. If `pool` is None, returns the default pool.
-fn as_written(cluster: &str, spec: &KafkaClusterSpec, pool: Option<&cluster::Pool>) -> Result<Pool, Invalid> {
+fn pool_from_spec(
+    cluster: &str,
+    spec: &KafkaClusterSpec,
+    pool: Option<&cluster::Pool>,
+) -> Result<Pool, Invalid> {
     let name = pool.map(|pool| pool.name.clone());
     let field = name.as_ref().map_or_else(|| "spec".to_owned(), |name| format!("spec.pools[{name}]"));
     let set = names::stateful_set(cluster, name.as_deref());
@@ -120,7 +125,16 @@ fn as_written(cluster: &str, spec: &KafkaClusterSpec, pool: Option<&cluster::Poo
     check_additions(&pod).map_err(|error| Invalid::spec(format!("{field}.pod.{error}")))?;
     let resources = pool.and_then(|pool| pool.resources.clone()).or_else(|| spec.resources.clone());
     let ids = first..first.saturating_add(brokers);
-    Ok(Pool { name, set, ids, storage, storage_field, resources, pod, basis: Basis::newest(&spec.config) })
+    Ok(Pool {
+        name,
+        set,
+        ids,
+        storage,
+        storage_field,
+        resources,
+        pod,
+        basis: TemplateInputs::newest(&spec.config),
+    })
 }
 
 /// Returns `spec.pod`, overridden by each field that the pool sets.
@@ -136,9 +150,9 @@ pub fn pod_options(spec: &KafkaClusterSpec, pool: Option<&cluster::Pool>) -> Pod
 
 /// Extends a pool to keep existing volumes and brokers that hold partitions. `taken` has the ids of all
 /// existing and desired StatefulSets.
-fn keep_what_is_used(
+fn retain_used_brokers_and_volumes(
     pool: &mut Pool,
-    live: &Sets,
+    live: &StatefulSets,
     in_use: &BTreeSet<i32>,
     taken: &BTreeSet<i32>,
 ) -> Result<(), Invalid> {

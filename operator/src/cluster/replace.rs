@@ -14,12 +14,12 @@ use milena_crds::cluster::Replacing;
 use milena_crds::topic::requests::plain;
 use milena_crds::{KafkaCluster, names};
 
-use super::validate::Resolved;
+use super::validate::ResolvedCluster;
 use super::{drain, status, volumes};
-use crate::api::within;
+use crate::api::with_timeout;
 use crate::context::Context;
 use crate::error::Error;
-use crate::requests::{Done, finish};
+use crate::requests::{HandledRequest, finish};
 use crate::state::Handle;
 
 /// Condition type for broker replacements. Only present while the annotation lists brokers or a node is lost.
@@ -31,34 +31,37 @@ pub struct Replacement {
     /// The replacement in progress.
     pub replacing: Option<Replacing>,
     /// The condition's reason and message. None if no replacement is requested.
-    told: Option<(&'static str, String)>,
+    progress: Option<(&'static str, String)>,
 }
 
 impl Replacement {
     /// Returns the state stored in the status, for a reconcile that could not advance it because of `why`.
     pub fn before(cluster: &KafkaCluster, why: &str) -> Self {
-        let is_lost = remembered(cluster).is_some_and(|known| known.lost_node.is_some());
+        let is_lost = stored_replacement(cluster).is_some_and(|known| known.lost_node.is_some());
         let asked = is_lost || cluster.annotations().contains_key(names::REPLACE_BROKERS);
-        Self { replacing: remembered(cluster), told: asked.then(|| ("ReplaceBlocked", why.to_owned())) }
+        Self {
+            replacing: stored_replacement(cluster),
+            progress: asked.then(|| ("ReplaceBlocked", why.to_owned())),
+        }
     }
 
     /// Returns whether a replacement is pending, which requires polling.
-    pub fn goes_on(&self) -> bool {
-        self.told.is_some()
+    pub fn in_progress(&self) -> bool {
+        self.progress.is_some()
     }
 
     /// Returns the `BrokersReplaced` condition.
     pub fn condition(&self, cluster: &KafkaCluster) -> Option<Condition> {
-        let (reason, message) = self.told.clone()?;
+        let (reason, message) = self.progress.clone()?;
         Some(status::condition(cluster, REPLACED, "False", reason, message))
     }
 
     fn new(replacing: Option<Replacing>, reason: &'static str, message: String) -> Self {
-        Self { replacing, told: Some((reason, message)) }
+        Self { replacing, progress: Some((reason, message)) }
     }
 }
 
-fn remembered(cluster: &KafkaCluster) -> Option<Replacing> {
+fn stored_replacement(cluster: &KafkaCluster) -> Option<Replacing> {
     cluster.status.as_ref().and_then(|status| status.replacing.clone())
 }
 
@@ -67,12 +70,14 @@ fn remembered(cluster: &KafkaCluster) -> Option<Replacing> {
 pub async fn step(
     handle: &Handle,
     context: &Context,
-    resolved: &Resolved,
+    resolved: &ResolvedCluster,
     lost: &[(i32, String)],
 ) -> Result<Replacement, Error> {
     let Some(cluster) = handle.state().cluster.clone() else { return Ok(Replacement::default()) };
-    let (text, known) = (cluster.annotations().get(names::REPLACE_BROKERS), remembered(&cluster));
-    if let Some(message) = text.and_then(|text| drain::unknown(&cluster, names::REPLACE_BROKERS, text)) {
+    let (text, known) = (cluster.annotations().get(names::REPLACE_BROKERS), stored_replacement(&cluster));
+    if let Some(message) =
+        text.and_then(|text| drain::check_broker_ids(&cluster, names::REPLACE_BROKERS, text))
+    {
         return Ok(Replacement::new(known, "UnknownBrokers", message));
     }
     let asked: Vec<i32> =
@@ -126,25 +131,30 @@ pub async fn step(
         }
         Step::Done => {
             if let Some(text) = text.filter(|_| asked.contains(&broker)) {
-                take_out(handle, context, &cluster, text, broker).await?;
+                remove_from_annotation(handle, context, &cluster, text, broker).await?;
             }
             let note = format!("broker {broker} runs on new volumes, and all its replicas are in sync");
             let about = cluster.object_ref(&());
-            context.tell(&about, EventType::Normal, "BrokerReplaced", "ReplaceBroker", note).await;
+            context.publish_event(&about, EventType::Normal, "BrokerReplaced", "ReplaceBroker", note).await;
             Ok(Replacement::default())
         }
     }
 }
 
 /// Returns the current PVCs of a broker's pod.
-async fn claims(context: &Context, resolved: &Resolved, pod: &str) -> Result<Vec<Claim>, Error> {
+async fn claims(context: &Context, resolved: &ResolvedCluster, pod: &str) -> Result<Vec<Claim>, Error> {
     let found = volumes::list(context, resolved).await?;
     let own = volumes::of_pod(&found, pod);
     Ok(own.filter_map(|claim| Some(Claim { name: claim.name_any(), uid: claim.uid()? })).collect())
 }
 
 /// Deletes the PVCs and then the pod. Kubernetes keeps a PVC until no pod uses it.
-async fn delete(context: &Context, resolved: &Resolved, name: &str, claims: Vec<Claim>) -> Result<(), Error> {
+async fn delete(
+    context: &Context,
+    resolved: &ResolvedCluster,
+    name: &str,
+    claims: Vec<Claim>,
+) -> Result<(), Error> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &resolved.namespace);
     for claim in claims {
         context.may_write()?;
@@ -153,32 +163,32 @@ async fn delete(context: &Context, resolved: &Resolved, name: &str, claims: Vec<
             claim = claim.name,
             "deleting a PersistentVolumeClaim to replace it"
         );
-        gone(within(api.delete(&claim.name, &only(Some(claim.uid)))).await)?;
+        ignore_already_deleted(with_timeout(api.delete(&claim.name, &delete_params(Some(claim.uid)))).await)?;
     }
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &resolved.namespace);
-    let Some(pod) = within(api.get_opt(name)).await? else { return Ok(()) };
+    let Some(pod) = with_timeout(api.get_opt(name)).await? else { return Ok(()) };
     if pod.metadata.deletion_timestamp.is_some() {
         return Ok(());
     }
     context.may_write()?;
-    gone(within(api.delete(name, &only(pod.uid()))).await)
+    ignore_already_deleted(with_timeout(api.delete(name, &delete_params(pod.uid()))).await)
 }
 
 /// Returns delete parameters with a UID precondition, which protects a newer object of the same name.
-pub(super) fn only(uid: Option<String>) -> DeleteParams {
+pub(super) fn delete_params(uid: Option<String>) -> DeleteParams {
     DeleteParams::default().preconditions(Preconditions { uid, resource_version: None })
 }
 
 /// Treats an object that is already deleted or replaced as success.
-pub(super) fn gone<T>(answer: Result<T, Error>) -> Result<(), Error> {
-    match answer {
+pub(super) fn ignore_already_deleted<T>(response: Result<T, Error>) -> Result<(), Error> {
+    match response {
         Ok(_) | Err(Error::NotFound | Error::Conflict) => Ok(()),
         Err(error) => Err(error),
     }
 }
 
 /// Removes a broker from the annotation, provided that the annotation still equals `text`.
-async fn take_out(
+async fn remove_from_annotation(
     handle: &Handle,
     context: &Context,
     cluster: &KafkaCluster,
@@ -188,7 +198,7 @@ async fn take_out(
     let requests = text.split(',').map(str::trim);
     let (done, left): (Vec<&str>, Vec<&str>) = requests.partition(|one| plain(one).parse() == Ok(broker));
     let (done, left) = (done.join(","), left.join(","));
-    let done = Done {
+    let done = HandledRequest {
         namespace: &handle.name.0,
         name: &handle.name.1,
         uid: cluster.metadata.uid.as_deref(),
@@ -198,7 +208,7 @@ async fn take_out(
         left: Some(left.as_str()).filter(|left| !left.is_empty()),
     };
     let got = finish::<KafkaCluster>(context, &done).await?;
-    handle.state().take_cluster_answer(got);
+    handle.state().apply_cluster_response(got);
     handle.wake_objects.notify_one();
     Ok(())
 }

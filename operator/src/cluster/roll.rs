@@ -15,10 +15,10 @@ use milena_controller::roll::{Next, Stage};
 use serde_json::{Value, json};
 
 use super::Observed;
-use super::replace::{gone, only};
-use super::stateful_sets::{self, Sets};
-use super::validate::Resolved;
-use crate::api::{MANAGER, within};
+use super::replace::{delete_params, ignore_already_deleted};
+use super::stateful_sets::{self, StatefulSets};
+use super::validate::ResolvedCluster;
+use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
 use crate::state::Handle;
@@ -28,21 +28,21 @@ const STALLED_ROLL_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// The state of a rolling restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Roll {
+pub struct RollStatus {
     /// Progress message. None if all brokers are up to date.
-    pub told: Option<String>,
+    pub progress: Option<String>,
     /// Whether a broker is restarting now, so that no other broker may be taken down.
-    pub takes_broker: bool,
+    pub is_restarting_broker: bool,
 }
 
 /// What a rolling restart is waiting for, and since when.
 pub type Waiting = Option<(String, Instant)>;
 
 /// Returns which brokers may be evicted. During a rolling restart no ready broker may be, unless the restart
-/// is suspended (`rests`).
-pub fn evictable(observed: &Observed, rests: bool) -> Evictable {
+/// is suspended (`is_suspended`).
+pub fn evictable(observed: &Observed, is_suspended: bool) -> Evictable {
     let by_partitions = observed.summary.evictable;
-    if observed.sets.have_old_pods() && !rests {
+    if observed.sets.have_old_pods() && !is_suspended {
         by_partitions.max(Evictable::Unready)
     } else {
         by_partitions
@@ -55,16 +55,16 @@ pub async fn step(
     handle: &Handle,
     context: &Context,
     observed: &Observed,
-    resolved: &Resolved,
+    resolved: &ResolvedCluster,
     to_restart: &BTreeMap<i32, Timestamp>,
     waiting: &mut Waiting,
-) -> Result<Roll, Error> {
+) -> Result<RollStatus, Error> {
     // Use the StatefulSets as they were just applied. A pod that is deleted before Kubernetes has observed
     // the new template would come back with the old template.
-    let sets = Sets::among(&handle.state().owned);
+    let sets = StatefulSets::among(&handle.state().owned);
     if !sets.are_observed() || !sets.have_old_pods() && to_restart.is_empty() {
         *waiting = None;
-        return Ok(Roll::default());
+        return Ok(RollStatus::default());
     }
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &resolved.namespace);
     let found = stateful_sets::list_pods(context, &resolved.namespace, &resolved.name).await?;
@@ -82,19 +82,22 @@ pub async fn step(
         next = Next::Wait("a broker is being evicted".to_owned());
     }
     let current = pods.by_broker.values().filter(|pod| pod.is_current).count();
-    let told =
+    let describe =
         |what: &str| Some(format!("{current} of {} brokers are up to date; {what}", pods.wanted.len()));
     match next {
         Next::Nothing => {
             *waiting = None;
-            Ok(Roll::default())
+            Ok(RollStatus::default())
         }
         Next::Wait(why) => {
-            let told = told(&why);
+            let progress = describe(&why);
             if waiting.as_ref().is_none_or(|(before, _)| *before != why) {
                 *waiting = Some((why, Instant::now()));
             }
-            Ok(Roll { told, takes_broker: pods.by_broker.values().any(|pod| pod.stage == Stage::Ending) })
+            Ok(RollStatus {
+                progress,
+                is_restarting_broker: pods.by_broker.values().any(|pod| pod.stage == Stage::Ending),
+            })
         }
         Next::Restart(broker) => {
             *waiting = None;
@@ -106,18 +109,21 @@ pub async fn step(
                 pod = name,
                 "restarting a broker to apply the current configuration"
             );
-            gone(within(api.delete(&name, &only(uid))).await)?;
+            ignore_already_deleted(with_timeout(api.delete(&name, &delete_params(uid))).await)?;
             let note = format!("Restarting {name} to apply the current configuration");
             let about = observed.cluster.object_ref(&());
-            context.tell(&about, EventType::Normal, "BrokerRestarts", "RestartBroker", note).await;
-            Ok(Roll { told: told(&format!("{name} is restarting")), takes_broker: true })
+            context.publish_event(&about, EventType::Normal, "BrokerRestarts", "RestartBroker", note).await;
+            Ok(RollStatus {
+                progress: describe(&format!("{name} is restarting")),
+                is_restarting_broker: true,
+            })
         }
     }
 }
 
 /// Returns whether a pod that was evicted before the rolling restart closed the disruption budget still
 /// exists.
-fn is_evicting(handle: &Handle, resolved: &Resolved) -> bool {
+fn is_evicting(handle: &Handle, resolved: &ResolvedCluster) -> bool {
     let budget = ("poddisruptionbudgets".to_owned(), resolved.name.clone());
     let state = handle.state();
     let evicted = state.owned.get(&budget).and_then(|budget| budget.data.pointer("/status/disruptedPods"));
@@ -132,6 +138,6 @@ pub async fn clear_partition(api: &Api<DynamicObject>, live: &DynamicObject) -> 
     }
     let patch = json!({ "spec": { "updateStrategy": { "type": "OnDelete", "rollingUpdate": null } } });
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-    within(api.patch(&live.name_any(), &parameters, &Patch::Merge(patch))).await?;
+    with_timeout(api.patch(&live.name_any(), &parameters, &Patch::Merge(patch))).await?;
     Ok(())
 }

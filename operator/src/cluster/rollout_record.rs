@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::build;
-use super::stateful_sets::Sets;
+use super::stateful_sets::StatefulSets;
 use super::template_revisions::{self, Templates};
 use super::upgrade::Images;
-use super::validate::Resolved;
+use super::validate::ResolvedCluster;
 
 /// Name of the annotation.
 pub const RECORD: &str = "milena.dev/pods";
@@ -38,9 +38,9 @@ impl Record {
     /// # Errors
     /// Fails if a template cannot be serialized.
     pub fn read(
-        cluster: &Resolved,
+        cluster: &ResolvedCluster,
         config_map: Option<&DynamicObject>,
-        live: &Sets,
+        live: &StatefulSets,
     ) -> Result<Self, serde_json::Error> {
         let text = config_map.and_then(|map| map.annotations().get(RECORD));
         if let Some(record) = text.and_then(|text| serde_json::from_str(text).ok()) {
@@ -54,12 +54,12 @@ impl Record {
         let file = config_map.and_then(|map| map.data.get("data")?.get(build::FILE)).and_then(Value::as_str);
         let of_pods = || {
             live.iter()
-                .find_map(|(_, set)| template_revisions::basis_of(set))
+                .find_map(|(_, set)| template_revisions::template_inputs_of(set))
                 .map(|basis| basis.restart_settings)
         };
         Ok(Self {
             settings: file.map(str::to_owned).or_else(of_pods).unwrap_or_default(),
-            templates: template_revisions::unrecorded(&as_before, live)?,
+            templates: template_revisions::derive_templates(&as_before, live)?,
             ..as_before.record
         })
     }

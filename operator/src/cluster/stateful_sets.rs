@@ -14,7 +14,7 @@ use milena_crds::names;
 use serde_json::Value;
 
 use super::build;
-use crate::api::within;
+use crate::api::with_timeout;
 use crate::context::Context;
 use crate::error::Error;
 use crate::state::OwnedName;
@@ -29,9 +29,9 @@ const POD_END_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 
 /// The StatefulSets of one cluster, by name.
 #[derive(Clone, Debug, Default)]
-pub struct Sets(BTreeMap<String, Arc<DynamicObject>>);
+pub struct StatefulSets(BTreeMap<String, Arc<DynamicObject>>);
 
-impl Sets {
+impl StatefulSets {
     /// Selects the StatefulSets from a cluster's objects.
     pub fn among(owned: &BTreeMap<OwnedName, Arc<DynamicObject>>) -> Self {
         let sets = owned.iter().filter(|((plural, _), _)| plural == STATEFUL_SETS);
@@ -114,7 +114,7 @@ pub fn number(set: &DynamicObject, pointer: &str) -> i32 {
 /// Lists the brokers' pods, bypassing the cache so that no terminating pod is missed.
 pub async fn list_pods(context: &Context, namespace: &str, cluster: &str) -> Result<Vec<Pod>, Error> {
     let api: Api<Pod> = Api::namespaced(context.client.clone(), namespace);
-    Ok(within(api.list(&build::selected(cluster))).await?.items)
+    Ok(with_timeout(api.list(&build::list_params(cluster))).await?.items)
 }
 
 /// Returns whether the pod is ready and not terminating.

@@ -13,16 +13,16 @@ use std::collections::BTreeMap;
 use std::iter;
 use std::sync::Arc;
 
-use super::listeners::{self, LISTENERS, Prepared};
-use super::pod_diagnostics::Obstacle;
+use super::listeners::{self, LISTENERS, ResolvedListeners};
+use super::pod_diagnostics::PodFailure;
 use super::replace::Replacement;
-use super::roll::Roll;
-use super::stateful_sets::Sets;
+use super::roll::RollStatus;
+use super::stateful_sets::StatefulSets;
 use super::upgrade::UPGRADED;
-use super::validate::{Invalid, Resolved};
+use super::validate::{Invalid, ResolvedCluster};
 use super::volumes::{SPEC_APPLIED, VOLUMES_RESIZED};
 use super::{build, drain, is_paused, object_storage};
-use crate::api::{MANAGER, status_patch, within};
+use crate::api::{MANAGER, status_patch, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
 use crate::state::{Handle, Summary, summarize};
@@ -36,13 +36,13 @@ const RESTORED: &str = "Restored";
 /// Condition type: whether reconciliation is paused. Only present while it is.
 const PAUSED: &str = "Paused";
 /// Condition type: whether each broker has its own node. Only present while brokers share a node.
-const APART: &str = "BrokersApart";
+const BROKERS_APART: &str = "BrokersApart";
 /// Condition type: whether disk usage and traffic are balanced. Only present with several brokers.
 const BALANCED: &str = "Balanced";
 
 /// A condition that is only present while it is false.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Note {
+pub struct FalseCondition {
     /// Condition type.
     pub type_: &'static str,
     /// Condition reason.
@@ -53,29 +53,29 @@ pub struct Note {
 
 /// The results of one reconcile.
 #[derive(Default)]
-pub struct Findings {
+pub struct ReconcileResult {
     /// The cluster as it was built. None if the reconcile did not get that far; the related status fields are
     /// then kept.
-    pub built: Option<Resolved>,
+    pub built: Option<ResolvedCluster>,
     /// The problem that prevents applying the spec.
     pub problem: Option<Invalid>,
     /// Conditions for upgrades and volumes.
-    pub notes: Vec<Note>,
+    pub notes: Vec<FalseCondition>,
     /// The state of the rolling restart.
-    pub roll: Roll,
+    pub roll: RollStatus,
     /// The state of broker replacements.
     pub replacement: Replacement,
     /// The resolved listeners, if `spec.listeners` is set.
-    pub listeners: Option<Prepared>,
+    pub listeners: Option<ResolvedListeners>,
     /// The reason why a broker is not running.
-    pub obstacle: Option<Obstacle>,
+    pub pod_failure: Option<PodFailure>,
 }
 
 /// The content of the `Ready` condition.
-struct Verdict {
+struct Readiness {
     ready: bool,
     /// Whether the cluster is healthy or making progress, so that the Event is Normal and not a Warning.
-    calm: bool,
+    is_normal: bool,
     reason: &'static str,
     message: String,
 }
@@ -87,30 +87,30 @@ pub async fn report(
     handle: &Handle,
     context: &Context,
     acted_on: &KafkaCluster,
-    findings: &Findings,
-    told: &mut Option<String>,
+    findings: &ReconcileResult,
+    last_reason: &mut Option<String>,
 ) -> Result<(), Error> {
     let (cluster, summary, sets, shared) = {
         let state = handle.state();
         let is_same = |now: &Arc<KafkaCluster>| now.metadata.generation == acted_on.metadata.generation;
         let Some(cluster) = state.cluster.clone().filter(is_same) else { return Ok(()) };
-        (cluster, summarize(&state), Sets::among(&state.owned), state.shared_nodes.clone())
+        (cluster, summarize(&state), StatefulSets::among(&state.owned), state.shared_nodes.clone())
     };
-    let mut verdict = judge(&cluster, &summary, &sets, findings);
-    if let Some(obstacle) =
-        findings.obstacle.as_ref().filter(|_| !verdict.ready && findings.problem.is_none())
+    let mut verdict = readiness(&cluster, &summary, &sets, findings);
+    if let Some(pod_failure) =
+        findings.pod_failure.as_ref().filter(|_| !verdict.ready && findings.problem.is_none())
     {
-        verdict.message = format!("{}. {}", verdict.message, obstacle.message);
-        if obstacle.is_refusal {
-            (verdict.reason, verdict.calm) = ("PodsRefused", false);
+        verdict.message = format!("{}. {}", verdict.message, pod_failure.message);
+        if pod_failure.is_refusal {
+            (verdict.reason, verdict.is_normal) = ("PodsRefused", false);
         }
     }
-    let apart = shared.map(|message| Note { type_: APART, reason: "SharedNode", message });
+    let apart = shared.map(|message| FalseCondition { type_: BROKERS_APART, reason: "SharedNode", message });
     let notes = findings.notes.iter().cloned().chain(apart);
     let more = notes.map(|note| condition(&cluster, note.type_, "False", note.reason, note.message));
     let mut wanted = status(&cluster, summary, &sets, &verdict, findings, more);
     if findings.built.is_none() {
-        keep_what_was_built(&cluster, &mut wanted);
+        keep_previous_fields(&cluster, &mut wanted);
     }
     if cluster.status.as_ref() == Some(&wanted) {
         return Ok(());
@@ -119,23 +119,25 @@ pub async fn report(
     let api: Api<KafkaCluster> = Api::namespaced(context.client.clone(), &handle.name.0);
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
     let patch = Patch::Merge(status_patch(cluster.status.as_ref(), &wanted)?);
-    let mut got = within(api.patch_status(&handle.name.1, &parameters, &patch)).await?;
+    let mut got = with_timeout(api.patch_status(&handle.name.1, &parameters, &patch)).await?;
     got.managed_fields_mut().clear();
-    handle.state().take_status_answer(got.with_open_requests());
-    for (type_, news) in drain::news(&cluster, &wanted) {
+    handle.state().apply_status_response(got.with_open_requests());
+    for (type_, news) in drain::changed_conditions(&cluster, &wanted) {
         let message = news.message.clone();
-        context.tell(&cluster.object_ref(&()), type_, &news.reason, "Reconcile", message).await;
+        context.publish_event(&cluster.object_ref(&()), type_, &news.reason, "Reconcile", message).await;
     }
-    if told.as_deref() != Some(verdict.reason) {
-        *told = Some(verdict.reason.to_owned());
-        let type_ = if verdict.calm { EventType::Normal } else { EventType::Warning };
-        context.tell(&cluster.object_ref(&()), type_, verdict.reason, "Reconcile", verdict.message).await;
+    if last_reason.as_deref() != Some(verdict.reason) {
+        *last_reason = Some(verdict.reason.to_owned());
+        let type_ = if verdict.is_normal { EventType::Normal } else { EventType::Warning };
+        context
+            .publish_event(&cluster.object_ref(&()), type_, verdict.reason, "Reconcile", verdict.message)
+            .await;
     }
     Ok(())
 }
 
 /// Keeps the status fields that describe objects which this reconcile did not change.
-fn keep_what_was_built(cluster: &KafkaCluster, wanted: &mut KafkaClusterStatus) {
+fn keep_previous_fields(cluster: &KafkaCluster, wanted: &mut KafkaClusterStatus) {
     let before = cluster.status.clone().unwrap_or_default();
     let stays =
         |one: &Condition| [UPGRADED, SPEC_APPLIED, VOLUMES_RESIZED, LISTENERS].contains(&one.type_.as_str());
@@ -154,14 +156,19 @@ fn keep_what_was_built(cluster: &KafkaCluster, wanted: &mut KafkaClusterStatus) 
 }
 
 /// Computes the `Ready` condition from the first problem found.
-fn judge(cluster: &KafkaCluster, summary: &Summary, sets: &Sets, findings: &Findings) -> Verdict {
-    let no = |reason, message| Verdict { ready: false, calm: false, reason, message };
-    let soon = |reason, message| Verdict { calm: true, ..no(reason, message) };
+fn readiness(
+    cluster: &KafkaCluster,
+    summary: &Summary,
+    sets: &StatefulSets,
+    findings: &ReconcileResult,
+) -> Readiness {
+    let no = |reason, message| Readiness { ready: false, is_normal: false, reason, message };
+    let soon = |reason, message| Readiness { is_normal: true, ..no(reason, message) };
     if let Some(problem) = &findings.problem {
         return no(problem.reason, problem.message.clone());
     }
     if let Some(blocked) = findings.built.as_ref().filter(|built| built.scale_down_blocked()) {
-        return match drain::in_the_way(summary) {
+        return match drain::blocked_reason(summary) {
             None => soon("ScalingDown", scaling_down(blocked, summary)),
             Some(why) => no("ScaleDownBlocked", scale_down_blocked(blocked, &why)),
         };
@@ -175,13 +182,13 @@ fn judge(cluster: &KafkaCluster, summary: &Summary, sets: &Sets, findings: &Find
     if !sets.are_observed() || pods != wanted {
         return soon("Scaling", format!("{pods} of {wanted} brokers have a pod"));
     }
-    if let Some(told) = &findings.roll.told {
-        return soon("RollingUpdate", told.clone());
+    if let Some(progress) = &findings.roll.progress {
+        return soon("RollingUpdate", progress.clone());
     }
     if ready < wanted {
         let pods = format!("kubectl get pods -l {}={}", names::CLUSTER, cluster.name_any());
         let message = format!("{ready} of {wanted} brokers are ready; check the pods: {pods}");
-        return match reason_before(cluster) {
+        return match previous_reason(cluster) {
             None | Some("Scaling" | "Starting" | "PodsRefused") => soon("Starting", message),
             Some("RollingUpdate") => soon("RollingUpdate", message),
             Some(_) => no("BrokersNotReady", message),
@@ -202,19 +209,24 @@ fn judge(cluster: &KafkaCluster, summary: &Summary, sets: &Sets, findings: &Find
         );
         return no("OfflinePartitions", message);
     }
-    Verdict { ready: true, calm: true, reason: "Ready", message: format!("all {wanted} brokers are ready") }
+    Readiness {
+        ready: true,
+        is_normal: true,
+        reason: "Ready",
+        message: format!("all {wanted} brokers are ready"),
+    }
 }
 
 /// Returns the reason of the current `Ready` condition.
-fn reason_before(cluster: &KafkaCluster) -> Option<&str> {
-    condition_before(cluster, READY).map(|before| before.reason.as_str())
+fn previous_reason(cluster: &KafkaCluster) -> Option<&str> {
+    previous_condition(cluster, READY).map(|before| before.reason.as_str())
 }
 
-pub(super) fn condition_before<'a>(cluster: &'a KafkaCluster, type_: &str) -> Option<&'a Condition> {
+pub(super) fn previous_condition<'a>(cluster: &'a KafkaCluster, type_: &str) -> Option<&'a Condition> {
     cluster.status.iter().flat_map(|status| &status.conditions).find(|condition| condition.type_ == type_)
 }
 
-fn scaling_down(cluster: &Resolved, summary: &Summary) -> String {
+fn scaling_down(cluster: &ResolvedCluster, summary: &Summary) -> String {
     let (wanted, runs) = (cluster.spec.broker_count(), cluster.pools.pods.len());
     format!(
         "{runs} brokers keep running until all partitions have moved to the remaining {wanted}: {}",
@@ -222,7 +234,7 @@ fn scaling_down(cluster: &Resolved, summary: &Summary) -> String {
     )
 }
 
-fn scale_down_blocked(cluster: &Resolved, why: &str) -> String {
+fn scale_down_blocked(cluster: &ResolvedCluster, why: &str) -> String {
     let (wanted, runs) = (cluster.spec.broker_count(), cluster.pools.pods.len());
     if cluster.pools.wanted.len() + cluster.pools.retiring.len() > 1 {
         return format!(
@@ -236,9 +248,9 @@ fn scale_down_blocked(cluster: &Resolved, why: &str) -> String {
 fn status(
     cluster: &KafkaCluster,
     summary: Summary,
-    sets: &Sets,
-    verdict: &Verdict,
-    findings: &Findings,
+    sets: &StatefulSets,
+    verdict: &Readiness,
+    findings: &ReconcileResult,
     more: impl Iterator<Item = Condition>,
 ) -> KafkaClusterStatus {
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
@@ -250,14 +262,14 @@ fn status(
         token_endpoint: None,
     };
     KafkaClusterStatus {
-        conditions: iter::once(ready(cluster, verdict))
-            .chain(trouble(cluster, &summary.troubled))
-            .chain(restored(cluster, &summary))
+        conditions: iter::once(ready_condition(cluster, verdict))
+            .chain(log_directories_condition(cluster, &summary.with_offline_partitions))
+            .chain(restored_condition(cluster, &summary))
             .chain(drain::condition(cluster, &summary))
             .chain(findings.replacement.condition(cluster))
             .chain(findings.listeners.as_ref().and_then(|listeners| listeners::condition(cluster, listeners)))
-            .chain(known_members(cluster, &summary))
-            .chain(balanced(cluster, &summary))
+            .chain(members_condition(cluster, &summary))
+            .chain(balanced_condition(cluster, &summary))
             .chain(object_storage::condition(cluster, &summary.object_storage))
             .chain(more)
             .collect(),
@@ -291,15 +303,18 @@ fn status(
     }
 }
 
-fn ready(cluster: &KafkaCluster, verdict: &Verdict) -> Condition {
+fn ready_condition(cluster: &KafkaCluster, verdict: &Readiness) -> Condition {
     let value = if verdict.ready { "True" } else { "False" };
     condition(cluster, READY, value, verdict.reason, verdict.message.clone())
 }
 
 /// Returns the `LogDirectories` condition, which is only present while brokers cannot serve some partitions.
-fn trouble(cluster: &KafkaCluster, troubled: &BTreeMap<i32, Option<usize>>) -> Option<Condition> {
-    let (first, _) = troubled.first_key_value()?;
-    let told = troubled.iter().map(|(id, count)| match count {
+fn log_directories_condition(
+    cluster: &KafkaCluster,
+    with_offline_partitions: &BTreeMap<i32, Option<usize>>,
+) -> Option<Condition> {
+    let (first, _) = with_offline_partitions.first_key_value()?;
+    let last_reason = with_offline_partitions.iter().map(|(id, count)| match count {
         Some(count) => format!("broker {id} cannot serve {count} of its partitions"),
         None => format!("broker {id} cannot serve its partitions"),
     });
@@ -308,13 +323,13 @@ fn trouble(cluster: &KafkaCluster, troubled: &BTreeMap<i32, Option<usize>>) -> O
         "{}: a log directory failed, or logs in it cannot be opened. Other replicas take over where \
          possible. Find the cause in the broker's log (kubectl logs {pod}), fix the disk, then delete the \
          pod",
-        told.collect::<Vec<_>>().join("; ")
+        last_reason.collect::<Vec<_>>().join("; ")
     );
     Some(condition(cluster, LOG_DIRECTORIES, "False", "PartitionsNotServed", message))
 }
 
 /// Returns the `Restored` condition, which is only present while partitions wait for their latest state.
-fn restored(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
+fn restored_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
     if summary.held == 0 && !summary.declared {
         return None;
     }
@@ -338,7 +353,7 @@ fn restored(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
 
 /// Returns the `Members` condition, which tells brokers to stop trusting Leases for membership. Once set it
 /// stays, because a starting broker is briefly unregistered.
-fn known_members(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
+fn members_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
     (summary.has_all_members || members::are_known(cluster)).then(|| {
         let object = members::object_name(&cluster.name_any());
         let message = format!(
@@ -356,7 +371,7 @@ pub(super) fn condition(
     reason: &str,
     message: String,
 ) -> Condition {
-    let before = condition_before(cluster, type_);
+    let before = previous_condition(cluster, type_);
     let since =
         before.filter(|before| before.status == value).map(|before| before.last_transition_time.clone());
     Condition {
@@ -376,10 +391,10 @@ fn now() -> Time {
 }
 
 /// Returns the `Balanced` condition.
-fn balanced(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
+fn balanced_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
     let standing = summary.balance.as_ref()?;
     // A new leader keeps the previous condition until it has its own measurements.
-    if let Some(before) = condition_before(cluster, BALANCED).filter(|_| standing.is_passing()) {
+    if let Some(before) = previous_condition(cluster, BALANCED).filter(|_| standing.is_passing()) {
         return Some(condition(cluster, BALANCED, &before.status, &before.reason, before.message.clone()));
     }
     let value = standing.is_even.map_or("Unknown", |is_even| if is_even { "True" } else { "False" });
@@ -393,20 +408,20 @@ mod tests {
 
     use super::*;
 
-    fn told(summary: &Summary) -> Option<(String, String)> {
+    fn reported(summary: &Summary) -> Option<(String, String)> {
         let spec: KafkaClusterSpec = serde_json::from_value(json!({ "storage": { "size": "1Gi" } })).unwrap();
-        let condition = restored(&KafkaCluster::new("demo", spec), summary)?;
+        let condition = restored_condition(&KafkaCluster::new("demo", spec), summary)?;
         assert_eq!((condition.type_.as_str(), condition.status.as_str()), (RESTORED, "False"));
         Some((condition.reason, condition.message))
     }
 
     #[test]
-    fn a_restore_says_who_is_waited_for_and_what_to_do() {
-        assert_eq!(told(&Summary::default()), None);
-        let (reason, _) = told(&Summary { declared: true, ..Summary::default() }).unwrap();
+    fn restored_condition_names_awaited_brokers_and_remedy() {
+        assert_eq!(reported(&Summary::default()), None);
+        let (reason, _) = reported(&Summary { declared: true, ..Summary::default() }).unwrap();
         assert_eq!(reason, "PuttingBack");
         let waits = Summary { held: 7, awaited: [1, 4].into(), ..Summary::default() };
-        let (reason, message) = told(&waits).unwrap();
+        let (reason, message) = reported(&waits).unwrap();
         assert_eq!(reason, "WaitingForBrokers");
         for part in
             ["7 partitions", "broker 1,4.", "kafkacluster demo", "milena.dev/restored=\"true without=1,4\""]

@@ -16,8 +16,8 @@ use serde_json::Value;
 use super::build::{self, IMAGE, NODE};
 use super::pools::Pool;
 use super::rollout_record::Record;
-use super::stateful_sets::{self, Sets};
-use super::validate::Resolved;
+use super::stateful_sets::{self, StatefulSets};
+use super::validate::ResolvedCluster;
 use crate::brokers::CONTAINER;
 use crate::hash::fnv1a;
 
@@ -34,17 +34,18 @@ const NEWEST: u8 = WITH_REQUESTS;
 /// The inputs of a pod template other than the KafkaCluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Basis {
+pub struct TemplateInputs {
     /// The template revision.
-    pub edition: u8,
+    #[serde(rename = "edition")]
+    pub revision: u8,
     /// The config entries that require a restart, according to the release that wrote the template.
     pub restart_settings: String,
 }
 
-impl Basis {
+impl TemplateInputs {
     /// Returns the inputs for new pods with this config.
     pub fn newest(config: &Config) -> Self {
-        Self { edition: NEWEST, restart_settings: build::restart_settings(&build::properties(config)) }
+        Self { revision: NEWEST, restart_settings: build::restart_settings(&build::properties(config)) }
     }
 }
 
@@ -52,7 +53,7 @@ impl Basis {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Template {
     #[serde(flatten)]
-    basis: Basis,
+    basis: TemplateInputs,
     hash: String,
 }
 
@@ -64,7 +65,11 @@ pub type Templates = BTreeMap<String, Template>;
 ///
 /// # Errors
 /// Fails if a template cannot be serialized.
-pub fn choose(cluster: &mut Resolved, before: &Record, live: &Sets) -> Result<(), serde_json::Error> {
+pub fn choose(
+    cluster: &mut ResolvedCluster,
+    before: &Record,
+    live: &StatefulSets,
+) -> Result<(), serde_json::Error> {
     let settings = build::properties(&cluster.spec.config);
     // Compare both by the current rules, because the keys that require a restart differ between releases.
     let have_same_settings = build::restart_settings(&before.settings) == build::restart_settings(&settings);
@@ -74,7 +79,7 @@ pub fn choose(cluster: &mut Resolved, before: &Record, live: &Sets) -> Result<()
         let is_refused = cluster.assigns_users && live.get(&pool.set).is_some_and(has_no_pods);
         if have_same_settings
             && !is_refused
-            && let Some(basis) = unchanged_basis(cluster, pool, before)?
+            && let Some(basis) = unchanged_inputs(cluster, pool, before)?
         {
             pool.basis = basis;
         }
@@ -100,11 +105,11 @@ fn has_no_pods(set: &DynamicObject) -> bool {
 
 /// Returns the inputs that reproduce the last applied template, or the template from before an upgrade that
 /// is being rolled back.
-fn unchanged_basis(
-    cluster: &Resolved,
+fn unchanged_inputs(
+    cluster: &ResolvedCluster,
     pool: &Pool,
     before: &Record,
-) -> Result<Option<Basis>, serde_json::Error> {
+) -> Result<Option<TemplateInputs>, serde_json::Error> {
     for known in [&before.templates, &before.former].into_iter().filter_map(|all| all.get(&pool.set)) {
         if known.hash == hash(cluster, pool, &known.basis)? {
             return Ok(Some(known.basis.clone()));
@@ -117,26 +122,33 @@ fn unchanged_basis(
 ///
 /// # Errors
 /// Fails if a template cannot be serialized.
-pub fn unrecorded(cluster: &Resolved, live: &Sets) -> Result<Templates, serde_json::Error> {
-    let found = cluster.pools.wanted.iter().filter_map(|pool| Some((pool, basis_of(live.get(&pool.set)?)?)));
+pub fn derive_templates(
+    cluster: &ResolvedCluster,
+    live: &StatefulSets,
+) -> Result<Templates, serde_json::Error> {
+    let found = cluster
+        .pools
+        .wanted
+        .iter()
+        .filter_map(|pool| Some((pool, template_inputs_of(live.get(&pool.set)?)?)));
     found
         .map(|(pool, basis)| Ok((pool.set.clone(), Template { hash: hash(cluster, pool, &basis)?, basis })))
         .collect()
 }
 
 /// Infers the revision of a StatefulSet from the fields that each revision added.
-pub fn basis_of(set: &DynamicObject) -> Option<Basis> {
+pub fn template_inputs_of(set: &DynamicObject) -> Option<TemplateInputs> {
     let template = set.data.pointer("/spec/template")?;
     let annotations = template.pointer("/metadata/annotations")?;
     let spread = template.pointer("/spec/topologySpreadConstraints").and_then(Value::as_array);
     let is_over_nodes = |one: &Value| one.get("topologyKey").and_then(Value::as_str) == Some(NODE);
-    let edition = match () {
+    let revision = match () {
         () if annotations.get(IMAGE).is_some() => WITH_REQUESTS,
         () if spread.is_some_and(|all| all.iter().any(is_over_nodes)) => OVER_NODES,
         () => FIRST,
     };
     let restart_settings = annotations.get(names::RESTART_SETTINGS).and_then(Value::as_str)?.to_owned();
-    Some(Basis { edition, restart_settings })
+    Some(TemplateInputs { revision, restart_settings })
 }
 
 /// Returns the broker image of a StatefulSet.
@@ -146,7 +158,7 @@ pub fn image_of(set: &DynamicObject) -> Option<&str> {
     containers.iter().find(is_broker)?.get("image")?.as_str()
 }
 
-fn hash(cluster: &Resolved, pool: &Pool, basis: &Basis) -> Result<String, serde_json::Error> {
+fn hash(cluster: &ResolvedCluster, pool: &Pool, basis: &TemplateInputs) -> Result<String, serde_json::Error> {
     let mut template = build::template(cluster, pool, basis)?;
     template.sort_all_objects();
     Ok(format!("{:016x}", fnv1a(template.to_string().as_bytes())))

@@ -14,10 +14,10 @@ use milena_controller::Evictable;
 use milena_crds::{KafkaCluster, names};
 use serde_json::{Value, json};
 
-use super::build::{Desired, build};
+use super::build::{DesiredObject, build};
 use super::diff::{self, Applied, Reason, decide};
-use super::stateful_sets::{STATEFUL_SETS, Sets};
-use super::validate::{Invalid, Resolved, validate};
+use super::stateful_sets::{STATEFUL_SETS, StatefulSets};
+use super::validate::{Invalid, ResolvedCluster, validate};
 use crate::args::PullPolicy;
 use crate::context::Defaults;
 
@@ -40,25 +40,25 @@ fn defaults() -> Defaults {
     }
 }
 
-fn validate_new(cluster: &KafkaCluster) -> Result<Resolved, Invalid> {
-    validate(cluster, &defaults(), &Sets::default(), &BTreeSet::new())
+fn validate_new(cluster: &KafkaCluster) -> Result<ResolvedCluster, Invalid> {
+    validate(cluster, &defaults(), &StatefulSets::default(), &BTreeSet::new())
 }
 
-pub fn resolved(spec: Value) -> Resolved {
+pub fn resolved(spec: Value) -> ResolvedCluster {
     validate_new(&cluster(spec)).unwrap()
 }
 
 /// Treats these StatefulSets as live.
-fn live(all: impl IntoIterator<Item = DynamicObject>) -> Sets {
+fn live(all: impl IntoIterator<Item = DynamicObject>) -> StatefulSets {
     let named = |set: DynamicObject| ((STATEFUL_SETS.to_owned(), set.name_any()), Arc::new(set));
-    Sets::among(&all.into_iter().map(named).collect())
+    StatefulSets::among(&all.into_iter().map(named).collect())
 }
 
-fn objects(spec: Value) -> Vec<Desired> {
+fn objects(spec: Value) -> Vec<DesiredObject> {
     build(&resolved(spec), Evictable::Any, None).unwrap()
 }
 
-fn find(desired: &[Desired], kind: &str, name: &str) -> DynamicObject {
+fn find(desired: &[DesiredObject], kind: &str, name: &str) -> DynamicObject {
     let found =
         desired.iter().find(|desired| desired.resource.kind == kind && desired.object.name_any() == name);
     found.unwrap_or_else(|| panic!("no {kind} {name}")).object.clone()
@@ -75,7 +75,7 @@ fn small() -> Value {
 }
 
 #[test]
-fn names_that_others_rely_on() {
+fn object_names_are_stable() {
     let all = objects(small());
     for (kind, name) in [
         ("StatefulSet", "demo"),
@@ -100,7 +100,7 @@ fn names_that_others_rely_on() {
 }
 
 #[test]
-fn brokers_write_no_lease_but_their_own_and_no_other_cluster() {
+fn brokers_can_only_write_their_own_leases_and_cluster() {
     let role = find(&objects(small()), "Role", "demo-broker");
     let rules = role.data["rules"].as_array().unwrap();
     let renews = rules.iter().find(|rule| rule["verbs"] == json!(["update", "patch"])).unwrap();
@@ -114,7 +114,7 @@ fn brokers_write_no_lease_but_their_own_and_no_other_cluster() {
 }
 
 #[test]
-fn listeners_change_services_and_rights_and_no_pod() {
+fn listeners_change_services_and_role_but_not_pods() {
     let listeners =
         json!([{ "name": "plain", "port": 9092 }, { "name": "secure", "port": 9093, "tls": true }]);
     let with = json!({ "brokers": 3, "storage": { "size": "1Gi" }, "listeners": listeners });
@@ -137,16 +137,16 @@ fn listeners_change_services_and_rights_and_no_pod() {
     let wanted = [json!([names, ["get", "list", "watch"]]), json!([["demo-credentials"], ["patch"]])];
     assert_eq!(secrets(&rules(&after)), wanted);
     let role = after.iter().find(|desired| desired.resource.kind == "Role").unwrap();
-    let otherwise = role.otherwise.as_ref().unwrap();
+    let fallback = role.fallback.as_ref().unwrap();
     assert_eq!(
-        otherwise.data["rules"],
+        fallback.data["rules"],
         rules(&before),
         "an operator with older RBAC roles grants the same permissions as before"
     );
 }
 
 #[test]
-fn only_settings_that_need_it_change_the_pods() {
+fn only_static_config_changes_pods() {
     let template = |config: Value| {
         let set = stateful_set(json!({ "brokers": 3, "storage": { "size": "1Gi" }, "config": config }));
         set.data["spec"]["template"].clone()
@@ -165,7 +165,7 @@ fn only_settings_that_need_it_change_the_pods() {
 }
 
 #[test]
-fn the_registry_is_there_for_those_who_ask_for_it() {
+fn schema_registry_is_opt_in() {
     let without = stateful_set(small()).data["spec"]["template"].clone();
     assert!(!without.to_string().to_lowercase().contains("schemas"));
     let mut spec = small();
@@ -190,7 +190,7 @@ fn the_registry_is_there_for_those_who_ask_for_it() {
 }
 
 #[test]
-fn zookeeper_is_there_for_those_who_ask_for_it() {
+fn zookeeper_is_opt_in() {
     let spec =
         |zookeeper: Value| json!({ "brokers": 3, "storage": { "size": "1Gi" }, "zookeeper": zookeeper });
     let without = stateful_set(small()).data["spec"]["template"].clone();
@@ -223,7 +223,7 @@ fn zookeeper_is_there_for_those_who_ask_for_it() {
 }
 
 #[test]
-fn settings_of_one_broker_are_checked_and_restart_nobody() {
+fn per_broker_config_is_validated_and_restarts_nothing() {
     let spec = |settings: Value| json!({ "brokers": 3, "storage": { "size": "1Gi" }, "configByBroker": { "1": settings } });
     let good = spec(json!({ "log.retention.ms": 1000 }));
     assert_eq!(stateful_set(small()).data["spec"]["template"], stateful_set(good).data["spec"]["template"]);
@@ -233,7 +233,7 @@ fn settings_of_one_broker_are_checked_and_restart_nobody() {
 }
 
 #[test]
-fn settings_of_one_group_are_checked_and_restart_nobody() {
+fn per_group_config_is_validated_and_restarts_nothing() {
     let spec = |settings: Value| json!({ "brokers": 3, "storage": { "size": "1Gi" }, "configByGroup": { "a b": settings } });
     let good = spec(json!({ "consumer.session.timeout.ms": 50000 }));
     assert_eq!(stateful_set(small()).data["spec"]["template"], stateful_set(good).data["spec"]["template"]);
@@ -284,7 +284,7 @@ fn a_broker_has_a_log_directory_on_each_volume() {
 }
 
 #[test]
-fn what_cannot_be_built_is_said() {
+fn invalid_specs_are_rejected() {
     let reason = |cluster: KafkaCluster| validate_new(&cluster).map(|_| ()).unwrap_err().reason;
     for name in ["1demo", "de.mo", "demo-", &"d".repeat(53)] {
         let mut named = cluster(small());
@@ -305,14 +305,14 @@ fn what_cannot_be_built_is_said() {
 /// Simulates an apply by adding the hash annotation and a defaulted field.
 fn applied(desired: &DynamicObject) -> DynamicObject {
     let mut live = desired.clone();
-    live.annotations_mut().insert(names::APPLIED.to_owned(), diff::text(diff::hash(desired)));
+    live.annotations_mut().insert(names::APPLIED.to_owned(), diff::format_hash(diff::hash(desired)));
     live.data["spec"]["revisionHistoryLimit"] = json!(10);
     live.data["status"] = json!({ "replicas": 0 });
     live
 }
 
 #[test]
-fn what_is_right_is_not_applied() {
+fn up_to_date_object_is_not_applied() {
     let desired = stateful_set(small());
     let sent = diff::hash(&desired);
     let live = applied(&desired);
@@ -329,7 +329,7 @@ fn what_is_right_is_not_applied() {
 }
 
 #[test]
-fn edits_are_put_back_and_wishes_applied() {
+fn drift_is_reverted_and_spec_changes_are_applied() {
     let desired = stateful_set(small());
     let sent = diff::hash(&desired);
     let live = applied(&desired);
@@ -352,14 +352,14 @@ fn edits_are_put_back_and_wishes_applied() {
             Some(Reason::Edited),
             "detected after an operator restart"
         );
-        assert!(diff::is_put_back(Reason::Edited, true, Some(edited), &live));
+        assert!(diff::reverted_drift(Reason::Edited, true, Some(edited), &live));
     }
     let more = stateful_set(json!({ "brokers": 4, "storage": { "size": "1Gi" } }));
-    assert_eq!(decide(&more, diff::hash(&more), Some(&live), Some(last)), Some(Reason::Wanted));
+    assert_eq!(decide(&more, diff::hash(&more), Some(&live), Some(last)), Some(Reason::SpecChanged));
 }
 
 #[test]
-fn what_others_add_is_theirs_once_an_apply_left_it() {
+fn fields_of_other_managers_are_not_drift() {
     let desired = stateful_set(small());
     let sent = diff::hash(&desired);
     let mut live = applied(&desired);
@@ -369,27 +369,27 @@ fn what_others_add_is_theirs_once_an_apply_left_it() {
 }
 
 #[test]
-fn nobody_is_told_of_what_was_not_put_back() {
+fn only_reverted_drift_is_reported() {
     let live = applied(&stateful_set(small()));
     let mut restarted = live.clone();
     restarted.data["spec"]["template"]["metadata"]["annotations"]["kubectl.kubernetes.io/restartedAt"] =
         json!("now");
     assert!(
-        !diff::is_put_back(Reason::Edited, true, Some(&restarted), &restarted),
+        !diff::reverted_drift(Reason::Edited, true, Some(&restarted), &restarted),
         "kubectl rollout restart"
     );
-    assert!(!diff::is_put_back(Reason::Absent, false, None, &live), "it is new");
-    assert!(diff::is_put_back(Reason::Absent, true, None, &live), "it was deleted");
+    assert!(!diff::reverted_drift(Reason::Absent, false, None, &live), "it is new");
+    assert!(diff::reverted_drift(Reason::Absent, true, None, &live), "it was deleted");
 }
 
 #[test]
-fn pods_are_replaced_by_the_operator_alone() {
+fn update_strategy_is_on_delete() {
     let set = stateful_set(small());
     assert_eq!(set.data["spec"]["updateStrategy"], json!({ "type": "OnDelete" }));
 }
 
 #[test]
-fn evictions_are_allowed_as_far_as_partitions_can_spare_brokers() {
+fn disruption_budget_follows_partition_health() {
     for (evictable, at_once, unready) in [
         (Evictable::Any, 1, "AlwaysAllow"),
         (Evictable::Unready, 0, "AlwaysAllow"),

@@ -11,15 +11,15 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use milena_crds::names;
 
-use super::stateful_sets::{self, Sets};
-use super::status::Note;
-use super::validate::Resolved;
-use super::{LOOK_AGAIN, Observed, build};
+use super::stateful_sets::{self, StatefulSets};
+use super::status::FalseCondition;
+use super::validate::ResolvedCluster;
+use super::{Observed, POLL_INTERVAL, build};
 use crate::context::Context;
 use crate::error::Error;
 use crate::upgrade_slots::UpgradeSlot;
 
-use decide::{Asked, Brokers, Progress};
+use decide::{BrokerCounts, Progress, UpgradeTarget};
 
 pub use decide::Images;
 pub use windows::Windows;
@@ -32,8 +32,8 @@ const WINDOW_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// State that is kept between reconciles. After an operator restart, the timeout for the first broker starts
 /// over.
 #[derive(Default)]
-pub struct Memory {
-    turn: Option<UpgradeSlot>,
+pub struct UpgradeState {
+    slot: Option<UpgradeSlot>,
     /// Since when a broker with the new image has been out of sync.
     waits_since: Option<Instant>,
 }
@@ -42,53 +42,53 @@ pub struct Memory {
 #[derive(Debug, Default)]
 pub struct Outcome {
     /// The `Upgraded` condition.
-    pub note: Option<Note>,
+    pub note: Option<FalseCondition>,
     /// Whether the upgrade has started but is suspended, so that no further broker may restart.
-    pub rests: bool,
+    pub is_suspended: bool,
     /// Delay until the next reconcile if no event arrives.
-    pub next_look: Option<Duration>,
+    pub next_check: Option<Duration>,
 }
 
 /// Chooses the image for the pod templates and stores it in the rollout record.
 pub async fn step(
     context: &Context,
     observed: &Observed,
-    cluster: &mut Resolved,
+    cluster: &mut ResolvedCluster,
     before: &Images,
-    memory: &mut Memory,
+    saved: &mut UpgradeState,
 ) -> Result<Outcome, Error> {
     let brokers = match before.is_upgrading() {
         true => {
             let pods = stateful_sets::list_pods(context, &cluster.namespace, &cluster.name).await?;
             count_brokers(cluster, &pods, &before.current)
         }
-        false => Brokers { wanted: cluster.pools.pods.len(), ..Brokers::default() },
+        false => BrokerCounts { wanted: cluster.pools.pods.len(), ..BrokerCounts::default() },
     };
-    memory.waits_since =
-        (brokers.in_sync < brokers.taken).then(|| memory.waits_since.unwrap_or_else(Instant::now));
+    saved.waits_since =
+        (brokers.in_sync < brokers.taken).then(|| saved.waits_since.unwrap_or_else(Instant::now));
     let timeout = Duration::from_secs(cluster.upgrade.sync_timeout_seconds.into());
-    let asked = Asked {
+    let target = UpgradeTarget {
         image: &cluster.wanted_image,
         retry: observed.cluster.annotations().get(names::RETRY_UPGRADE).map(String::as_str),
-        is_overdue: memory.waits_since.is_some_and(|since| since.elapsed() >= timeout),
+        is_overdue: saved.waits_since.is_some_and(|since| since.elapsed() >= timeout),
         has_served: has_served(&observed.sets),
     };
-    let mut turn = None;
-    let (images, progress) = decide::decide(before, &asked, brokers, || {
+    let mut slot = None;
+    let (images, progress) = decide::decide(before, &target, brokers, || {
         let taken =
-            wait_for_window(cluster).map_or_else(|| acquire_slot(context, cluster, memory.turn.take()), Err);
-        taken.map(|taken| turn = Some(taken)).err()
+            wait_for_window(cluster).map_or_else(|| acquire_slot(context, cluster, saved.slot.take()), Err);
+        taken.map(|taken| slot = Some(taken)).err()
     });
-    memory.turn = turn;
+    saved.slot = slot;
     if images.current != before.current {
-        memory.waits_since = None;
+        saved.waits_since = None;
     }
     let outcome = Outcome {
-        rests: matches!(progress, Progress::Waiting(_)) && images.is_upgrading(),
-        next_look: match &progress {
+        is_suspended: matches!(progress, Progress::Waiting(_)) && images.is_upgrading(),
+        next_check: match &progress {
             Progress::Done | Progress::RolledBack => None,
-            Progress::Waiting((reason, _)) if *reason == FOR_WINDOW => Some(WINDOW_CHECK_INTERVAL),
-            _ => Some(LOOK_AGAIN),
+            Progress::Waiting((reason, _)) if *reason == WAITING_FOR_WINDOW => Some(WINDOW_CHECK_INTERVAL),
+            _ => Some(POLL_INTERVAL),
         },
         note: describe(cluster, &images, progress, brokers),
     };
@@ -97,14 +97,14 @@ pub async fn step(
 }
 
 /// Returns whether at least one broker is ready and all pods use the current templates.
-fn has_served(sets: &Sets) -> bool {
+fn has_served(sets: &StatefulSets) -> bool {
     sets.are_observed() && !sets.have_old_pods() && sets.total("readyReplicas") > 0
 }
 
 /// Counts brokers by the image annotation of their pods, because a webhook may have rewritten the container's
 /// registry.
-fn count_brokers(cluster: &Resolved, pods: &[Pod], image: &str) -> Brokers {
-    let mut brokers = Brokers::default();
+fn count_brokers(cluster: &ResolvedCluster, pods: &[Pod], image: &str) -> BrokerCounts {
+    let mut brokers = BrokerCounts::default();
     for name in
         cluster.pools.wanted.iter().flat_map(|pool| pool.ids.clone().map(|id| names::pod(&pool.set, id)))
     {
@@ -119,16 +119,16 @@ fn count_brokers(cluster: &Resolved, pods: &[Pod], image: &str) -> Brokers {
     brokers
 }
 
-const FOR_WINDOW: &str = "WaitingForWindow";
+const WAITING_FOR_WINDOW: &str = "WaitingForWindow";
 
-fn wait_for_window(cluster: &Resolved) -> Option<decide::Wait> {
+fn wait_for_window(cluster: &ResolvedCluster) -> Option<decide::Wait> {
     let opens = cluster.windows.next_opening(Timestamp::now())?;
-    Some((FOR_WINDOW, format!("the next window in spec.upgrade.windows opens {opens}")))
+    Some((WAITING_FOR_WINDOW, format!("the next window in spec.upgrade.windows opens {opens}")))
 }
 
 fn acquire_slot(
     context: &Context,
-    cluster: &Resolved,
+    cluster: &ResolvedCluster,
     held: Option<UpgradeSlot>,
 ) -> Result<UpgradeSlot, decide::Wait> {
     let (name, most) = (format!("{}/{}", cluster.namespace, cluster.name), cluster.upgrade.max_clusters);
@@ -143,7 +143,12 @@ fn acquire_slot(
     })
 }
 
-fn describe(cluster: &Resolved, images: &Images, progress: Progress, brokers: Brokers) -> Option<Note> {
+fn describe(
+    cluster: &ResolvedCluster,
+    images: &Images,
+    progress: Progress,
+    brokers: BrokerCounts,
+) -> Option<FalseCondition> {
     let (image, seconds) = (&cluster.wanted_image, cluster.upgrade.sync_timeout_seconds);
     let former = images.good.as_deref().unwrap_or_default();
     let (reason, message) = match progress {
@@ -171,5 +176,5 @@ fn describe(cluster: &Resolved, images: &Images, progress: Progress, brokers: Br
             ),
         ),
     };
-    Some(Note { type_: UPGRADED, reason, message })
+    Some(FalseCondition { type_: UPGRADED, reason, message })
 }

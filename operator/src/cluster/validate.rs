@@ -12,7 +12,7 @@ use milena_crds::settings::{
 use super::build;
 use super::pools::{self, Pools};
 use super::rollout_record::Record;
-use super::stateful_sets::Sets;
+use super::stateful_sets::StatefulSets;
 use super::upgrade::{Images, Windows};
 use crate::api::owner;
 use crate::context::Defaults;
@@ -24,7 +24,7 @@ pub const MAX_NAME: usize = 52;
 
 /// A validated KafkaCluster with resolved defaults.
 #[derive(Clone, Debug)]
-pub struct Resolved {
+pub struct ResolvedCluster {
     /// Name of the cluster, and prefix of the names of all its objects.
     pub name: String,
     /// Namespace of the cluster.
@@ -74,7 +74,7 @@ impl Invalid {
     }
 }
 
-impl Resolved {
+impl ResolvedCluster {
     /// Returns the KafkaCluster as an owner of Secrets.
     pub fn owner(&self) -> Owner {
         Owner {
@@ -100,7 +100,7 @@ impl Resolved {
     }
 
     /// Returns the listeners for clients outside the Kubernetes cluster.
-    pub fn outside_listeners(&self) -> impl Iterator<Item = &Listener> {
+    pub fn external_listeners(&self) -> impl Iterator<Item = &Listener> {
         let listeners = self.spec.listeners.iter().flatten();
         listeners.filter(|listener| listener.kind != ListenerType::Internal)
     }
@@ -120,9 +120,9 @@ impl Resolved {
 pub fn validate(
     cluster: &KafkaCluster,
     defaults: &Defaults,
-    live: &Sets,
+    live: &StatefulSets,
     in_use: &BTreeSet<i32>,
-) -> Result<Resolved, Invalid> {
+) -> Result<ResolvedCluster, Invalid> {
     let metadata = &cluster.metadata;
     let (Some(name), Some(namespace), Some(uid)) = (&metadata.name, &metadata.namespace, &metadata.uid)
     else {
@@ -176,7 +176,7 @@ pub fn validate(
         resolved.zookeeper = None;
     }
     let wanted_image = spec.image.clone().unwrap_or_else(|| defaults.image.clone());
-    Ok(Resolved {
+    Ok(ResolvedCluster {
         name: name.clone(),
         namespace: namespace.clone(),
         uid: uid.clone(),

@@ -17,15 +17,15 @@ use kube::{Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
 
 use super::pools::Pool;
-use super::replace::gone;
-use super::status::Note;
-use super::validate::{Invalid, Resolved};
+use super::replace::ignore_already_deleted;
+use super::status::FalseCondition;
+use super::validate::{Invalid, ResolvedCluster};
 use super::{Observed, build, quantity, stateful_sets};
-use crate::api::{MANAGER, within};
+use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
 
-use claims::{Like, Survey};
+use claims::{ClaimTemplate, PoolClaims};
 
 /// Condition type: whether the whole spec is or will be applied. Only present while it is false.
 pub const SPEC_APPLIED: &str = "SpecApplied";
@@ -37,7 +37,7 @@ const TEMPLATES: &str = "/spec/volumeClaimTemplates";
 
 /// The last listed PVCs, cached while no change is in progress. PVCs are not watched.
 #[derive(Default)]
-pub struct Memory(Option<(Option<i64>, Instant, Vec<PersistentVolumeClaim>)>);
+pub struct ClaimCache(Option<(Option<i64>, Instant, Vec<PersistentVolumeClaim>)>);
 
 /// The state of the volumes.
 #[derive(Debug, Default)]
@@ -45,25 +45,25 @@ pub struct Outcome {
     /// Why the volumes cannot be expanded.
     pub refused: Option<Invalid>,
     /// Conditions.
-    pub notes: Vec<Note>,
+    pub notes: Vec<FalseCondition>,
     /// Brokers that must restart for their file systems to grow, and since when they have been waiting.
     pub to_restart: BTreeMap<i32, Timestamp>,
     /// Whether a change is in progress, which requires polling.
-    pub goes_on: bool,
+    pub in_progress: bool,
 }
 
 /// Resizes PVCs, and sets each pool's storage to the values for its claim templates.
 pub async fn step(
     context: &Context,
     observed: &Observed,
-    cluster: &mut Resolved,
-    memory: &mut Memory,
+    cluster: &mut ResolvedCluster,
+    saved: &mut ClaimCache,
 ) -> Result<Outcome, Error> {
-    let (generation, is_calm) = (observed.cluster.metadata.generation, observed.sets.are_ready());
-    let known = memory
+    let (generation, is_stable) = (observed.cluster.metadata.generation, observed.sets.are_ready());
+    let known = saved
         .0
         .take()
-        .filter(|(then, read, _)| is_calm && *then == generation && read.elapsed() < CLAIMS_MAX_AGE);
+        .filter(|(then, read, _)| is_stable && *then == generation && read.elapsed() < CLAIMS_MAX_AGE);
     let (read, found) = match known {
         Some((_, read, found)) => (read, found),
         None => (Instant::now(), list(context, cluster).await?),
@@ -73,7 +73,7 @@ pub async fn step(
     for pool in &mut cluster.pools.wanted {
         let live = observed.sets.get(&pool.set);
         let template = live.and_then(first_template);
-        let survey = Survey::of(pool, template.as_ref(), &found, Timestamp::now());
+        let survey = PoolClaims::of(pool, template.as_ref(), &found, Timestamp::now());
         let refused = resize(context, &api, pool, &survey).await?;
         if let Some((live, template)) = live.zip(template) {
             // The size can be lowered again as long as the volumes have not reached it.
@@ -90,27 +90,27 @@ pub async fn step(
                 pool.storage.size = Quantity(template.size);
             }
         }
-        stay.extend(more_than_asked(&cluster.spec, pool).into_iter().chain(survey.of_other_class));
+        stay.extend(describe_extra_volumes(&cluster.spec, pool).into_iter().chain(survey.of_other_class));
         grow.extend(survey.growing);
         outcome.to_restart.extend(survey.to_restart);
-        outcome.goes_on |= !survey.resize.is_empty();
+        outcome.in_progress |= !survey.resize.is_empty();
         outcome.refused = outcome.refused.take().or(refused);
     }
     stay.dedup();
-    outcome.goes_on |= !grow.is_empty();
+    outcome.in_progress |= !grow.is_empty();
     let note = |type_, reason, all: Vec<String>| {
-        (!all.is_empty()).then(|| Note { type_, reason, message: all.join("; ") })
+        (!all.is_empty()).then(|| FalseCondition { type_, reason, message: all.join("; ") })
     };
     outcome.notes.extend(note(SPEC_APPLIED, "VolumesStay", stay));
     outcome.notes.extend(note(VOLUMES_RESIZED, "VolumesGrow", grow));
-    memory.0 = (is_calm && !outcome.goes_on).then_some((generation, read, found));
+    saved.0 = (is_stable && !outcome.in_progress).then_some((generation, read, found));
     Ok(outcome)
 }
 
 /// Lists the PVCs of the cluster's brokers.
-pub async fn list(context: &Context, cluster: &Resolved) -> Result<Vec<PersistentVolumeClaim>, Error> {
+pub async fn list(context: &Context, cluster: &ResolvedCluster) -> Result<Vec<PersistentVolumeClaim>, Error> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    Ok(within(api.list(&build::selected(&cluster.name))).await?.items)
+    Ok(with_timeout(api.list(&build::list_params(&cluster.name))).await?.items)
 }
 
 /// Patches the requested size of PVCs. Returns the reason if an expansion is rejected.
@@ -118,13 +118,13 @@ async fn resize(
     context: &Context,
     api: &Api<PersistentVolumeClaim>,
     pool: &Pool,
-    survey: &Survey,
+    survey: &PoolClaims,
 ) -> Result<Option<Invalid>, Error> {
     for resize in &survey.resize {
         context.may_write()?;
         let patch =
             Patch::Merge(json!({ "spec": { "resources": { "requests": { "storage": resize.size } } } }));
-        match within(api.patch(&resize.claim, &by_operator(), &patch)).await {
+        match with_timeout(api.patch(&resize.claim, &patch_params(), &patch)).await {
             Ok(_) | Err(Error::NotFound) => {}
             // Before Kubernetes 1.32, a PVC's request cannot be lowered. The volume is already large enough.
             Err(Error::Refused(_)) if !resize.is_growth => {}
@@ -142,7 +142,7 @@ async fn resize(
     Ok(None)
 }
 
-fn more_than_asked(spec: &milena_crds::KafkaClusterSpec, pool: &Pool) -> Option<String> {
+fn describe_extra_volumes(spec: &milena_crds::KafkaClusterSpec, pool: &Pool) -> Option<String> {
     let own = spec
         .pools
         .iter()
@@ -162,9 +162,9 @@ fn more_than_asked(spec: &milena_crds::KafkaClusterSpec, pool: &Pool) -> Option<
 ///
 /// # Errors
 /// [`Error::Conflict`] while the deletion is in progress.
-pub async fn make_way(
+pub async fn delete_if_templates_differ(
     context: &Context,
-    cluster: &Resolved,
+    cluster: &ResolvedCluster,
     desired: &DynamicObject,
     live: &DynamicObject,
 ) -> Result<(), Error> {
@@ -181,22 +181,23 @@ pub async fn make_way(
         // during the deletion, and garbage collect the PVC.
         let retain =
             json!({ "spec": { "persistentVolumeClaimRetentionPolicy": { "whenDeleted": "Retain" } } });
-        within(api.patch(&name, &by_operator(), &Patch::Merge(retain))).await?;
+        with_timeout(api.patch(&name, &patch_params(), &Patch::Merge(retain))).await?;
     } else if live.metadata.deletion_timestamp.is_none() && stateful_sets::is_observed(live) {
         tracing::info!(
             namespace = cluster.namespace,
             name,
             "re-creating a StatefulSet to change its volume claim templates"
         );
-        let orphan = DeleteParams { propagation_policy: Some(PropagationPolicy::Orphan), ..as_read(live) };
-        within(api.delete(&name, &orphan)).await?;
+        let orphan =
+            DeleteParams { propagation_policy: Some(PropagationPolicy::Orphan), ..delete_params(live) };
+        with_timeout(api.delete(&name, &orphan)).await?;
         let note = format!(
             "{} of {} per broker; re-creating the StatefulSet while its pods keep running",
             if count(desired) == 1 { "A volume".to_owned() } else { format!("{} volumes", count(desired)) },
             wanted.size
         );
         let about = live.object_ref(&ApiResource::erase::<StatefulSet>(&()));
-        context.tell(&about, EventType::Normal, "VolumesGrow", "Resize", note).await;
+        context.publish_event(&about, EventType::Normal, "VolumesGrow", "Resize", note).await;
         if (wanted.bytes(), &wanted.class) != (has.bytes(), &has.class) {
             delete_unbound_claims(context, cluster, live, &has).await?;
         }
@@ -208,9 +209,9 @@ pub async fn make_way(
 /// data.
 async fn delete_unbound_claims(
     context: &Context,
-    cluster: &Resolved,
+    cluster: &ResolvedCluster,
     set: &DynamicObject,
-    template: &Like,
+    template: &ClaimTemplate,
 ) -> Result<(), Error> {
     let found = list(context, cluster).await?;
     let api: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &cluster.namespace);
@@ -219,10 +220,12 @@ async fn delete_unbound_claims(
         let unbound: Vec<_> =
             of_pod(&found, &pod).filter(|claim| claims::is_unbound_copy(claim, template)).collect();
         for claim in &unbound {
-            gone(within(api.delete(&claim.name_any(), &as_read(*claim))).await)?;
+            ignore_already_deleted(
+                with_timeout(api.delete(&claim.name_any(), &delete_params(*claim))).await,
+            )?;
         }
         if !unbound.is_empty() {
-            gone(within(pods.delete(&pod, &DeleteParams::default())).await)?;
+            ignore_already_deleted(with_timeout(pods.delete(&pod, &DeleteParams::default())).await)?;
         }
     }
     Ok(())
@@ -241,12 +244,12 @@ pub fn of_pod<'a>(
 }
 
 /// Returns delete parameters that require the object to be unchanged since it was read.
-fn as_read(object: &impl kube::Resource) -> DeleteParams {
+fn delete_params(object: &impl kube::Resource) -> DeleteParams {
     DeleteParams::default()
         .preconditions(Preconditions { uid: object.uid(), resource_version: object.resource_version() })
 }
 
-fn by_operator() -> PatchParams {
+fn patch_params() -> PatchParams {
     PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() }
 }
 
@@ -257,8 +260,8 @@ pub fn count(set: &DynamicObject) -> i32 {
 }
 
 /// Returns the size and class of the first claim template. All templates have the same values.
-fn first_template(set: &DynamicObject) -> Option<Like> {
+fn first_template(set: &DynamicObject) -> Option<ClaimTemplate> {
     let spec = set.data.pointer(TEMPLATES)?.as_array()?.first()?.get("spec")?;
     let text = |pointer| spec.pointer(pointer).and_then(Value::as_str).map(str::to_owned);
-    Some(Like { size: text("/resources/requests/storage")?, class: text("/storageClassName") })
+    Some(ClaimTemplate { size: text("/resources/requests/storage")?, class: text("/storageClassName") })
 }

@@ -6,7 +6,7 @@ use milena_crds::user::UserAuthenticationType;
 use milena_crds::{KafkaCluster, KafkaConnect, KafkaUser};
 use serde_json::{Value, json};
 
-use super::Trouble;
+use super::NotReady;
 use super::objects::{account_name, base_name};
 use super::properties::{CONFIG_FOLDER, Storage};
 use super::references::Settings;
@@ -48,30 +48,34 @@ pub fn choose(
     connect: &KafkaConnect,
     cluster: &KafkaCluster,
     user: Option<&KafkaUser>,
-) -> Result<Access, Trouble> {
+) -> Result<Access, NotReady> {
     let listener = choose_listener(connect, cluster, user)?;
-    let mut told = cluster.status.iter().flat_map(|status| &status.listeners);
-    let Some(told) = told.find(|told| listener.is_none_or(|listener| listener.name == told.name)) else {
+    let mut reported = cluster.status.iter().flat_map(|status| &status.listeners);
+    let Some(reported) =
+        reported.find(|reported| listener.is_none_or(|listener| listener.name == reported.name))
+    else {
         let message = "the KafkaCluster has no bootstrap address yet: see its conditions";
-        return Err(Trouble::new("AddressUnknown", message));
+        return Err(NotReady::new("AddressUnknown", message));
     };
-    let login = listener.and_then(|listener| listener.authentication.as_ref());
-    let way = login.map(|login| login.kind);
-    let mut settings = login_settings(way, &connect.spec.user.clone().unwrap_or_else(|| base_name(connect)));
+    let authentication = listener.and_then(|listener| listener.authentication.as_ref());
+    let way = authentication.map(|authentication| authentication.kind);
+    let mut settings = auth_config(way, &connect.spec.user.clone().unwrap_or_else(|| base_name(connect)));
     let sasl = if settings.iter().any(|(name, _)| *name == "sasl.mechanism") { "SASL_" } else { "" };
     let transport = if listener.is_some_and(|listener| listener.tls) { "SSL" } else { "PLAINTEXT" };
     settings.push(("security.protocol", format!("{sasl}{transport}")));
-    settings.push(("bootstrap.servers", told.bootstrap_servers.clone()));
-    let authorities = (!told.certificates.is_empty()).then(|| told.certificates.concat());
+    settings.push(("bootstrap.servers", reported.bootstrap_servers.clone()));
+    let authorities = (!reported.certificates.is_empty()).then(|| reported.certificates.concat());
     if authorities.is_some() {
         settings.push(("ssl.truststore.type", "PEM".to_owned()));
         settings.push(("ssl.truststore.location", format!("{CONFIG_FOLDER}/{AUTHORITIES_FILE}")));
     }
-    let by_account = login.filter(|login| login.kind == AuthenticationType::ServiceAccount);
+    let by_account =
+        authentication.filter(|authentication| authentication.kind == AuthenticationType::ServiceAccount);
     Ok(Access {
         settings: settings.into_iter().map(|(name, value)| (name.to_owned(), value)).collect(),
         authorities,
-        audience: by_account.map(|login| login.audience.clone().unwrap_or_else(|| "milena".to_owned())),
+        audience: by_account
+            .map(|authentication| authentication.audience.clone().unwrap_or_else(|| "milena".to_owned())),
         own_user: way.filter(|_| user.is_none()).and_then(|way| own_user(connect, way)),
     })
 }
@@ -81,7 +85,7 @@ fn choose_listener<'a>(
     connect: &KafkaConnect,
     cluster: &'a KafkaCluster,
     user: Option<&KafkaUser>,
-) -> Result<Option<&'a Listener>, Trouble> {
+) -> Result<Option<&'a Listener>, NotReady> {
     use AuthenticationType::{Plain, ScramSha256, ScramSha512, ServiceAccount, Tls};
     let Some(listeners) = &cluster.spec.listeners else { return Ok(None) };
     let ways: &[AuthenticationType] =
@@ -101,13 +105,13 @@ fn choose_listener<'a>(
                 "spec.listener is {name}, but the KafkaCluster only has these listeners: {}",
                 names()
             );
-            Trouble::new("ListenerNotFound", message)
+            NotReady::new("ListenerNotFound", message)
         };
         return listeners.iter().find(|listener| listener.name == *name).map(Some).ok_or_else(missing);
     }
     let ranked = listeners.iter().filter_map(|listener| {
         let way = match &listener.authentication {
-            Some(login) => Some(ways.iter().position(|way| *way == login.kind)?),
+            Some(authentication) => Some(ways.iter().position(|way| *way == authentication.kind)?),
             None => None,
         };
         // With authorization enabled, a listener without authentication is the last resort.
@@ -121,13 +125,13 @@ fn choose_listener<'a>(
              one of {}, and configure authentication in spec.config",
             names()
         );
-        Trouble::new("ListenerNotFound", message)
+        NotReady::new("ListenerNotFound", message)
     };
     ranked.min_by_key(|(rank, _)| *rank).map(|(_, listener)| Some(listener)).ok_or_else(none_fits)
 }
 
 /// Returns the client config for an authentication type. `secret` is the name of the KafkaUser's Secret.
-fn login_settings(way: Option<AuthenticationType>, secret: &str) -> Vec<(&'static str, String)> {
+fn auth_config(way: Option<AuthenticationType>, secret: &str) -> Vec<(&'static str, String)> {
     const OAUTH: &str = "org.apache.kafka.common.security.oauthbearer";
     let key = |key: &str| format!("${{secrets:{secret}:{key}}}");
     let password = |mechanism: &str| {
@@ -159,7 +163,7 @@ fn login_settings(way: Option<AuthenticationType>, secret: &str) -> Vec<(&'stati
 
 /// Returns the spec of the workers' KafkaUser, or None for OAuth, whose principal the operator does not know.
 fn own_user(connect: &KafkaConnect, way: AuthenticationType) -> Option<Value> {
-    let (field, login) = match way {
+    let (field, authentication) = match way {
         AuthenticationType::OAuth => return None,
         AuthenticationType::ServiceAccount => {
             let name = format!("system:serviceaccount:{}:{}", connect.namespace()?, account_name(connect));
@@ -169,11 +173,11 @@ fn own_user(connect: &KafkaConnect, way: AuthenticationType) -> Option<Value> {
         _ => ("authentication", json!({ "type": "scram-sha-512" })),
     };
     Some(
-        json!({ "cluster": connect.spec.cluster, field: login, "authorization": { "acls": rights(connect) } }),
+        json!({ "cluster": connect.spec.cluster, field: authentication, "authorization": { "acls": acls(connect) } }),
     )
 }
 
-fn rights(connect: &KafkaConnect) -> Vec<Value> {
+fn acls(connect: &KafkaConnect) -> Vec<Value> {
     const USE_TOPIC: &[&str] = &["Read", "Write", "Create", "Describe", "DescribeConfigs"];
     const USE_GROUP: &[&str] = &["Read", "Describe", "Delete"];
     let rule = |kind: &str, name: &str, pattern: &str, operations: &[&str]| {

@@ -8,8 +8,8 @@ use kube::core::DynamicObject;
 use milena_crds::connect::CONNECT;
 use milena_crds::names;
 
-use super::objects::Desired;
-use crate::api::{MANAGER, within};
+use super::objects::DesiredObject;
+use crate::api::{MANAGER, with_timeout};
 use crate::cluster::diff::{self, Applied};
 use crate::context::Context;
 use crate::error::Error;
@@ -23,9 +23,13 @@ impl Applier {
     ///
     /// # Errors
     /// Returns [`Error::Refused`] if the API server rejects it, or if a foreign object has the same name.
-    pub async fn apply(&mut self, context: &Context, desired: &Desired) -> Result<DynamicObject, Error> {
+    pub async fn apply(
+        &mut self,
+        context: &Context,
+        desired: &DesiredObject,
+    ) -> Result<DynamicObject, Error> {
         let (api, name, kind) = (api_of(context, desired), desired.object.name_any(), &desired.resource.kind);
-        let live = within(api.get_opt(&name)).await?;
+        let live = with_timeout(api.get_opt(&name)).await?;
         if live.as_ref().is_some_and(|live| !is_ours(live, desired)) {
             return Err(Error::Refused(format!(
                 "the {kind} {name} exists and does not belong to this KafkaConnect; delete it, or create the KafkaConnect \
@@ -40,9 +44,10 @@ impl Applier {
             _ => {
                 context.may_write()?;
                 let mut object = desired.object.clone();
-                object.annotations_mut().insert(names::APPLIED.to_owned(), diff::text(sent));
+                object.annotations_mut().insert(names::APPLIED.to_owned(), diff::format_hash(sent));
                 tracing::info!(namespace = object.namespace(), kind, name, "applying an object");
-                within(api.patch(&name, &PatchParams::apply(MANAGER).force(), &Patch::Apply(&object))).await?
+                with_timeout(api.patch(&name, &PatchParams::apply(MANAGER).force(), &Patch::Apply(&object)))
+                    .await?
             }
         };
         self.0.insert(kind.clone(), Applied { sent, got: diff::fingerprint(&got) });
@@ -51,24 +56,24 @@ impl Applier {
 }
 
 /// Deletes the object with this kind and name if it belongs to this KafkaConnect.
-pub async fn delete(context: &Context, unwanted: &Desired) -> Result<(), Error> {
+pub async fn delete(context: &Context, unwanted: &DesiredObject) -> Result<(), Error> {
     let (api, name) = (api_of(context, unwanted), unwanted.object.name_any());
-    if let Some(live) = within(api.get_opt(&name)).await?.filter(|live| is_ours(live, unwanted)) {
+    if let Some(live) = with_timeout(api.get_opt(&name)).await?.filter(|live| is_ours(live, unwanted)) {
         context.may_write()?;
         let same = Preconditions { uid: live.uid(), resource_version: None };
-        within(api.delete(&name, &DeleteParams::default().preconditions(same))).await?;
+        with_timeout(api.delete(&name, &DeleteParams::default().preconditions(same))).await?;
     }
     Ok(())
 }
 
-fn api_of(context: &Context, desired: &Desired) -> Api<DynamicObject> {
+fn api_of(context: &Context, desired: &DesiredObject) -> Api<DynamicObject> {
     let namespace = desired.object.namespace().unwrap_or_default();
     Api::namespaced_with(context.client.clone(), &namespace, &desired.resource)
 }
 
 /// Returns whether an object belongs to the KafkaConnect. Labels also count, because backups do not preserve
 /// owner UIDs.
-fn is_ours(live: &DynamicObject, desired: &Desired) -> bool {
+fn is_ours(live: &DynamicObject, desired: &DesiredObject) -> bool {
     let wanted = &desired.object;
     let is_owner = |uid: &str| wanted.owner_references().iter().any(|owner| owner.uid == uid);
     live.owner_references().iter().any(|owner| is_owner(&owner.uid))

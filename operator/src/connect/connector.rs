@@ -12,38 +12,39 @@ use milena_crds::connector::ConnectorState;
 use milena_crds::{KafkaConnector, KafkaConnectorStatus};
 
 use super::connector_api::{Worker, has_secrets};
-use super::decide::{self, Request, Restarts, Scene, Seen, Step};
+use super::decide::{self, ConnectorStatus, Request, Restarts, Step, StepInputs};
 use super::references::{self, Settings};
 use super::rest::Failure;
 use super::status::{self, READY, Verdict};
 use super::{
-    BUSY_INTERVAL, CALM_INTERVAL, NOT_READY_BACKOFF, Shared, Trouble, Workers, connect_of, is_left_alone,
+    BUSY_INTERVAL, IDLE_INTERVAL, NOT_READY_BACKOFF, NotReady, Shared, Workers, connect_of,
+    is_paused_or_deleting,
 };
 use crate::context::Context;
 use crate::error::Error;
 use crate::reconciler::{Reconciler, Requeue};
-use crate::requests::{self, Done};
+use crate::requests::{self, HandledRequest};
 
 /// Delay before repeating a request that a worker rejected, or a state change that it has not shown yet.
-const ASK_AGAIN: Duration = Duration::from_secs(20);
+const REQUEST_RETRY_DELAY: Duration = Duration::from_secs(20);
 /// The same delay for offset requests, which are rejected briefly while a sink's consumers leave their group.
-const ASK_AGAIN_FOR_REQUEST: Duration = Duration::from_secs(5);
+const OFFSET_REQUEST_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Time allowed for Secrets to reach a worker that cannot confirm that it has them.
-const TIME_FOR_SECRETS: Duration = Duration::from_secs(10);
+const SECRET_PROPAGATION_DELAY: Duration = Duration::from_secs(10);
 /// Condition type that reports ignored annotations. Only present while there are any.
 const REQUESTS: &str = "Requests";
 
 /// A request that a worker rejected, with the time and the reason.
-struct Refusal<T> {
+struct Rejection<T> {
     what: T,
     at: Instant,
-    trouble: Trouble,
+    not_ready: NotReady,
 }
 
-impl<T: PartialEq> Refusal<T> {
+impl<T: PartialEq> Rejection<T> {
     /// Returns the reason if `what` was rejected less than `time` ago.
-    fn recent(last: Option<&Self>, what: &T, time: Duration) -> Option<Trouble> {
-        last.filter(|last| last.what == *what && last.at.elapsed() < time).map(|last| last.trouble.clone())
+    fn recent(last: Option<&Self>, what: &T, time: Duration) -> Option<NotReady> {
+        last.filter(|last| last.what == *what && last.at.elapsed() < time).map(|last| last.not_ready.clone())
     }
 }
 
@@ -58,9 +59,9 @@ pub struct ConnectorReconciler {
     restarts: Restarts,
     /// The spec generation that `restarts` belongs to.
     generation: Option<i64>,
-    asked: Option<(ConnectorState, Instant)>,
-    refused_settings: Option<Refusal<Settings>>,
-    refused_request: Option<Refusal<Request>>,
+    requested: Option<(ConnectorState, Instant)>,
+    rejected_config: Option<Rejection<Settings>>,
+    rejected_request: Option<Rejection<Request>>,
     /// The version of the connector's Secrets, and since when the operator has waited for workers to have it.
     awaited_secrets: Option<(String, Instant)>,
     /// Number of reconciles in which the worker did not respond. The next reconcile tries a different worker.
@@ -73,19 +74,19 @@ impl Reconciler for ConnectorReconciler {
     const BACKOFF: ExponentialBuilder = NOT_READY_BACKOFF;
 
     async fn wait_until_active(&mut self) -> bool {
-        self.context.working().await
+        self.context.wait_until_active().await
     }
 
     async fn reconcile(&mut self, connector: Arc<KafkaConnector>) -> Result<Requeue, Error> {
-        if is_left_alone(&*connector) {
-            return Ok(Requeue::After(CALM_INTERVAL));
+        if is_paused_or_deleting(&*connector) {
+            return Ok(Requeue::After(IDLE_INTERVAL));
         }
         self.object = connector;
         let started = Instant::now();
         let progress = self.sync().await;
-        self.context.metrics.reconciled(Self::NAME, progress.is_ok(), started.elapsed());
+        self.context.metrics.record_reconcile(Self::NAME, progress.is_ok(), started.elapsed());
         Ok(match progress? {
-            Progress::Settled => Requeue::After(CALM_INTERVAL),
+            Progress::Settled => Requeue::After(IDLE_INTERVAL),
             Progress::Stepped => Requeue::After(BUSY_INTERVAL),
             Progress::Waiting => Requeue::Backoff,
         })
@@ -109,9 +110,9 @@ impl ConnectorReconciler {
             _claim: claim,
             restarts: Restarts::default(),
             generation: None,
-            asked: None,
-            refused_settings: None,
-            refused_request: None,
+            requested: None,
+            rejected_config: None,
+            rejected_request: None,
             awaited_secrets: None,
             misses: 0,
         }
@@ -137,21 +138,21 @@ impl ConnectorReconciler {
             offsets: before.offsets.clone(),
             ..KafkaConnectorStatus::default()
         };
-        let (request, passed_over) = decide::request(&connector);
+        let (request, ignored) = decide::request(&connector);
         let mut progress = Progress::Waiting;
         let verdict = match find_worker(&self.shared, &connector, self.misses) {
             Ok((workers, address)) => {
                 let worker = Worker { workers: &workers, address, name: connector.name_any() };
                 self.step(&worker, request.as_ref(), &mut status, &mut progress).await?
             }
-            Err(trouble) => Err(trouble),
+            Err(not_ready) => Err(not_ready),
         };
         if verdict.is_ok() {
             progress = Progress::Settled;
         }
         status.conditions.push(status::condition(READY, verdict, &before.conditions, generation));
-        if !passed_over.is_empty() {
-            let verdict = Err(Trouble::new("PassedOver", passed_over.join("; ")));
+        if !ignored.is_empty() {
+            let verdict = Err(NotReady::new("PassedOver", ignored.join("; ")));
             status.conditions.push(status::condition(REQUESTS, verdict, &before.conditions, generation));
         }
         (status.restarts, status.last_restart) = (self.restarts.count, self.restarts.last.map(Time));
@@ -176,67 +177,76 @@ impl ConnectorReconciler {
             Ok(observed) => observed,
             Err(failure) => {
                 self.misses = self.misses.wrapping_add(1);
-                return Ok(Err(Trouble::new("WorkersNotReady", worker.explain(&failure))));
+                return Ok(Err(NotReady::new("WorkersNotReady", worker.explain(&failure))));
             }
         };
-        let wanted = self.wanted_settings(worker, running.as_ref()).await;
+        let wanted = self.desired_config(worker, running.as_ref()).await;
         let next_restart = self.restarts.next(connector.spec.auto_restart.as_ref());
-        let step = decide::next_step(&Scene {
+        let step = decide::next_step(&StepInputs {
             state: connector.spec.state,
             request,
             running: running.as_ref(),
             wanted: wanted.as_ref().ok(),
             seen: seen.as_ref(),
-            asked: self.asked.filter(|(_, at)| at.elapsed() < ASK_AGAIN).map(|(state, _)| state),
+            requested: self
+                .requested
+                .filter(|(_, at)| at.elapsed() < REQUEST_RETRY_DELAY)
+                .map(|(state, _)| state),
             is_restart_due: next_restart.is_some_and(|at| at <= status::now()),
         });
         if let Some(seen) = &seen {
             worker.describe(seen, running.as_ref(), step.is_none(), status).await;
         }
-        let judged = seen.as_ref().map(|seen| status::judge(seen, connector.spec.state, worker.workers));
-        let judged = judged
-            .unwrap_or_else(|| Err(Trouble::new("Starting", "no worker has started the connector yet")));
+        let readiness =
+            seen.as_ref().map(|seen| status::readiness(seen, connector.spec.state, worker.workers));
+        let readiness = readiness
+            .unwrap_or_else(|| Err(NotReady::new("Starting", "no worker has started the connector yet")));
         let mut changing = request
-            .map(|open| Trouble::new("Changing", format!("processing the annotation {}", open.annotation)));
+            .map(|open| NotReady::new("Changing", format!("processing the annotation {}", open.annotation)));
         if let Some(step) = &step {
             self.context.may_write()?;
-            match self.take(worker, step, wanted.as_ref().ok(), &judged).await? {
+            match self.take(worker, step, wanted.as_ref().ok(), &readiness).await? {
                 Ok(()) => *progress = Progress::Stepped,
-                Err(trouble) => return Ok(Err(trouble)),
+                Err(not_ready) => return Ok(Err(not_ready)),
             }
             if *step != Step::RestartFailed {
-                changing.get_or_insert_with(|| Trouble::new("Changing", "the workers are applying the spec"));
+                changing
+                    .get_or_insert_with(|| NotReady::new("Changing", "the workers are applying the spec"));
             }
         }
-        if seen.as_ref().is_some_and(Seen::has_failed) && connector.spec.state == ConnectorState::Running {
+        if seen.as_ref().is_some_and(ConnectorStatus::has_failed)
+            && connector.spec.state == ConnectorState::Running
+        {
             let next = self.restarts.next(connector.spec.auto_restart.as_ref());
             status.next_restart = next.filter(|_| self.restarts.last.is_some()).map(Time);
-        } else if judged.is_ok() && self.restarts.are_over(status::now()) {
+        } else if readiness.is_ok() && self.restarts.can_reset(status::now()) {
             self.restarts = Restarts::default();
         }
-        Ok(wanted.and_then(|_| changing.map_or(judged, Err)))
+        Ok(wanted.and_then(|_| changing.map_or(readiness, Err)))
     }
 
     /// Returns the connector config from the spec, or the reason why it cannot be submitted now.
-    async fn wanted_settings(
+    async fn desired_config(
         &mut self,
         worker: &Worker<'_>,
         running: Option<&Settings>,
-    ) -> Result<Settings, Trouble> {
+    ) -> Result<Settings, NotReady> {
         let (wanted, found) = decide::settings(&self.object, worker.workers.secrets.as_ref())?;
         if running == Some(&wanted) {
             return Ok(wanted);
         }
-        if let Some(trouble) = Refusal::recent(self.refused_settings.as_ref(), &wanted, ASK_AGAIN) {
-            return Err(trouble);
+        if let Some(not_ready) =
+            Rejection::recent(self.rejected_config.as_ref(), &wanted, REQUEST_RETRY_DELAY)
+        {
+            return Err(not_ready);
         }
         let version = references::version(&found);
         self.awaited_secrets.take_if(|(awaited, _)| *awaited != version);
         let waited = self.awaited_secrets.get_or_insert_with(|| (version, Instant::now())).1.elapsed();
         for (pod, address) in worker.workers.ready.iter().filter(|_| !found.is_empty()) {
             let has = has_secrets(*address, &self.object.spec.class, &found).await;
-            if !has.unwrap_or(waited >= TIME_FOR_SECRETS) {
-                return Err(Trouble::new(
+            if !has.unwrap_or(waited >= SECRET_PROPAGATION_DELAY) {
+                return Err(NotReady::new(
                     "Starting",
                     format!("the connector's Secrets have not reached the pod {pod} yet"),
                 ));
@@ -250,43 +260,49 @@ impl ConnectorReconciler {
         worker: &Worker<'_>,
         step: &Step,
         wanted: Option<&Settings>,
-        judged: &Verdict,
-    ) -> Result<Result<(), Trouble>, Error> {
-        if let Step::CarryOut(request) = step
-            && let Some(trouble) =
-                Refusal::recent(self.refused_request.as_ref(), request, ASK_AGAIN_FOR_REQUEST)
+        readiness: &Verdict,
+    ) -> Result<Result<(), NotReady>, Error> {
+        if let Step::Execute(request) = step
+            && let Some(not_ready) =
+                Rejection::recent(self.rejected_request.as_ref(), request, OFFSET_REQUEST_RETRY_DELAY)
         {
-            return Ok(Err(trouble));
+            return Ok(Err(not_ready));
         }
         let at = Instant::now;
         match (worker.take(step, wanted).await, step) {
-            (Ok(()), Step::Create(state) | Step::SetState(state)) => self.asked = Some((*state, at())),
+            (Ok(()), Step::Create(state) | Step::SetState(state)) => self.requested = Some((*state, at())),
             (Ok(()), Step::Configure) => self.restarts = Restarts::default(),
-            (Ok(()), Step::CarryOut(request)) => self.finish(request).await?,
+            (Ok(()), Step::Execute(request)) => self.finish(request).await?,
             (Ok(()), Step::RestartFailed) => {
                 self.restarts =
                     Restarts { count: self.restarts.count.saturating_add(1), last: Some(status::now()) };
-                let why = judged.as_ref().err().map(|trouble| trouble.message.as_str()).unwrap_or_default();
-                self.tell(EventType::Warning, "Restarted", format!("Restart {}: {why}", self.restarts.count))
-                    .await;
+                let why =
+                    readiness.as_ref().err().map(|not_ready| not_ready.message.as_str()).unwrap_or_default();
+                self.publish_event(
+                    EventType::Warning,
+                    "Restarted",
+                    format!("Restart {}: {why}", self.restarts.count),
+                )
+                .await;
             }
             (Err(failure @ Failure::Refused(_)), Step::Create(_) | Step::Configure) => {
                 let stays =
                     if *step == Step::Configure { "; the connector keeps its previous config" } else { "" };
-                let trouble = Trouble::new("ConfigRefused", format!("{}{stays}", worker.explain(&failure)));
+                let not_ready =
+                    NotReady::new("ConfigRefused", format!("{}{stays}", worker.explain(&failure)));
                 let what = wanted.cloned().unwrap_or_default();
-                self.refused_settings = Some(Refusal { what, at: at(), trouble: trouble.clone() });
-                return Ok(Err(trouble));
+                self.rejected_config = Some(Rejection { what, at: at(), not_ready: not_ready.clone() });
+                return Ok(Err(not_ready));
             }
-            (Err(failure @ (Failure::Refused(_) | Failure::Missing(_))), Step::CarryOut(request)) => {
+            (Err(failure @ (Failure::Refused(_) | Failure::Missing(_))), Step::Execute(request)) => {
                 let (annotation, why) = (request.annotation, worker.explain(&failure));
                 let message = format!("{annotation}: {why}; retrying until the annotation is removed");
-                let trouble = Trouble::new("RequestRefused", message);
-                self.refused_request =
-                    Some(Refusal { what: request.clone(), at: at(), trouble: trouble.clone() });
-                return Ok(Err(trouble));
+                let not_ready = NotReady::new("RequestRefused", message);
+                self.rejected_request =
+                    Some(Rejection { what: request.clone(), at: at(), not_ready: not_ready.clone() });
+                return Ok(Err(not_ready));
             }
-            (Err(failure), _) => return Ok(Err(Trouble::new("WorkersNotReady", worker.explain(&failure)))),
+            (Err(failure), _) => return Ok(Err(NotReady::new("WorkersNotReady", worker.explain(&failure)))),
         }
         Ok(Ok(()))
     }
@@ -295,7 +311,7 @@ impl ConnectorReconciler {
     /// twice loses nothing.
     async fn finish(&mut self, request: &Request) -> Result<(), Error> {
         let (connector, Request { annotation, text, .. }) = (Arc::clone(&self.object), request);
-        let done = Done {
+        let done = HandledRequest {
             namespace: &connector.namespace().unwrap_or_default(),
             name: &connector.name_any(),
             uid: connector.metadata.uid.as_deref(),
@@ -307,12 +323,13 @@ impl ConnectorReconciler {
         let finished: KafkaConnector = requests::finish(&self.context, &done).await?;
         self.shared.connectors.record_write(finished.clone());
         self.object = Arc::new(finished);
-        self.tell(EventType::Normal, "CarriedOut", format!("Processed the annotation {annotation}")).await;
+        self.publish_event(EventType::Normal, "CarriedOut", format!("Processed the annotation {annotation}"))
+            .await;
         Ok(())
     }
 
-    async fn tell(&self, type_: EventType, reason: &str, note: String) {
-        self.context.tell(&self.object.object_ref(&()), type_, reason, "Connect", note).await;
+    async fn publish_event(&self, type_: EventType, reason: &str, note: String) {
+        self.context.publish_event(&self.object.object_ref(&()), type_, reason, "Connect", note).await;
     }
 }
 
@@ -321,18 +338,18 @@ fn find_worker(
     shared: &Shared,
     connector: &KafkaConnector,
     turn: usize,
-) -> Result<(Arc<Workers>, SocketAddr), Trouble> {
+) -> Result<(Arc<Workers>, SocketAddr), NotReady> {
     let connect = connect_of(connector);
     let name = &connect.1;
     if shared.connects.get(&connect).is_none() {
         let message =
             format!("there is no KafkaConnect {name} in this namespace: create it, or change spec.connect");
-        return Err(Trouble::new("ConnectNotFound", message));
+        return Err(NotReady::new("ConnectNotFound", message));
     }
     let found = shared.workers().get(&connect).and_then(|workers| {
         let address = workers.ready.values().nth(turn.checked_rem(workers.ready.len())?)?;
         Some((Arc::clone(workers), *address))
     });
     let message = || format!("the KafkaConnect {name} has no ready worker: see its conditions");
-    found.ok_or_else(|| Trouble::new("WorkersNotReady", message()))
+    found.ok_or_else(|| NotReady::new("WorkersNotReady", message()))
 }

@@ -10,9 +10,9 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::Workers;
-use super::decide::{Action, Seen, Step, state_name};
-use super::diagnostics::explain_refusal;
-use super::references::{Found, Settings, hide, placeholder};
+use super::decide::{Action, ConnectorStatus, Step, state_name};
+use super::diagnostics::explain_rejection;
+use super::references::{SecretValue, Settings, placeholder, redact};
 use super::rest::{self, Failure};
 use super::status::{self, MAX_LISTED};
 
@@ -33,7 +33,7 @@ impl Worker<'_> {
         }
     }
 
-    pub async fn observe(&self) -> Result<(Option<Settings>, Option<Seen>), Failure> {
+    pub async fn observe(&self) -> Result<(Option<Settings>, Option<ConnectorStatus>), Failure> {
         // A connector that was created through the REST API may have null config values.
         let running: Option<BTreeMap<String, Option<String>>> = self.read("config").await?;
         let Some(running) = running else { return Ok((None, None)) };
@@ -41,13 +41,13 @@ impl Worker<'_> {
         Ok((Some(running), self.read("status").await?))
     }
 
-    /// Fills in the status. Topics and offsets are only fetched if `at_leisure`, and keep their values if the
+    /// Fills in the status. Topics and offsets are only fetched if `is_idle`, and keep their values if the
     /// request fails.
     pub async fn describe(
         &self,
-        seen: &Seen,
+        seen: &ConnectorStatus,
         running: Option<&Settings>,
-        at_leisure: bool,
+        is_idle: bool,
         status: &mut KafkaConnectorStatus,
     ) {
         let running_tasks = seen.tasks.iter().filter(|task| task.state == "RUNNING").count();
@@ -60,19 +60,19 @@ impl Worker<'_> {
             status.lag =
                 self.workers.lags.get(&group.unwrap_or_else(|| format!("connect-{}", self.name))).copied();
         }
-        if !at_leisure {
+        if !is_idle {
             return;
         }
         let (topics, offsets) = tokio::join!(self.read::<Value>("topics"), self.read::<Value>("offsets"));
-        if let Ok(Some(answer)) = topics {
-            let names = answer.get(&self.name).and_then(|one| one.get("topics")?.as_array());
+        if let Ok(Some(response)) = topics {
+            let names = response.get(&self.name).and_then(|one| one.get("topics")?.as_array());
             status.topics =
                 names.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect();
             status.topics.sort();
             status.topics.truncate(MAX_LISTED);
         }
-        if let Ok(Some(answer)) = offsets {
-            status.offsets = status::offsets(&answer, self.workers);
+        if let Ok(Some(response)) = offsets {
+            status.offsets = status::offsets(&response, self.workers);
         }
     }
 
@@ -93,7 +93,7 @@ impl Worker<'_> {
             Step::RestartFailed => {
                 (Method::POST, of_connector("restart?includeTasks=true&onlyFailed=true"), None)
             }
-            Step::CarryOut(request) => match &request.action {
+            Step::Execute(request) => match &request.action {
                 Action::ResetOffsets => (Method::DELETE, of_connector("offsets"), None),
                 Action::AlterOffsets(body) => (Method::PATCH, of_connector("offsets"), Some(body.clone())),
                 Action::Restart => (Method::POST, of_connector("restart?includeTasks=true"), None),
@@ -105,7 +105,7 @@ impl Worker<'_> {
     }
 
     pub fn explain(&self, failure: &Failure) -> String {
-        explain_refusal(&hide(failure.message(), self.workers.secrets.as_ref()))
+        explain_rejection(&redact(failure.message(), self.workers.secrets.as_ref()))
     }
 }
 
@@ -114,16 +114,16 @@ impl Worker<'_> {
 ///
 /// Each marker file contains `0`, so the markers followed by `1` only validate as a number once the worker
 /// has all of them.
-pub async fn has_secrets(worker: SocketAddr, class: &str, found: &[&Found]) -> Option<bool> {
+pub async fn has_secrets(worker: SocketAddr, class: &str, found: &[&SecretValue]) -> Option<bool> {
     const SETTING: &str = "tasks.max";
     let markers: String = found.iter().map(|found| placeholder(&found.marker())).collect();
     // Omit the connector's config, because validating it would connect to the external system.
     let body = json!({ "connector.class": class, SETTING: format!("{markers}1") });
     let simple_name = class.rsplit(|one: char| !one.is_ascii_alphanumeric()).next()?;
     let path = format!("/connector-plugins/{simple_name}/config/validate");
-    let answer = rest::send(worker, Method::PUT, &path, Some(&body)).await.ok()?;
-    let answer: Value = serde_json::from_slice(&answer).ok()?;
-    let mut checked = answer.get("configs")?.as_array()?.iter().filter_map(|one| one.get("value"));
+    let response = rest::send(worker, Method::PUT, &path, Some(&body)).await.ok()?;
+    let response: Value = serde_json::from_slice(&response).ok()?;
+    let mut checked = response.get("configs")?.as_array()?.iter().filter_map(|one| one.get("value"));
     let checked = checked.find(|one| one.get("name").is_some_and(|name| name == SETTING))?;
     Some(checked.get("errors")?.as_array()?.is_empty())
 }

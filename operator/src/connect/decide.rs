@@ -10,26 +10,26 @@ use milena_crds::topic::requests::{Remembers as _, plain};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::Trouble;
-use super::references::{self, Found, Settings, Values};
+use super::NotReady;
+use super::references::{self, SecretValue, Settings, Values};
 
-/// Config key that marks a connector as managed by a KafkaConnector; see [`made_for`]. Connectors without it
+/// Config key that marks a connector as managed by a KafkaConnector; see [`owner_value`]. Connectors without it
 /// are never deleted.
-pub const MADE_FOR: &str = "milena.object";
+pub const OWNER_KEY: &str = "milena.object";
 /// Config key that changes with the connector's Secrets, so that the connector restarts when they change.
 const SECRETS_VERSION: &str = "milena.secrets.version";
 /// Back-off after the first restart. It doubles with each restart, up to the maximum.
-const FIRST_PAUSE_SECONDS: i64 = 10;
-const LONGEST_PAUSE_SECONDS: i64 = 600;
+const MIN_BACKOFF_SECONDS: i64 = 10;
+const MAX_BACKOFF_SECONDS: i64 = 600;
 /// The restart count resets once a connector has run this much longer than its next back-off.
-const STEADY: SignedDuration = SignedDuration::from_mins(2);
+const STABLE_PERIOD: SignedDuration = SignedDuration::from_mins(2);
 
 /// The response to `GET /connectors/NAME/status`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub struct Seen {
-    pub connector: Part,
-    pub tasks: Vec<Part>,
+pub struct ConnectorStatus {
+    pub connector: InstanceStatus,
+    pub tasks: Vec<InstanceStatus>,
     #[serde(rename = "type")]
     pub kind: Option<String>,
 }
@@ -37,14 +37,14 @@ pub struct Seen {
 /// The status of the connector or of one task.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub struct Part {
+pub struct InstanceStatus {
     pub id: i32,
     pub state: String,
     pub worker_id: String,
     pub trace: Option<String>,
 }
 
-impl Seen {
+impl ConnectorStatus {
     pub fn has_failed(&self) -> bool {
         self.tasks.iter().chain([&self.connector]).any(|part| part.state == "FAILED")
     }
@@ -64,14 +64,14 @@ pub fn state_name(state: ConnectorState) -> &'static str {
     }
 }
 
-/// Returns the value of [`MADE_FOR`]. It includes the connector's name, so that a copy created through the
+/// Returns the value of [`OWNER_KEY`]. It includes the connector's name, so that a copy created through the
 /// REST API does not count as managed.
-pub fn made_for(namespace: &str, connect: &str, connector: &str) -> String {
+pub fn owner_value(namespace: &str, connect: &str, connector: &str) -> String {
     format!("{namespace}/{connect}/{connector}")
 }
 
 /// Returns the config in the spec, with Secret references unresolved.
-pub fn given_settings(connector: &KafkaConnector) -> Settings {
+pub fn spec_config(connector: &KafkaConnector) -> Settings {
     connector.spec.config.iter().map(|(name, value)| (name.clone(), value.text())).collect()
 }
 
@@ -82,9 +82,9 @@ pub fn given_settings(connector: &KafkaConnector) -> Settings {
 pub fn settings<'a>(
     connector: &KafkaConnector,
     secrets: Option<&'a Values>,
-) -> Result<(Settings, Vec<&'a Found>), Trouble> {
+) -> Result<(Settings, Vec<&'a SecretValue>), NotReady> {
     let (spec, namespace) = (&connector.spec, connector.namespace().unwrap_or_default());
-    let mut all = given_settings(connector);
+    let mut all = spec_config(connector);
     let found = match secrets {
         Some(values) => references::look_up(&references::rewrite(&mut all, &namespace)?, values)?,
         None => Vec::new(),
@@ -94,7 +94,7 @@ pub fn settings<'a>(
         ("connector.class", Some(spec.class.clone())),
         ("connector.plugin.version", spec.version.clone()),
         ("tasks.max", spec.tasks_max.map(|most| most.to_string())),
-        (MADE_FOR, Some(made_for(&namespace, &spec.connect, &connector.name_any()))),
+        (OWNER_KEY, Some(owner_value(&namespace, &spec.connect, &connector.name_any()))),
         (SECRETS_VERSION, (!found.is_empty()).then(|| references::version(&found))),
     ];
     all.extend(own.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));
@@ -129,7 +129,7 @@ impl Request {
 /// Returns the first pending request, and a message for each ignored annotation.
 pub fn request(connector: &KafkaConnector) -> (Option<Request>, Vec<String>) {
     let open = connector.clone().with_open_requests();
-    let (mut first, mut passed_over) = (None, Vec::new());
+    let (mut first, mut ignored) = (None, Vec::new());
     for annotation in [RESET_OFFSETS, ALTER_OFFSETS, RESTART, RESTART_TASK] {
         let Some(text) = connector.annotations().get(annotation) else { continue };
         let action = match annotation {
@@ -146,10 +146,10 @@ pub fn request(connector: &KafkaConnector) -> (Option<Request>, Vec<String>) {
         };
         match action {
             Ok(action) => _ = first.get_or_insert(Request { annotation, text: text.clone(), action }),
-            Err(why) => passed_over.push(format!("{annotation} {why}")),
+            Err(why) => ignored.push(format!("{annotation} {why}")),
         }
     }
-    (first, passed_over)
+    (first, ignored)
 }
 
 /// Parses offsets from a list, a single entry, or the REST API's `{"offsets": […]}`. A suffix such as `#2` is
@@ -181,22 +181,22 @@ impl Restarts {
         if policy.is_some_and(is_over) {
             return None;
         }
-        self.last.map_or(Some(Timestamp::UNIX_EPOCH), |last| last.checked_add(self.pause()).ok())
+        self.last.map_or(Some(Timestamp::UNIX_EPOCH), |last| last.checked_add(self.backoff()).ok())
     }
 
     /// Returns whether a running connector has been healthy long enough to reset the restart count.
-    pub fn are_over(self, now: Timestamp) -> bool {
-        self.last.is_none_or(|last| now.duration_since(last) >= self.pause() + STEADY)
+    pub fn can_reset(self, now: Timestamp) -> bool {
+        self.last.is_none_or(|last| now.duration_since(last) >= self.backoff() + STABLE_PERIOD)
     }
 
-    fn pause(self) -> SignedDuration {
+    fn backoff(self) -> SignedDuration {
         let doublings = self.count.saturating_sub(1).clamp(0, 16);
-        SignedDuration::from_secs((FIRST_PAUSE_SECONDS << doublings).min(LONGEST_PAUSE_SECONDS))
+        SignedDuration::from_secs((MIN_BACKOFF_SECONDS << doublings).min(MAX_BACKOFF_SECONDS))
     }
 }
 
 /// The inputs for choosing the next step.
-pub struct Scene<'a> {
+pub struct StepInputs<'a> {
     /// The desired state.
     pub state: ConnectorState,
     pub request: Option<&'a Request>,
@@ -205,9 +205,9 @@ pub struct Scene<'a> {
     /// The desired config. None while it cannot be resolved or was recently rejected.
     pub wanted: Option<&'a Settings>,
     /// The connector's status. None until a worker has started the connector.
-    pub seen: Option<&'a Seen>,
+    pub seen: Option<&'a ConnectorStatus>,
     /// The state that was recently requested and must not be requested again yet.
-    pub asked: Option<ConnectorState>,
+    pub requested: Option<ConnectorState>,
     pub is_restart_due: bool,
 }
 
@@ -217,32 +217,32 @@ pub enum Step {
     Create(ConnectorState),
     Configure,
     SetState(ConnectorState),
-    CarryOut(Request),
+    Execute(Request),
     RestartFailed,
 }
 
 /// Returns the next step. A requested pause or stop happens before config or offset changes, and a resume
 /// happens after them.
-pub fn next_step(scene: &Scene<'_>) -> Option<Step> {
-    let needs_stop = scene.request.is_some_and(Request::needs_stop);
-    let state = if needs_stop { ConnectorState::Stopped } else { scene.state };
-    let Some(running) = scene.running else { return scene.wanted.map(|_| Step::Create(state)) };
-    let shown = scene.seen.map(|seen| seen.connector.state.as_str());
-    let may_ask = scene.asked != Some(state) && shown.is_some_and(|shown| shown != state_name(state));
+pub fn next_step(inputs: &StepInputs<'_>) -> Option<Step> {
+    let needs_stop = inputs.request.is_some_and(Request::needs_stop);
+    let state = if needs_stop { ConnectorState::Stopped } else { inputs.state };
+    let Some(running) = inputs.running else { return inputs.wanted.map(|_| Step::Create(state)) };
+    let shown = inputs.seen.map(|seen| seen.connector.state.as_str());
+    let may_ask = inputs.requested != Some(state) && shown.is_some_and(|shown| shown != state_name(state));
     if state != ConnectorState::Running && may_ask {
         return Some(Step::SetState(state));
     }
-    if scene.wanted.is_some_and(|wanted| wanted != running) {
+    if inputs.wanted.is_some_and(|wanted| wanted != running) {
         return Some(Step::Configure);
     }
-    let (seen, is_configured) = (scene.seen?, scene.wanted.is_some());
-    if let Some(request) = scene.request {
+    let (seen, is_configured) = (inputs.seen?, inputs.wanted.is_some());
+    if let Some(request) = inputs.request {
         let may_begin = !needs_stop || is_configured && seen.is(ConnectorState::Stopped);
-        return may_begin.then(|| Step::CarryOut(request.clone()));
+        return may_begin.then(|| Step::Execute(request.clone()));
     }
     if may_ask && is_configured && matches!(shown, Some("PAUSED" | "STOPPED")) {
         return Some(Step::SetState(state));
     }
-    (state == ConnectorState::Running && scene.is_restart_due && seen.has_failed())
+    (state == ConnectorState::Running && inputs.is_restart_due && seen.has_failed())
         .then_some(Step::RestartFailed)
 }

@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use kube::ResourceExt as _;
 
 /// Maximum number of characters in a message.
-const LONGEST: usize = 600;
+const MAX_MESSAGE_CHARS: usize = 600;
 const CAUSE: &str = "Caused by: ";
 
 /// Returns the exception and its root cause, without stack frames or package names.
@@ -12,11 +12,11 @@ pub fn explain_trace(trace: &str) -> String {
     let is_frame = |line: &&str| line.starts_with('\t') || line.trim().is_empty();
     let mut lines = trace.lines().skip_while(is_frame).peekable();
     // An exception message can span several lines.
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     while let Some(line) = lines.next_if(|line| !line.starts_with('\t') && !line.starts_with(CAUSE)) {
-        told.push(line.trim());
+        reported.push(line.trim());
     }
-    let first = without_package(&told.join(" "));
+    let first = without_package(&reported.join(" "));
     let cause = lines.filter_map(|line| line.strip_prefix(CAUSE)).last().map(without_package);
     match cause {
         Some(cause) if !first.contains(&cause) => {
@@ -34,7 +34,7 @@ fn without_package(line: &str) -> String {
 }
 
 /// Condenses a worker's error message about a connector config.
-pub fn explain_refusal(message: &str) -> String {
+pub fn explain_rejection(message: &str) -> String {
     if let Some((missing, _)) = message.split_once(", available connectors are") {
         let class = missing.rsplit(' ').next().unwrap_or_default();
         return format!(
@@ -42,12 +42,12 @@ pub fn explain_refusal(message: &str) -> String {
              installed classes, and add plugins with spec.plugins"
         );
     }
-    let told = message.split("You can also find the above list").next().unwrap_or_default();
-    shorten(&told.split_whitespace().collect::<Vec<_>>().join(" "))
+    let reported = message.split("You can also find the above list").next().unwrap_or_default();
+    shorten(&reported.split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
 fn shorten(text: &str) -> String {
-    let mut short: String = text.chars().take(LONGEST).collect();
+    let mut short: String = text.chars().take(MAX_MESSAGE_CHARS).collect();
     if short.len() < text.len() {
         short.push('…');
     }

@@ -20,11 +20,11 @@ const METRICS_TIMEOUT: Duration = Duration::from_secs(3);
 pub async fn read(cluster: &Handle) -> BTreeMap<String, i64> {
     let processes = cluster.state().brokers.processes();
     let addresses = processes.values().filter_map(|process| process.address());
-    let asked = addresses.map(|address| {
+    let requested = addresses.map(|address| {
         let to = SocketAddr::new(address.ip(), names::HTTP_PORT);
         timeout(METRICS_TIMEOUT, rest::send(to, Method::GET, "/metrics", None))
     });
-    let answers = futures::future::join_all(asked).await;
+    let answers = futures::future::join_all(requested).await;
     answers.iter().flatten().flatten().flat_map(|text| by_group(&String::from_utf8_lossy(text))).collect()
 }
 

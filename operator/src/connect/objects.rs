@@ -14,7 +14,7 @@ use super::properties::REST_PORT;
 use crate::api::MANAGER;
 
 /// The desired state of one object.
-pub struct Desired {
+pub struct DesiredObject {
     pub resource: ApiResource,
     pub object: DynamicObject,
 }
@@ -55,17 +55,21 @@ pub fn selector(connect: &KafkaConnect) -> String {
     format!("{CONNECT}={}", connect.name_any())
 }
 
-pub fn user(connect: &KafkaConnect, spec: &Value) -> Desired {
+pub fn user(connect: &KafkaConnect, spec: &Value) -> DesiredObject {
     object(connect, (GROUP, VERSION, "KafkaUser"), &base_name(connect), json!({ "spec": spec }))
 }
 
-pub fn secret(connect: &KafkaConnect, data: &BTreeMap<String, ByteString>) -> Desired {
+pub fn secret(connect: &KafkaConnect, data: &BTreeMap<String, ByteString>) -> DesiredObject {
     let data = Some(data).filter(|data| !data.is_empty());
     object(connect, ("", "v1", "Secret"), &secret_name(connect), json!({ "data": data }))
 }
 
 /// Builds the objects that must exist before the workers' pods. `operator` is the operator's namespace.
-pub fn surroundings(connect: &KafkaConnect, files: &BTreeMap<&str, String>, operator: &str) -> Vec<Desired> {
+pub fn supporting_objects(
+    connect: &KafkaConnect,
+    files: &BTreeMap<&str, String>,
+    operator: &str,
+) -> Vec<DesiredObject> {
     let (name, pods) = (base_name(connect), json!({ CONNECT: connect.name_any() }));
     let port = json!({ "name": "http-rest", "port": REST_PORT, "targetPort": PORT, "protocol": "TCP" });
     let service = json!({ "spec": { "selector": pods, "ports": [port] } });
@@ -102,7 +106,7 @@ pub fn surroundings(connect: &KafkaConnect, files: &BTreeMap<&str, String>, oper
 
 /// Builds the StatefulSet. A Deployment would run old and new workers together, and every join or leave
 /// rebalances tasks.
-pub fn stateful_set(connect: &KafkaConnect, template: &Value) -> Desired {
+pub fn stateful_set(connect: &KafkaConnect, template: &Value) -> DesiredObject {
     let spec = json!({
         "replicas": connect.spec.replicas,
         "serviceName": base_name(connect),
@@ -118,14 +122,14 @@ fn object(
     (group, version, kind): (&str, &str, &str),
     name: &str,
     mut data: Value,
-) -> Desired {
+) -> DesiredObject {
     let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind));
     drop_nulls(&mut data);
     let mut object = DynamicObject::new(name, &resource).data(data);
     object.metadata.namespace = connect.namespace();
     object.metadata.labels = Some(labels(connect));
     object.metadata.owner_references = Some(connect.controller_owner_ref(&()).into_iter().collect());
-    Desired { resource, object }
+    DesiredObject { resource, object }
 }
 
 /// Removes null fields recursively.

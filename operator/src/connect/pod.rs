@@ -19,11 +19,11 @@ const SETTINGS_VERSION: &str = "milena.dev/restart-settings";
 /// `runAsNonRoot` cannot verify.
 const USER: i64 = 1000;
 /// Termination grace period in seconds, for tasks to commit their offsets.
-const GRACE: i64 = 60;
+const TERMINATION_GRACE_SECONDS: i64 = 60;
 const PLUGINS_FOLDER: &str = "/mnt/milena/plugins";
 
 /// The inputs of a pod template other than the spec.
-pub struct Basis<'a> {
+pub struct TemplateInputs<'a> {
     pub access: &'a Access,
     /// A hash of the workers' config files and the Secrets that they refer to.
     pub settings_version: &'a str,
@@ -72,7 +72,7 @@ impl Parts {
 }
 
 /// Builds the pod template. Omitted fields are null.
-pub fn template(connect: &KafkaConnect, basis: &Basis<'_>) -> Value {
+pub fn template(connect: &KafkaConnect, basis: &TemplateInputs<'_>) -> Value {
     let options = connect.spec.pod.clone().unwrap_or_default();
     let mut parts = Parts::default();
     parts.mount("milena-config", CONFIG_FOLDER, "configMap", json!({ "name": base_name(connect) }));
@@ -107,7 +107,7 @@ pub fn template(connect: &KafkaConnect, basis: &Basis<'_>) -> Value {
             "serviceAccountName": account_name(connect),
             // A Service named `kafka` would set variables that some images read as config.
             "enableServiceLinks": false,
-            "terminationGracePeriodSeconds": GRACE,
+            "terminationGracePeriodSeconds": TERMINATION_GRACE_SECONDS,
             "securityContext": overlaid(security, options.security_context.as_ref()),
             "initContainers": joined(parts.init_containers, &options.init_containers),
             "containers": joined(vec![worker], &options.sidecars),

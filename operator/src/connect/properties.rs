@@ -7,7 +7,7 @@ use kube::ResourceExt as _;
 use milena_crds::KafkaConnect;
 use milena_crds::connect::Setting;
 
-use super::Trouble;
+use super::NotReady;
 use super::access::{AUTHORITIES_FILE, Access, cluster_name};
 use super::objects::base_name;
 use super::references::{self, FOLDER, PROVIDER, Reference, Settings};
@@ -90,19 +90,22 @@ pub fn has_own_secrets(connect: &KafkaConnect) -> bool {
 ///
 /// # Errors
 /// Fails if `spec.config` has a reserved key or a malformed reference.
-pub fn settings(connect: &KafkaConnect, access: &Access) -> Result<(Settings, BTreeSet<Reference>), Trouble> {
+pub fn settings(
+    connect: &KafkaConnect,
+    access: &Access,
+) -> Result<(Settings, BTreeSet<Reference>), NotReady> {
     let namespace = connect.namespace().unwrap_or_default();
     let mut given: Settings =
         connect.spec.config.iter().map(|(name, value)| (name.clone(), value.text())).collect();
     if given.contains_key("bootstrap.servers") {
         let message =
             "config bootstrap.servers: remove it, and use spec.cluster or spec.bootstrapServers instead";
-        return Err(Trouble::new("InvalidSpec", message));
+        return Err(NotReady::new("InvalidSpec", message));
     }
     if let Some(name) = given.keys().find(|name| RESERVED.iter().any(|begin| name.starts_with(begin))) {
         let message =
             format!("config {name}: remove it; workers always listen on port {REST_PORT} of their pods");
-        return Err(Trouble::new("InvalidSpec", message));
+        return Err(NotReady::new("InvalidSpec", message));
     }
     let mut all = access.settings.clone();
     all.retain(|name, _| !given.contains_key(name));
@@ -147,13 +150,13 @@ pub fn files(
     connect: &KafkaConnect,
     access: &Access,
     settings: &Settings,
-) -> Result<BTreeMap<&'static str, String>, Trouble> {
+) -> Result<BTreeMap<&'static str, String>, NotReady> {
     let mut levels: Settings =
         DEFAULT_LEVELS.map(|(logger, level)| (logger.to_owned(), level.to_owned())).into();
     for (logger, level) in &connect.spec.loggers {
         let Some(level) = LEVELS.iter().find(|known| known.eq_ignore_ascii_case(level.trim())) else {
             let message = format!("spec.loggers {logger}: {level} is not one of {}", LEVELS.join(", "));
-            return Err(Trouble::new("InvalidSpec", message));
+            return Err(NotReady::new("InvalidSpec", message));
         };
         levels.insert(logger.clone(), (*level).to_owned());
     }

@@ -4,20 +4,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Trouble;
+use super::NotReady;
 use crate::hash::fnv1a;
 
 /// A Kafka Connect config.
 pub type Settings = BTreeMap<String, String>;
 /// The value of each reference, or the reason why it is unavailable.
-pub type Values = BTreeMap<Reference, Result<Found, String>>;
+pub type Values = BTreeMap<Reference, Result<SecretValue, String>>;
 
 /// Mount path of the collected Secret, and name of the config provider that reads it.
 pub const FOLDER: &str = "/mnt/milena/secrets";
 pub const PROVIDER: &str = "milena";
-const BEGIN: &str = "${secrets:";
+const PREFIX: &str = "${secrets:";
 /// Minimum length of a value to redact. Shorter values occur in too many messages by chance.
-const SHORTEST_HIDDEN: usize = 4;
+const MIN_REDACTED_LENGTH: usize = 4;
 
 /// One key of one Secret.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,13 +35,13 @@ impl Reference {
 
 /// The value of a Secret key.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Found {
+pub struct SecretValue {
     pub value: Vec<u8>,
     /// A hash of the value, salted with the Secret's UID so that it cannot be used to guess passwords.
     pub version: u64,
 }
 
-impl Found {
+impl SecretValue {
     pub fn new(uid: &str, value: &[u8]) -> Self {
         // Editors and `echo` append a newline, which is not part of the password.
         let line = value.strip_suffix(b"\n").map(|line| line.strip_suffix(b"\r").unwrap_or(line));
@@ -66,13 +66,13 @@ pub fn placeholder(file: &str) -> String {
 ///
 /// # Errors
 /// Fails if a reference is malformed or points to another namespace.
-pub fn rewrite(settings: &mut Settings, namespace: &str) -> Result<BTreeSet<Reference>, Trouble> {
+pub fn rewrite(settings: &mut Settings, namespace: &str) -> Result<BTreeSet<Reference>, NotReady> {
     let mut all = BTreeSet::new();
     for (name, value) in settings {
-        let mut parts = value.split(BEGIN);
+        let mut parts = value.split(PREFIX);
         let mut rewritten = parts.next().unwrap_or_default().to_owned();
         for part in parts {
-            let wrong = |why| Trouble::new("InvalidSpec", format!("config {name}: {why}"));
+            let wrong = |why| NotReady::new("InvalidSpec", format!("config {name}: {why}"));
             let (reference, rest) = parse(part, namespace).map_err(wrong)?;
             rewritten.push_str(&placeholder(&reference.file()));
             rewritten.push_str(rest);
@@ -107,27 +107,30 @@ fn parse<'a>(text: &'a str, namespace: &str) -> Result<(Reference, &'a str), Str
 ///
 /// # Errors
 /// Fails if a value is missing or has not been read yet.
-pub fn look_up<'a>(references: &BTreeSet<Reference>, values: &'a Values) -> Result<Vec<&'a Found>, Trouble> {
+pub fn look_up<'a>(
+    references: &BTreeSet<Reference>,
+    values: &'a Values,
+) -> Result<Vec<&'a SecretValue>, NotReady> {
     let one = |reference: &Reference| match values.get(reference) {
         Some(Ok(found)) => Ok(found),
-        Some(Err(why)) => Err(Trouble::new("SecretNotUsable", why.clone())),
-        None => Err(Trouble::new("Starting", format!("the Secret {} is being read", reference.secret))),
+        Some(Err(why)) => Err(NotReady::new("SecretNotUsable", why.clone())),
+        None => Err(NotReady::new("Starting", format!("the Secret {} is being read", reference.secret))),
     };
     references.iter().map(one).collect()
 }
 
 /// Returns a hash that changes with any of these values.
-pub fn version(found: &[&Found]) -> String {
+pub fn version(found: &[&SecretValue]) -> String {
     let versions: Vec<u8> = found.iter().flat_map(|found| found.version.to_be_bytes()).collect();
     format!("{:016x}", fnv1a(&versions))
 }
 
 /// Redacts Secret values in a message. Connectors quote their config in errors, and many users can read a
 /// status.
-pub fn hide(message: &str, values: Option<&Values>) -> String {
+pub fn redact(message: &str, values: Option<&Values>) -> String {
     let found = values.into_iter().flat_map(|values| values.values().flatten());
     let mut texts: Vec<&str> = found.filter_map(|found| str::from_utf8(&found.value).ok()).collect();
-    texts.retain(|text| text.len() >= SHORTEST_HIDDEN);
+    texts.retain(|text| text.len() >= MIN_REDACTED_LENGTH);
     // Replace longer values first, because one value may contain another.
     texts.sort_by_key(|text| std::cmp::Reverse(text.len()));
     texts.into_iter().fold(message.to_owned(), |message, text| message.replace(text, "[hidden]"))

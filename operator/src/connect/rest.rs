@@ -18,9 +18,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout of a write request. It exceeds the 90 s after which a worker reports that a config validation
 /// timed out.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(100);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(100);
 /// Maximum size of a response body in bytes.
-const MAX_ANSWER: usize = 16 << 20;
+const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
 /// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,16 +47,16 @@ pub async fn send(
     path: &str,
     body: Option<&Value>,
 ) -> Result<Bytes, Failure> {
-    let patience = if method == Method::GET { READ_TIMEOUT } else { CHANGE_TIMEOUT };
+    let patience = if method == Method::GET { READ_TIMEOUT } else { WRITE_TIMEOUT };
     let (status, body) = match timeout(patience, exchange(to, method, path, body)).await {
-        Ok(Ok(answer)) => answer,
+        Ok(Ok(response)) => response,
         Ok(Err(error)) => return Err(Failure::Busy(format!("the request to {to} failed: {error}"))),
         Err(_) => return Err(Failure::Busy(format!("the request to {to} timed out"))),
     };
     let message = || {
-        let told = serde_json::from_slice::<Value>(&body).ok();
-        let told = told.as_ref().and_then(|told| told.get("message")?.as_str());
-        told.map_or_else(|| format!("{to} responded with status {status}"), str::to_owned)
+        let reported = serde_json::from_slice::<Value>(&body).ok();
+        let reported = reported.as_ref().and_then(|reported| reported.get("message")?.as_str());
+        reported.map_or_else(|| format!("{to} responded with status {status}"), str::to_owned)
     };
     match status {
         200..300 => Ok(body),
@@ -71,8 +71,9 @@ pub async fn send(
 /// Sends a GET request and parses the response as JSON.
 pub async fn get<T: DeserializeOwned>(from: SocketAddr, path: &str) -> Result<T, Failure> {
     let body = send(from, Method::GET, path, None).await?;
-    serde_json::from_slice(&body)
-        .map_err(|error| Failure::Refused(format!("cannot parse the response from {from} for {path}: {error}")))
+    serde_json::from_slice(&body).map_err(|error| {
+        Failure::Refused(format!("cannot parse the response from {from} for {path}: {error}"))
+    })
 }
 
 async fn exchange(
@@ -89,6 +90,6 @@ async fn exchange(
         .body(Full::new(Bytes::from(body.map(Value::to_string).unwrap_or_default())))?;
     let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(to)).await??;
     let mut connection = Connection::new(stream).await?;
-    let response = connection.send(request, MAX_ANSWER).await?;
+    let response = connection.send(request, MAX_RESPONSE_BYTES).await?;
     Ok((response.status().as_u16(), response.into_body()))
 }

@@ -8,11 +8,11 @@ use milena_crds::cluster::PodPart;
 use milena_crds::connector::{ConnectorState, TaskStatus};
 use serde_json::Value;
 
-use super::decide::{Part, Seen, state_name};
+use super::decide::{ConnectorStatus, InstanceStatus, state_name};
 use super::diagnostics::explain_trace;
 use super::objects::drop_nulls;
-use super::references::hide;
-use super::{Trouble, Workers};
+use super::references::redact;
+use super::{NotReady, Workers};
 
 pub const READY: &str = "Ready";
 /// Maximum number of tasks and of topics in a status.
@@ -21,13 +21,13 @@ pub const MAX_LISTED: usize = 200;
 const MAX_OFFSET_BYTES: usize = 32_000;
 
 /// The reason and message of a true (`Ok`) or false (`Err`) condition.
-pub type Verdict = Result<(&'static str, String), Trouble>;
+pub type Verdict = Result<(&'static str, String), NotReady>;
 
 /// Builds a condition, keeping `lastTransitionTime` if the status value is unchanged.
 pub fn condition(type_: &str, verdict: Verdict, before: &[Condition], generation: Option<i64>) -> Condition {
     let (status, reason, message) = match verdict {
         Ok((reason, message)) => ("True", reason, message),
-        Err(Trouble { reason, message }) => ("False", reason, message),
+        Err(NotReady { reason, message }) => ("False", reason, message),
     };
     let same = before.iter().find(|before| before.type_ == type_ && before.status == status);
     Condition {
@@ -47,12 +47,12 @@ pub fn now() -> Timestamp {
 }
 
 /// Computes the `Ready` condition of a connector whose config matches its spec.
-pub fn judge(seen: &Seen, state: ConnectorState, workers: &Workers) -> Verdict {
+pub fn readiness(seen: &ConnectorStatus, state: ConnectorState, workers: &Workers) -> Verdict {
     if seen.connector.state == "FAILED" {
         let error = error_of(&seen.connector, workers).unwrap_or_default();
-        return Err(Trouble::new("ConnectorFailed", format!("the connector has failed: {error}")));
+        return Err(NotReady::new("ConnectorFailed", format!("the connector has failed: {error}")));
     }
-    let failed: Vec<&Part> = seen.tasks.iter().filter(|task| task.state == "FAILED").collect();
+    let failed: Vec<&InstanceStatus> = seen.tasks.iter().filter(|task| task.state == "FAILED").collect();
     if let Some(first) = failed.first() {
         let (id, error) = (first.id, error_of(first, workers).unwrap_or_default());
         let others = if failed.len() > 1 {
@@ -60,14 +60,14 @@ pub fn judge(seen: &Seen, state: ConnectorState, workers: &Workers) -> Verdict {
         } else {
             String::new()
         };
-        return Err(Trouble::new("TaskFailed", format!("task {id} has failed{others}: {error}")));
+        return Err(NotReady::new("TaskFailed", format!("task {id} has failed{others}: {error}")));
     }
     if !seen.is(state) {
         let message = format!("the connector and its tasks are not all {} yet", state_name(state));
-        return Err(Trouble::new("Starting", message));
+        return Err(NotReady::new("Starting", message));
     }
     match state {
-        ConnectorState::Running if seen.tasks.is_empty() => Err(Trouble::new(
+        ConnectorState::Running if seen.tasks.is_empty() => Err(NotReady::new(
             "NoTasks",
             "the connector is running but has no tasks: either they are still being created, or its config \
              selects nothing to copy",
@@ -78,7 +78,7 @@ pub fn judge(seen: &Seen, state: ConnectorState, workers: &Workers) -> Verdict {
     }
 }
 
-pub fn task(part: &Part, workers: &Workers) -> TaskStatus {
+pub fn task(part: &InstanceStatus, workers: &Workers) -> TaskStatus {
     let address = part.worker_id.parse::<SocketAddr>().ok();
     let pod = workers.ready.iter().find(|(_, one)| Some(**one) == address).map(|(pod, _)| pod);
     TaskStatus {
@@ -89,15 +89,15 @@ pub fn task(part: &Part, workers: &Workers) -> TaskStatus {
     }
 }
 
-fn error_of(part: &Part, workers: &Workers) -> Option<String> {
-    Some(explain_trace(&hide(part.trace.as_deref()?, workers.secrets.as_ref())))
+fn error_of(part: &InstanceStatus, workers: &Workers) -> Option<String> {
+    Some(explain_trace(&redact(part.trace.as_deref()?, workers.secrets.as_ref())))
 }
 
 /// Returns as many entries from `GET /connectors/NAME/offsets` as fit into a status, in a stable order.
-pub fn offsets(answer: &Value, workers: &Workers) -> Vec<PodPart> {
-    let all = answer.get("offsets").and_then(Value::as_array).into_iter().flatten();
+pub fn offsets(response: &Value, workers: &Workers) -> Vec<PodPart> {
+    let all = response.get("offsets").and_then(Value::as_array).into_iter().flatten();
     // A source connector may identify its partitions by a URL that contains a password.
-    let mut texts: Vec<String> = all.map(|one| hide(&one.to_string(), workers.secrets.as_ref())).collect();
+    let mut texts: Vec<String> = all.map(|one| redact(&one.to_string(), workers.secrets.as_ref())).collect();
     let mut bytes = 0;
     let partition = |text: &String| {
         serde_json::from_str::<Value>(text).ok().and_then(|one| one.get("partition").map(Value::to_string))

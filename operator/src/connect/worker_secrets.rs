@@ -11,8 +11,8 @@ use milena_crds::{KafkaConnect, names};
 use serde_json::json;
 
 use super::objects::{base_name, secret_name};
-use super::references::{Found, Reference, Values};
-use crate::api::{MANAGER, within};
+use super::references::{Reference, SecretValue, Values};
+use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
 use crate::namespaces::CONNECTION_COMPONENT;
@@ -25,7 +25,7 @@ const SECRETS_VERSION: &str = "milena.dev/secrets-version";
 
 /// Reads the collected Secret. In a namespace without a KafkaCluster, the operator first grants itself access
 /// to Secrets.
-pub async fn read_gathered(context: &Context, connect: &KafkaConnect) -> Result<Option<Secret>, Error> {
+pub async fn read_collected(context: &Context, connect: &KafkaConnect) -> Result<Option<Secret>, Error> {
     let (namespace, name) = (connect.namespace().unwrap_or_default(), secret_name(connect));
     let secrets = Secrets::new(context, &namespace);
     match secrets.get(&name).await {
@@ -53,7 +53,7 @@ pub async fn read_values(
     Ok(values)
 }
 
-pub fn value_of(secret: Option<&Secret>, reference: &Reference) -> Result<Found, String> {
+pub fn value_of(secret: Option<&Secret>, reference: &Reference) -> Result<SecretValue, String> {
     let Reference { secret: name, key } = reference;
     let secret = secret.ok_or_else(|| format!("there is no Secret {name}: create it with the key {key}"))?;
     let label = |name: &str| secret.labels().get(name).map(String::as_str);
@@ -68,7 +68,7 @@ pub fn value_of(secret: Option<&Secret>, reference: &Reference) -> Result<Found,
         let keys: Vec<&str> = secret.data.iter().flatten().map(|(key, _)| key.as_str()).collect();
         return Err(format!("the Secret {name} has no key {key}; it has: {}", keys.join(", ")));
     };
-    Ok(Found::new(&secret.uid().unwrap_or_default(), &value.0))
+    Ok(SecretValue::new(&secret.uid().unwrap_or_default(), &value.0))
 }
 
 /// Returns the content of the collected Secret. An old file is kept while it `is_used`, because anything that
@@ -90,13 +90,13 @@ pub fn content(
 }
 
 /// Annotates the pods so that kubelets refresh the mounted Secret immediately.
-pub async fn hasten(context: &Context, pods: &[Pod], secret: &Secret) -> Result<(), Error> {
+pub async fn refresh_mounts(context: &Context, pods: &[Pod], secret: &Secret) -> Result<(), Error> {
     let Some(version) = secret.resource_version().filter(|_| secret.data.is_some()) else { return Ok(()) };
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &secret.namespace().unwrap_or_default());
     let patch = Patch::Merge(json!({ "metadata": { "annotations": { SECRETS_VERSION: version } } }));
     for pod in pods.iter().filter(|pod| pod.annotations().get(SECRETS_VERSION) != Some(&version)) {
         context.may_write()?;
-        within(api.patch_metadata(&pod.name_any(), &PatchParams::default(), &patch)).await?;
+        with_timeout(api.patch_metadata(&pod.name_any(), &PatchParams::default(), &patch)).await?;
     }
     Ok(())
 }

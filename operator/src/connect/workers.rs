@@ -17,16 +17,16 @@ use serde_json::{Value, json};
 
 use super::access::{self, Access};
 use super::apply::{self, Applier};
-use super::decide::{MADE_FOR, given_settings, made_for};
-use super::pod::{self, Basis};
+use super::decide::{OWNER_KEY, owner_value, spec_config};
+use super::pod::{self, TemplateInputs};
 use super::properties::{self, REST_PORT};
 use super::references::{self, Reference, Settings, Values};
 use super::status::{self, READY, Verdict};
 use super::{
-    BUSY_INTERVAL, CALM_INTERVAL, NOT_READY_BACKOFF, Shared, Trouble, Workers, diagnostics, is_left_alone,
-    lag, objects, rest, worker_secrets,
+    BUSY_INTERVAL, IDLE_INTERVAL, NOT_READY_BACKOFF, NotReady, Shared, Workers, diagnostics,
+    is_paused_or_deleting, lag, objects, rest, worker_secrets,
 };
-use crate::api::within;
+use crate::api::with_timeout;
 use crate::cluster::OPENSHIFT;
 use crate::context::Context;
 use crate::error::Error;
@@ -71,17 +71,17 @@ impl Reconciler for ConnectReconciler {
     const BACKOFF: ExponentialBuilder = NOT_READY_BACKOFF;
 
     async fn wait_until_active(&mut self) -> bool {
-        self.context.working().await
+        self.context.wait_until_active().await
     }
 
     async fn reconcile(&mut self, connect: Arc<KafkaConnect>) -> Result<Requeue, Error> {
         (self.object, self.has_new_secrets) = (connect, false);
         let started = Instant::now();
         let result = self.sync().await;
-        self.context.metrics.reconciled(Self::NAME, result.is_ok(), started.elapsed());
+        self.context.metrics.record_reconcile(Self::NAME, result.is_ok(), started.elapsed());
         result.map(|()| match (self.has_new_secrets, self.is_settled) {
             (true, _) => Requeue::After(BUSY_INTERVAL),
-            (false, true) => Requeue::After(CALM_INTERVAL),
+            (false, true) => Requeue::After(IDLE_INTERVAL),
             (false, false) => Requeue::Backoff,
         })
     }
@@ -115,7 +115,8 @@ impl ConnectReconciler {
         let (connect, context) = (Arc::clone(&self.object), self.context.clone());
         let name = name_of(connect.as_ref());
         let api: Api<Pod> = Api::namespaced(context.client.clone(), &name.0);
-        let pods = within(api.list(&ListParams::default().labels(&objects::selector(&connect)))).await?.items;
+        let pods =
+            with_timeout(api.list(&ListParams::default().labels(&objects::selector(&connect)))).await?.items;
         let ready: BTreeMap<String, SocketAddr> =
             pods.iter().filter_map(|pod| Some((pod.name_any(), rest_address(pod)?))).collect();
         self.turn = self.turn.wrapping_add(1);
@@ -126,10 +127,10 @@ impl ConnectReconciler {
         };
         let connectors = self.shared.connectors_of(&name);
         let applied = match self.apply(&connectors, &pods, listing.as_ref()).await {
-            Err(Error::Refused(why)) => Ok(Err(Trouble::new("Refused", why))),
+            Err(Error::Refused(why)) => Ok(Err(NotReady::new("Refused", why))),
             other => other,
         };
-        self.show_workers(ready.clone(), listing.as_ref()).await;
+        self.publish_workers(ready.clone(), listing.as_ref()).await;
         let applied = applied?;
         let before = connect.status.clone().unwrap_or_default();
         let mut connector_plugins = before.connector_plugins;
@@ -140,7 +141,7 @@ impl ConnectReconciler {
                 connector_plugins = found;
             }
         }
-        let verdict = applied.and_then(|set| judge(&connect, &set, &pods, listing.is_some()));
+        let verdict = applied.and_then(|set| readiness(&connect, &set, &pods, listing.is_some()));
         self.is_settled = verdict.is_ok();
         let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
         let status = KafkaConnectStatus {
@@ -170,16 +171,16 @@ impl ConnectReconciler {
         connectors: &[Arc<KafkaConnector>],
         pods: &[Pod],
         listing: Option<&Listing>,
-    ) -> Result<Result<DynamicObject, Trouble>, Error> {
+    ) -> Result<Result<DynamicObject, NotReady>, Error> {
         let (connect, context) = (Arc::clone(&self.object), self.context.clone());
-        if is_left_alone(&*self.object) {
-            return Ok(Err(Trouble::new("Paused", "reconciliation of the workers' objects is paused")));
+        if is_paused_or_deleting(&*self.object) {
+            return Ok(Err(NotReady::new("Paused", "reconciliation of the workers' objects is paused")));
         }
-        let plan = self.find_access().await?.and_then(|access| {
+        let plan = self.resolve_access().await?.and_then(|access| {
             let (settings, named) = properties::settings(&connect, &access)?;
             Ok(Plan { access, settings, named })
         });
-        self.gather_secrets(plan.as_ref().ok(), connectors, pods, listing).await?;
+        self.collect_secrets(plan.as_ref().ok(), connectors, pods, listing).await?;
         let started = plan.and_then(|plan| {
             let secrets = references::version(&references::look_up(&plan.named, &self.secrets)?);
             let files = properties::files(&connect, &plan.access, &plan.settings)?;
@@ -188,16 +189,16 @@ impl ConnectReconciler {
         });
         let (access, files, version) = match started {
             Ok(started) => started,
-            Err(trouble) => return Ok(Err(trouble)),
+            Err(not_ready) => return Ok(Err(not_ready)),
         };
         if self.assigns_users.is_none() {
-            let groups = within(context.client.list_api_groups()).await?.groups;
+            let groups = with_timeout(context.client.list_api_groups()).await?.groups;
             self.assigns_users = Some(groups.iter().any(|group| group.name == OPENSHIFT));
         }
-        for desired in objects::surroundings(&connect, &files, &context.lease.0) {
+        for desired in objects::supporting_objects(&connect, &files, &context.lease.0) {
             self.applier.apply(&context, &desired).await?;
         }
-        let basis = Basis {
+        let basis = TemplateInputs {
             access: &access,
             settings_version: &version,
             assigns_users: self.assigns_users == Some(true),
@@ -207,7 +208,7 @@ impl ConnectReconciler {
         // Old workers authenticate as this user until they are replaced.
         let is_needless =
             access.own_user.is_none() && connect.spec.user != Some(objects::base_name(&connect));
-        if is_needless && !self.is_settled && judge(&connect, &set, pods, true).is_ok() {
+        if is_needless && !self.is_settled && readiness(&connect, &set, pods, true).is_ok() {
             apply::delete(&context, &objects::user(&connect, &Value::Null)).await?;
         }
         Ok(Ok(set))
@@ -215,7 +216,7 @@ impl ConnectReconciler {
 
     /// Resolves how workers connect to brokers. Creates their KafkaUser if necessary, and reports a problem
     /// until it is ready.
-    async fn find_access(&mut self) -> Result<Result<Access, Trouble>, Error> {
+    async fn resolve_access(&mut self) -> Result<Result<Access, NotReady>, Error> {
         let (connect, context) = (Arc::clone(&self.object), self.context.clone());
         let Some(name) = access::cluster_name(&connect) else {
             let servers = connect.spec.bootstrap_servers.clone().unwrap_or_default();
@@ -231,16 +232,16 @@ impl ConnectReconciler {
                 "there is no KafkaCluster {} in the namespace {}: create it, or change spec.cluster",
                 name.1, name.0
             );
-            return Ok(Err(Trouble::new("ClusterNotFound", message)));
+            return Ok(Err(NotReady::new("ClusterNotFound", message)));
         };
         let users: Api<KafkaUser> =
             Api::namespaced(context.client.clone(), &connect.namespace().unwrap_or_default());
         let mut user = None;
         if let Some(name) = &connect.spec.user {
-            user = within(users.get_opt(name)).await?;
+            user = with_timeout(users.get_opt(name)).await?;
             if user.is_none() {
                 let message = format!("there is no KafkaUser {name}: create it, or remove spec.user");
-                return Ok(Err(Trouble::new("UserNotReady", message)));
+                return Ok(Err(NotReady::new("UserNotReady", message)));
             }
         }
         let access = access::choose(&connect, &cluster, user.as_ref());
@@ -249,10 +250,10 @@ impl ConnectReconciler {
                 self.applier.apply(&context, &objects::user(&connect, spec)).await?
             ))?);
         }
-        Ok(user.as_ref().and_then(user_trouble).map_or(access, Err))
+        Ok(user.as_ref().and_then(user_not_ready).map_or(access, Err))
     }
 
-    async fn gather_secrets(
+    async fn collect_secrets(
         &mut self,
         plan: Option<&Plan>,
         connectors: &[Arc<KafkaConnector>],
@@ -263,9 +264,9 @@ impl ConnectReconciler {
         let namespace = connect.namespace().unwrap_or_default();
         let mut named = plan.map(|plan| plan.named.clone()).unwrap_or_default();
         for connector in connectors.iter().filter(|_| !properties::has_own_secrets(&connect)) {
-            named.extend(references::rewrite(&mut given_settings(connector), &namespace).unwrap_or_default());
+            named.extend(references::rewrite(&mut spec_config(connector), &namespace).unwrap_or_default());
         }
-        let before = worker_secrets::read_gathered(&context, &connect).await?;
+        let before = worker_secrets::read_collected(&context, &connect).await?;
         let values = worker_secrets::read_values(&context, &namespace, &named).await?;
         // The keys in use are only known once the workers run the current spec.
         let is_current = connect
@@ -285,14 +286,14 @@ impl ConnectReconciler {
         // Annotate the pods in the next reconcile, because the kubelet must see the Secret before the pod
         // update.
         match before.filter(|before| before.resource_version() == got.resource_version()) {
-            Some(secret) => worker_secrets::hasten(&context, pods, &secret).await?,
+            Some(secret) => worker_secrets::refresh_mounts(&context, pods, &secret).await?,
             None => self.has_new_secrets = true,
         }
         Ok(())
     }
 
     /// Publishes the workers for the connectors' reconcilers.
-    async fn show_workers(&self, ready: BTreeMap<String, SocketAddr>, listing: Option<&Listing>) {
+    async fn publish_workers(&self, ready: BTreeMap<String, SocketAddr>, listing: Option<&Listing>) {
         let connect = self.object.as_ref();
         let is_sink = |one: &Value| one.pointer("/info/type").is_some_and(|kind| kind == "sink");
         let cluster = access::cluster_name(connect).and_then(|name| self.shared.clusters.find(&name));
@@ -313,10 +314,10 @@ impl ConnectReconciler {
     ) -> Result<(), Error> {
         let connect = name_of(self.object.as_ref());
         let had_object = |name: &str, one: &Value| {
-            let told = one.pointer("/info/config").and_then(|all| all.get(MADE_FOR)?.as_str());
-            told == Some(&made_for(&connect.0, &connect.1, name))
+            let reported = one.pointer("/info/config").and_then(|all| all.get(OWNER_KEY)?.as_str());
+            reported == Some(&owner_value(&connect.0, &connect.1, name))
         };
-        if !self.shared.connectors.is_synced() || is_left_alone(&*self.object) {
+        if !self.shared.connectors.is_synced() || is_paused_or_deleting(&*self.object) {
             return Ok(());
         }
         let wanted: BTreeSet<String> =
@@ -353,18 +354,18 @@ fn rest_address(pod: &Pod) -> Option<SocketAddr> {
     Some(SocketAddr::new(status.pod_ip.as_ref()?.parse().ok()?, REST_PORT))
 }
 
-fn user_trouble(user: &KafkaUser) -> Option<Trouble> {
+fn user_not_ready(user: &KafkaUser) -> Option<NotReady> {
     let mut conditions = user.status.iter().flat_map(|status| &status.conditions);
     let why = match conditions.find(|one| one.type_ == READY) {
         Some(ready) if ready.status == "True" => return None,
         Some(ready) => &ready.message,
         None => "its credentials are being created",
     };
-    Some(Trouble::new("UserNotReady", format!("the KafkaUser {} is not ready: {why}", user.name_any())))
+    Some(NotReady::new("UserNotReady", format!("the KafkaUser {} is not ready: {why}", user.name_any())))
 }
 
 /// Computes the `Ready` condition: whether all workers are ready and match the StatefulSet `set`.
-pub fn judge(connect: &KafkaConnect, set: &DynamicObject, pods: &[Pod], has_answered: bool) -> Verdict {
+pub fn readiness(connect: &KafkaConnect, set: &DynamicObject, pods: &[Pod], has_responded: bool) -> Verdict {
     let artifacts = connect.spec.plugins.iter().flat_map(|plugin| &plugin.artifacts);
     let volumes = set.data.pointer("/spec/template/spec/volumes").and_then(Value::as_array);
     let mounted = volumes.into_iter().flatten().filter(|volume| volume.get("image").is_some()).count();
@@ -372,11 +373,11 @@ pub fn judge(connect: &KafkaConnect, set: &DynamicObject, pods: &[Pod], has_answ
     if mounted < artifacts.filter(|artifact| artifact.kind == ArtifactType::Image).count() {
         let message = "this Kubernetes cluster does not support image volumes: set `type: copy` and a path for the \
              artifacts in spec.plugins";
-        return Err(Trouble::new("NoImageVolumes", message));
+        return Err(NotReady::new("NoImageVolumes", message));
     }
     let staying = || pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
     if let Some(message) = staying().find_map(diagnostics::explain_pod) {
-        return Err(Trouble::new("WorkerFailed", message));
+        return Err(NotReady::new("WorkerFailed", message));
     }
     let is_observed =
         set.data.pointer("/status/observedGeneration").and_then(Value::as_i64) == set.metadata.generation;
@@ -393,17 +394,17 @@ pub fn judge(connect: &KafkaConnect, set: &DynamicObject, pods: &[Pod], has_answ
         } else {
             String::new()
         };
-        return Err(Trouble::new(
+        return Err(NotReady::new(
             "Starting",
             format!("{serving} of {wanted} workers are ready and up to date{hint}"),
         ));
     }
-    if wanted > 0 && !has_answered {
+    if wanted > 0 && !has_responded {
         let message = format!(
             "the workers do not respond to the operator on port {REST_PORT}: check their logs and any \
              NetworkPolicies"
         );
-        return Err(Trouble::new("NoAnswer", message));
+        return Err(NotReady::new("NoAnswer", message));
     }
     Ok((READY, format!("{serving} of {wanted} workers are ready")))
 }

@@ -12,7 +12,7 @@ use crate::watch::{Change, ObjectName, name_of, trim};
 
 /// The originals and delegates of one kind.
 #[derive(Clone, Debug)]
-pub struct Shelf<K> {
+pub struct KindCache<K> {
     /// Originals by namespace and name.
     pub originals: BTreeMap<ObjectName, Arc<K>>,
     /// Delegates by name.
@@ -21,13 +21,13 @@ pub struct Shelf<K> {
     watched: u64,
 }
 
-impl<K> Default for Shelf<K> {
+impl<K> Default for KindCache<K> {
     fn default() -> Self {
         Self { originals: BTreeMap::new(), delegates: BTreeMap::new(), watched: 0 }
     }
 }
 
-impl<K: Kind> Shelf<K> {
+impl<K: Kind> KindCache<K> {
     /// Returns whether there are no originals and no delegates.
     pub fn is_empty(&self) -> bool {
         self.originals.is_empty() && self.delegates.is_empty()
@@ -60,39 +60,39 @@ fn is_newer<K: Resource>(known: &K, other: &K) -> bool {
 
 /// The originals and delegates of both kinds.
 #[derive(Default)]
-pub struct Shelves {
+pub struct KindCaches {
     /// KafkaTopics.
-    pub topics: Shelf<KafkaTopic>,
+    pub topics: KindCache<KafkaTopic>,
     /// KafkaUsers.
-    pub users: Shelf<KafkaUser>,
+    pub users: KindCache<KafkaUser>,
 }
 
 /// The originals and delegates of one cluster.
-pub struct Books {
+pub struct DelegateCache {
     /// Namespace and name of the KafkaCluster.
     pub cluster: ObjectName,
     /// Wakes the task that reconciles them.
     pub wake: Notify,
-    shelves: Mutex<Shelves>,
+    caches: Mutex<KindCaches>,
 }
 
-impl Books {
+impl DelegateCache {
     /// Returns a snapshot of one kind.
-    pub fn shelf<K: Kind>(&self) -> Shelf<K> {
-        K::shelf(&mut lock(&self.shelves)).clone()
+    pub fn of_kind<K: Kind>(&self) -> KindCache<K> {
+        K::of_kind(&mut lock(&self.caches)).clone()
     }
 
     /// Stores the response to a write, so that the write is not repeated. An object that the watch has since
     /// reported as deleted stays deleted.
-    pub fn put_answer<K: Kind>(&self, answer: K) {
-        let (answer, mut shelves) = (trim(answer), lock(&self.shelves));
-        let (shelf, name) = (K::shelf(&mut shelves), name_of(&answer));
-        if let Some(known) = shelf.originals.get(&name) {
-            if known.uid() == answer.uid() && known.cluster() == answer.cluster() {
-                shelf.put_original(answer);
+    pub fn apply_response<K: Kind>(&self, response: K) {
+        let (response, mut caches) = (trim(response), lock(&self.caches));
+        let (cache, name) = (K::of_kind(&mut caches), name_of(&response));
+        if let Some(known) = cache.originals.get(&name) {
+            if known.uid() == response.uid() && known.cluster() == response.cluster() {
+                cache.put_original(response);
             }
-        } else if answer.cluster() == self.cluster.1 && version(&answer) > shelf.watched {
-            Delegate::read(&answer).into_iter().for_each(|delegate| shelf.put_delegate(delegate));
+        } else if response.cluster() == self.cluster.1 && version(&response) > cache.watched {
+            Delegate::read(&response).into_iter().for_each(|delegate| cache.put_delegate(delegate));
         }
     }
 }
@@ -100,16 +100,16 @@ impl Books {
 /// The caches of all clusters that have originals or delegates.
 #[derive(Default)]
 pub struct DelegateRegistry {
-    clusters: Mutex<HashMap<ObjectName, Arc<Books>>>,
+    clusters: Mutex<HashMap<ObjectName, Arc<DelegateCache>>>,
     /// Caches whose task has not been started yet.
-    new: Mutex<Vec<Arc<Books>>>,
+    new: Mutex<Vec<Arc<DelegateCache>>>,
     has_new: Notify,
 }
 
 impl DelegateRegistry {
     /// Records a change. Returns it unless it concerns an original, so changes of delegates and ordinary
     /// objects pass through.
-    pub fn sort_out<K: Kind>(&self, change: Change<K>) -> Option<Change<K>> {
+    pub fn record_change<K: Kind>(&self, change: Change<K>) -> Option<Change<K>> {
         let (name, cluster) = match &change {
             Change::Applied(object) | Change::Found(object) | Change::Deleted(object) => {
                 (name_of(object), object.cluster().to_owned())
@@ -125,9 +125,9 @@ impl DelegateRegistry {
             self.edit(
                 (namespace.to_owned(), cluster.to_owned()),
                 original.is_some(),
-                |shelf| match original {
-                    Some(original) => shelf.put_original(original),
-                    None => drop(shelf.originals.remove(&name)),
+                |cache| match original {
+                    Some(original) => cache.put_original(original),
+                    None => drop(cache.originals.remove(&name)),
                 },
             );
             return None;
@@ -137,53 +137,54 @@ impl DelegateRegistry {
             Change::Deleted(object) => (None, version(object)),
             _ => (None, 0),
         };
-        self.edit((name.0, cluster), delegate.is_some(), |shelf| match delegate {
+        self.edit((name.0, cluster), delegate.is_some(), |cache| match delegate {
             Some(delegate) => {
-                shelf.watched = shelf.watched.max(seen);
-                shelf.put_delegate(delegate);
+                cache.watched = cache.watched.max(seen);
+                cache.put_delegate(delegate);
             }
-            None if shelf.delegates.remove(&name.1).is_some() => shelf.watched = shelf.watched.max(seen),
+            None if cache.delegates.remove(&name.1).is_some() => cache.watched = cache.watched.max(seen),
             None => {}
         });
         Some(change)
     }
 
-    fn edit<K: Kind>(&self, cluster: ObjectName, adds: bool, edit: impl FnOnce(&mut Shelf<K>)) {
+    fn edit<K: Kind>(&self, cluster: ObjectName, adds: bool, edit: impl FnOnce(&mut KindCache<K>)) {
         // Hold the lock throughout, so that a cache is not removed while an object is added to it.
         let mut clusters = lock(&self.clusters);
         if !adds && !clusters.contains_key(&cluster) {
             return;
         }
-        let books = clusters.entry(cluster.clone()).or_insert_with(|| {
-            let books = Arc::new(Books { cluster, wake: Notify::new(), shelves: Mutex::default() });
-            lock(&self.new).push(Arc::clone(&books));
+        let delegate_cache = clusters.entry(cluster.clone()).or_insert_with(|| {
+            let delegate_cache =
+                Arc::new(DelegateCache { cluster, wake: Notify::new(), caches: Mutex::default() });
+            lock(&self.new).push(Arc::clone(&delegate_cache));
             self.has_new.notify_one();
-            books
+            delegate_cache
         });
-        edit(K::shelf(&mut lock(&books.shelves)));
-        books.wake.notify_one();
+        edit(K::of_kind(&mut lock(&delegate_cache.caches)));
+        delegate_cache.wake.notify_one();
     }
 
     /// Wakes a cluster's task after some other change to the cluster.
     pub fn wake(&self, cluster: &ObjectName) {
-        if let Some(books) = lock(&self.clusters).get(cluster) {
-            books.wake.notify_one();
+        if let Some(delegate_cache) = lock(&self.clusters).get(cluster) {
+            delegate_cache.wake.notify_one();
         }
     }
 
     /// Waits for caches whose task has not been started yet.
-    pub async fn opened(&self) -> Vec<Arc<Books>> {
+    pub async fn opened(&self) -> Vec<Arc<DelegateCache>> {
         self.has_new.notified().await;
         std::mem::take(&mut *lock(&self.new))
     }
 
     /// Removes a cache if it is empty. Returns whether it did.
-    pub fn close_if_empty(&self, books: &Books) -> bool {
+    pub fn close_if_empty(&self, delegate_cache: &DelegateCache) -> bool {
         let mut clusters = lock(&self.clusters);
-        let shelves = lock(&books.shelves);
-        let is_empty = shelves.topics.is_empty() && shelves.users.is_empty();
+        let caches = lock(&delegate_cache.caches);
+        let is_empty = caches.topics.is_empty() && caches.users.is_empty();
         if is_empty {
-            clusters.remove(&books.cluster);
+            clusters.remove(&delegate_cache.cluster);
         }
         is_empty
     }

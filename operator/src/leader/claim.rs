@@ -7,12 +7,12 @@ use k8s_openapi::api::coordination::v1::LeaseSpec;
 /// Another holder's Lease, and when it was first seen by the local clock. Clocks of different machines are
 /// never compared.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Seen {
+pub struct ObservedLease {
     spec: LeaseSpec,
     since: Instant,
 }
 
-impl Seen {
+impl ObservedLease {
     /// Returns when the Lease expires without a renewal: after its own duration, or else `default`.
     pub fn free_at(&self, default: Duration) -> Instant {
         let asked = self.spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
@@ -28,7 +28,7 @@ pub enum Claim {
     /// The Lease is free and should be acquired.
     Take,
     /// Another candidate holds the Lease. Pass this value to the next call.
-    Wait(Seen),
+    Wait(ObservedLease),
 }
 
 /// Decides what to do with a Lease. It is free if it has no holder, or was seen unchanged for its whole
@@ -36,7 +36,7 @@ pub enum Claim {
 pub fn decide(
     identity: &str,
     spec: &LeaseSpec,
-    seen: Option<Seen>,
+    seen: Option<ObservedLease>,
     now: Instant,
     default: Duration,
 ) -> Claim {
@@ -53,7 +53,7 @@ pub fn decide(
                 Claim::Wait(seen)
             }
         }
-        _ => Claim::Wait(Seen { spec: spec.clone(), since: now }),
+        _ => Claim::Wait(ObservedLease { spec: spec.clone(), since: now }),
     }
 }
 
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn another_lease_only_when_seen_unchanged_for_its_whole_duration() {
+    fn foreign_lease_is_claimed_only_after_its_full_duration() {
         let start = Instant::now();
         let Claim::Wait(seen) = decide("me", &held("other", 1), None, start, DEFAULT) else {
             panic!("taken")

@@ -12,33 +12,33 @@ use milena_crds::KafkaCluster;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::api::{MANAGER, within};
+use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
 
 /// Type of the probe condition.
-const QUESTION: &str = "OtherOperator";
+const PROBE_CONDITION: &str = "OtherOperator";
 /// Interval between checks whether the condition still exists.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Returns whether another operator reconciles the cluster within `patience`. This operator must not
+/// Returns whether another operator reconciles the cluster within `wait`. This operator must not
 /// reconcile it in the meantime. If no other operator removes the condition, this operator's first status
 /// write does.
-pub async fn is_looked_after(
+pub async fn is_reconciled_by_other(
     context: &Context,
     cluster: &KafkaCluster,
-    patience: Duration,
+    wait: Duration,
 ) -> Result<bool, Error> {
     let api: Api<KafkaCluster> =
         Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default());
     let name = cluster.name_any();
-    let read = within(api.get(&name)).await?;
+    let read = with_timeout(api.get(&name)).await?;
     let version = read.resource_version();
     let mut conditions = read.status.map(|status| status.conditions).unwrap_or_default();
-    conditions.retain(|condition| condition.type_ != QUESTION);
+    conditions.retain(|condition| condition.type_ != PROBE_CONDITION);
     let (namespace, operator) = &context.lease;
     conditions.push(Condition {
-        type_: QUESTION.to_owned(),
+        type_: PROBE_CONDITION.to_owned(),
         status: "Unknown".to_owned(),
         reason: "Asking".to_owned(),
         message: format!(
@@ -50,13 +50,13 @@ pub async fn is_looked_after(
     let patch = json!({ "metadata": { "resourceVersion": version }, "status": { "conditions": conditions } });
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
     let began = Instant::now();
-    within(api.patch_status(&name, &parameters, &Patch::Merge(patch))).await?;
+    with_timeout(api.patch_status(&name, &parameters, &Patch::Merge(patch))).await?;
     // The other operator's write takes about as long as this write did.
-    let until = Instant::now() + patience + began.elapsed();
+    let until = Instant::now() + wait + began.elapsed();
     while Instant::now() < until {
-        sleep(LOOK_AGAIN).await;
-        let status = within(api.get(&name)).await?.status;
-        if !status.iter().flat_map(|status| &status.conditions).any(|one| one.type_ == QUESTION) {
+        sleep(POLL_INTERVAL).await;
+        let status = with_timeout(api.get(&name)).await?.status;
+        if !status.iter().flat_map(|status| &status.conditions).any(|one| one.type_ == PROBE_CONDITION) {
             return Ok(true);
         }
     }

@@ -16,9 +16,9 @@ use milena_crds::KafkaCluster;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
-use super::claim::{self, Claim, Seen};
+use super::claim::{self, Claim, ObservedLease};
 use super::{WATCHES_ALL, held_by, legacy_operator};
-use crate::api::{Scope, within};
+use crate::api::{Scope, with_timeout};
 use crate::cluster::is_paused;
 use crate::context::Context;
 use crate::error::Error;
@@ -36,30 +36,30 @@ const PERIOD: Duration = Duration::from_secs(3);
 /// Delay after a failed request.
 const CLAIM_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Maximum time that another active operator needs to reveal itself.
-const TIME_TO_SHOW: Duration = Duration::from_secs(3);
+const DETECTION_TIME: Duration = Duration::from_secs(3);
 /// If the `Members` condition disappears this many times, another operator is removing it. A restore can
 /// remove it once or twice.
-const UNSAID_BY_ANOTHER: u32 = 3;
+const CONTESTED_REMOVALS: u32 = 3;
 /// Interval for repeating the Event, because Events expire after an hour.
-const TELL_AGAIN: Duration = Duration::from_secs(600);
+const EVENT_REPEAT_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The namespaces that this operator tries to claim. Clones share the same state.
 #[derive(Clone)]
-pub struct Namespaces {
+pub struct NamespaceClaims {
     context: Context,
-    wanted: Arc<Mutex<HashMap<String, Wanted>>>,
+    wanted: Arc<Mutex<HashMap<String, NamespaceEntry>>>,
 }
 
-struct Wanted {
+struct NamespaceEntry {
     /// Whether this replica is active in the namespace.
-    works: watch::Receiver<bool>,
+    is_active: watch::Receiver<bool>,
     clusters: Vec<Weak<Handle>>,
     /// Each task that belongs to no cluster holds a clone.
     claim: Arc<()>,
     wake: Arc<Notify>,
 }
 
-impl Namespaces {
+impl NamespaceClaims {
     /// Starts claiming the namespaces in `--watch-namespaces` immediately.
     pub fn claim(context: &Context) -> Self {
         let namespaces = Self { context: context.clone(), wanted: Arc::default() };
@@ -79,7 +79,7 @@ impl Namespaces {
         let wanted = all.entry(name.clone()).or_insert_with(|| self.begin(name));
         wanted.clusters.push(Arc::downgrade(handle));
         wanted.wake.notify_one();
-        Context { leader: wanted.works.clone(), ..self.context.clone() }
+        Context { leader: wanted.is_active.clone(), ..self.context.clone() }
     }
 
     /// Returns such a context for a task that belongs to no cluster. The namespace stays claimed while the
@@ -87,11 +87,11 @@ impl Namespaces {
     pub fn context_in(&self, name: &str) -> (Context, Arc<()>) {
         let mut all = self.wanted();
         let wanted = all.entry(name.to_owned()).or_insert_with(|| self.begin(name));
-        (Context { leader: wanted.works.clone(), ..self.context.clone() }, Arc::clone(&wanted.claim))
+        (Context { leader: wanted.is_active.clone(), ..self.context.clone() }, Arc::clone(&wanted.claim))
     }
 
-    fn begin(&self, name: &str) -> Wanted {
-        let ((gate, works), wake) = (watch::channel(false), Arc::new(Notify::new()));
+    fn begin(&self, name: &str) -> NamespaceEntry {
+        let ((gate, is_active), wake) = (watch::channel(false), Arc::new(Notify::new()));
         let (namespace, lease) = &self.context.lease;
         let claimant = Claimant {
             api: Api::namespaced(self.context.client.clone(), name),
@@ -101,10 +101,10 @@ impl Namespaces {
             ours: watch::Sender::new(false),
             seen: None,
             other: None,
-            told: HashMap::new(),
+            last_events: HashMap::new(),
         };
         tokio::spawn(claimant.run(gate, Arc::clone(&wake)));
-        Wanted { works, clusters: Vec::new(), claim: Arc::new(()), wake }
+        NamespaceEntry { is_active, clusters: Vec::new(), claim: Arc::new(()), wake }
     }
 
     /// Returns the clusters of a namespace whose tasks are running.
@@ -125,33 +125,33 @@ impl Namespaces {
         !has_work && self.context.scope == Scope::All && all.remove(name).is_some()
     }
 
-    fn wanted(&self) -> MutexGuard<'_, HashMap<String, Wanted>> {
+    fn wanted(&self) -> MutexGuard<'_, HashMap<String, NamespaceEntry>> {
         self.wanted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Another operator that manages the namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Other {
+enum OtherOperator {
     /// Identified by the namespace and name of its leader election Lease, which match its Deployment.
     Named(String),
     /// An operator of version 0.1.0.
-    Earlier,
+    Legacy,
 }
 
 /// Claims one namespace.
 struct Claimant {
     api: Api<Lease>,
-    namespaces: Namespaces,
+    namespaces: NamespaceClaims,
     namespace: String,
     /// This installation's holder identity in the Lease.
     operator: String,
     ours: watch::Sender<bool>,
-    seen: Option<Seen>,
+    seen: Option<ObservedLease>,
     /// The operator that this installation yields to.
-    other: Option<Other>,
+    other: Option<OtherOperator>,
     /// When the last Event about that was published, by KafkaCluster UID.
-    told: HashMap<String, Instant>,
+    last_events: HashMap<String, Instant>,
 }
 
 impl Claimant {
@@ -170,7 +170,7 @@ impl Claimant {
             let leads = *leader.borrow_and_update();
             let wait = match self.claim(leads).await {
                 // Probe less often, because each probe causes two status writes.
-                Ok(()) if self.other == Some(Other::Earlier) => DURATION / 2,
+                Ok(()) if self.other == Some(OtherOperator::Legacy) => DURATION / 2,
                 Ok(()) | Err(Error::NotFound) => PERIOD,
                 // A quota or a terminating namespace must not leave brokers without elections.
                 Err(error @ (Error::Refused(_) | Error::Terminating)) => {
@@ -202,13 +202,13 @@ impl Claimant {
         // After a failed check, the wait for expiry starts over.
         let seen = self.seen.take();
         // Even a forbidden read does not prove that there is no other operator.
-        let lease = within(self.api.get_opt(LEASE)).await.map_err(|_| Error::Silent)?;
+        let lease = with_timeout(self.api.get_opt(LEASE)).await.map_err(|_| Error::Timeout)?;
         let spec = lease.as_ref().and_then(|lease| lease.spec.clone()).unwrap_or_default();
         let is_contested = self.is_contested(leads);
         let is_new = match claim::decide(&self.operator, &spec, seen, Instant::now().into_std(), DURATION) {
             Claim::Wait(seen) => {
                 self.seen = Some(seen);
-                self.stand_back(Other::Named(spec.holder_identity.unwrap_or_default())).await;
+                self.yield_to(OtherOperator::Named(spec.holder_identity.unwrap_or_default())).await;
                 return Ok(());
             }
             claim if !leads => {
@@ -218,43 +218,43 @@ impl Claimant {
             claim => claim == Claim::Take,
         };
         let is_beginning = is_new && !*self.ours.borrow();
-        if is_beginning && lease.is_none() && self.has_senior().await {
-            sleep(TIME_TO_SHOW).await;
+        if is_beginning && lease.is_none() && self.has_older_installation().await {
+            sleep(DETECTION_TIME).await;
         }
-        if (is_beginning || is_contested) && self.finds_earlier_operator().await? {
-            self.stand_back(Other::Earlier).await;
+        if (is_beginning || is_contested) && self.detects_legacy_operator().await? {
+            self.yield_to(OtherOperator::Legacy).await;
             // Clear the Lease, so that the next leader also probes first.
             let Some(lease) = lease.filter(|_| !is_new) else { return Ok(()) };
             return self.write(Lease { spec: None, ..lease }).await;
         }
         if !is_new {
-            self.work();
+            self.activate();
         }
         let metadata = ObjectMeta { name: Some(LEASE.to_owned()), ..ObjectMeta::default() };
         let lease = lease.unwrap_or(Lease { metadata, spec: None });
         self.write(held_by(&self.operator, lease, DURATION, is_new)).await?;
-        self.work();
+        self.activate();
         Ok(())
     }
 
     async fn write(&self, lease: Lease) -> Result<(), Error> {
         let parameters = PostParams::default();
         match lease.metadata.resource_version {
-            Some(_) => within(self.api.replace(LEASE, &parameters, &lease)).await.map(drop),
-            None => within(self.api.create(&parameters, &lease)).await.map(drop),
+            Some(_) => with_timeout(self.api.replace(LEASE, &parameters, &lease)).await.map(drop),
+            None => with_timeout(self.api.create(&parameters, &lease)).await.map(drop),
         }
     }
 
     /// Returns whether an operator without a claim seems to be writing statuses too.
     fn is_contested(&self, leads: bool) -> bool {
-        let works = leads && *self.ours.borrow();
+        let is_active = leads && *self.ours.borrow();
         let mut is_contested = false;
         for handle in self.namespaces.clusters(&self.namespace) {
             let mut state = handle.state();
-            let unsaid = &mut state.brokers.members_unsaid;
-            is_contested |= works && *unsaid >= UNSAID_BY_ANOTHER;
-            if is_contested || !works {
-                *unsaid = 0;
+            let removals = &mut state.brokers.members_condition_removals;
+            is_contested |= is_active && *removals >= CONTESTED_REMOVALS;
+            if is_contested || !is_active {
+                *removals = 0;
             }
         }
         is_contested
@@ -262,13 +262,13 @@ impl Claimant {
 
     /// Returns whether an earlier installation also watches all namespaces. It has priority for new
     /// namespaces.
-    async fn has_senior(&self) -> bool {
+    async fn has_older_installation(&self) -> bool {
         let context = self.context();
         if context.scope != Scope::All {
             return false;
         }
         let api: Api<Lease> = Api::all(context.client.clone());
-        let Ok(all) = within(api.list(&ListParams::default().labels(WATCHES_ALL))).await else {
+        let Ok(all) = with_timeout(api.list(&ListParams::default().labels(WATCHES_ALL))).await else {
             return false;
         };
         let held = all.iter().filter(|lease| lease.spec.iter().any(|spec| spec.holder_identity.is_some()));
@@ -278,21 +278,21 @@ impl Claimant {
 
     /// Suspends this operator in the namespace, and probes for a 0.1.0 operator on a cluster that has a
     /// status.
-    async fn finds_earlier_operator(&self) -> Result<bool, Error> {
-        if !self.context().working().await {
+    async fn detects_legacy_operator(&self) -> Result<bool, Error> {
+        if !self.context().wait_until_active().await {
             return Err(Error::NotLeader);
         }
-        let is_telling = |cluster: &Arc<KafkaCluster>| {
+        let is_probeable = |cluster: &Arc<KafkaCluster>| {
             cluster.status.is_some() && cluster.metadata.deletion_timestamp.is_none() && !is_paused(cluster)
         };
-        let Some(cluster) = self.kafka_clusters().into_iter().find(is_telling) else { return Ok(false) };
+        let Some(cluster) = self.kafka_clusters().into_iter().find(is_probeable) else { return Ok(false) };
         self.ours.send_replace(false);
         // Wait longer for an operator that was seen before, because it may be restarting.
-        let patience = if self.other == Some(Other::Earlier) { DURATION } else { TIME_TO_SHOW };
-        legacy_operator::is_looked_after(self.context(), &cluster, patience).await
+        let patience = if self.other == Some(OtherOperator::Legacy) { DURATION } else { DETECTION_TIME };
+        legacy_operator::is_reconciled_by_other(self.context(), &cluster, patience).await
     }
 
-    fn work(&mut self) {
+    fn activate(&mut self) {
         self.ours.send_if_modified(|ours| !std::mem::replace(ours, true));
         if self.other.take().is_some() {
             tracing::info!(
@@ -303,12 +303,12 @@ impl Claimant {
     }
 
     /// Stops managing the namespace, and reports why in the log and in an Event on each KafkaCluster.
-    async fn stand_back(&mut self, other: Other) {
+    async fn yield_to(&mut self, other: OtherOperator) {
         self.ours.send_replace(false);
         // Events with the same reason and action are merged into a series that keeps the first message.
         let (which, action) = match &other {
-            Other::Named(name) => (name.as_str(), "StandBack"),
-            Other::Earlier => ("version 0.1.0", "GiveWay"),
+            OtherOperator::Named(name) => (name.as_str(), "StandBack"),
+            OtherOperator::Legacy => ("version 0.1.0", "GiveWay"),
         };
         let note = format!(
             "The operator {} is on standby: another operator ({which}) manages the namespace {}. It takes \
@@ -318,18 +318,20 @@ impl Claimant {
         );
         if self.other.replace(other.clone()) != Some(other) {
             tracing::warn!("{note}");
-            self.told.clear();
+            self.last_events.clear();
         }
-        self.told.retain(|_, at| at.elapsed() < TELL_AGAIN);
+        self.last_events.retain(|_, at| at.elapsed() < EVENT_REPEAT_INTERVAL);
         if self.context().may_write().is_err() {
             return;
         }
         for cluster in self.kafka_clusters() {
             let uid = cluster.uid().unwrap_or_default();
-            if !self.told.contains_key(&uid) {
+            if !self.last_events.contains_key(&uid) {
                 let about = cluster.object_ref(&());
-                self.context().tell(&about, EventType::Warning, "OtherOperator", action, note.clone()).await;
-                self.told.insert(uid, Instant::now());
+                self.context()
+                    .publish_event(&about, EventType::Warning, "OtherOperator", action, note.clone())
+                    .await;
+                self.last_events.insert(uid, Instant::now());
             }
         }
     }

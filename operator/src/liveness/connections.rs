@@ -13,30 +13,30 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::brokers::{Connected, Process};
+use crate::brokers::{ConnectedBrokers, Process};
 use crate::identity::Identity;
 
 /// Connect timeout.
-const CONNECT: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay after an inconclusive connection attempt.
 const PROBE_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// The broker id and broker epoch of an exited process.
-pub type Gone = (i32, i64);
+pub type ExitedProcess = (i32, i64);
 
 /// One connection to each broker.
 pub struct Connections {
     identity: Identity,
-    connected: Connected,
+    connected: ConnectedBrokers,
     held: BTreeMap<i32, (Process, JoinHandle<()>)>,
-    tell: mpsc::Sender<Gone>,
+    exits: mpsc::Sender<ExitedProcess>,
 }
 
 impl Connections {
     /// Creates an empty set. Open connections are recorded in `connected`, and exited processes are sent to
-    /// `tell`.
-    pub fn new(identity: Identity, connected: Connected, tell: mpsc::Sender<Gone>) -> Self {
-        Self { identity, connected, held: BTreeMap::new(), tell }
+    /// `exits`.
+    pub fn new(identity: Identity, connected: ConnectedBrokers, exits: mpsc::Sender<ExitedProcess>) -> Self {
+        Self { identity, connected, held: BTreeMap::new(), exits }
     }
 
     /// Keeps connections to exactly these processes.
@@ -51,10 +51,10 @@ impl Connections {
         for (broker, process) in processes {
             if let (false, Some(address)) = (self.held.contains_key(broker), process.address()) {
                 let gone = (*broker, process.epoch);
-                let proves = process
+                let auth = process
                     .internal
                     .map(|endpoint| (self.identity.clone(), endpoint, self.connected.clone()));
-                let task = tokio::spawn(keep_connected(gone, address, proves, self.tell.clone()));
+                let task = tokio::spawn(keep_connected(gone, address, auth, self.exits.clone()));
                 self.held.insert(*broker, (process.clone(), task));
             }
         }
@@ -71,40 +71,40 @@ impl Drop for Connections {
 #[derive(Debug)]
 pub enum ProbeOutcome {
     /// A process accepted the connection.
-    Listens(TcpStream),
+    Connected(TcpStream),
     /// The host responded, but no process is listening.
     Refused,
     /// No conclusive response: the network or the host is down, or the address is invalid.
-    Silence,
+    Unreachable,
 }
 
 /// Tries to connect to a broker.
 pub async fn probe(address: SocketAddr) -> ProbeOutcome {
-    match timeout(CONNECT, TcpStream::connect(address)).await {
-        Ok(Ok(stream)) => ProbeOutcome::Listens(stream),
+    match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
+        Ok(Ok(stream)) => ProbeOutcome::Connected(stream),
         Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => ProbeOutcome::Refused,
-        Ok(Err(_)) | Err(_) => ProbeOutcome::Silence,
+        Ok(Err(_)) | Err(_) => ProbeOutcome::Unreachable,
     }
 }
 
 /// Keeps a connection open until the process exits. A broker may close an idle connection, so only a refused
-/// reconnect proves an exit. `proves` has the keys for mutual authentication, without which a broker closes
+/// reconnect proves an exit. `auth` has the keys for mutual authentication, without which a broker closes
 /// the connection.
 pub async fn keep_connected(
-    process: Gone,
+    process: ExitedProcess,
     address: SocketAddr,
-    proves: Option<(Identity, Endpoint, Connected)>,
-    tell: mpsc::Sender<Gone>,
+    auth: Option<(Identity, Endpoint, ConnectedBrokers)>,
+    exits: mpsc::Sender<ExitedProcess>,
 ) {
-    let (mut connected, mut haste) = (false, Haste::default());
+    let (mut connected, mut policy) = (false, ReconnectPolicy::default());
     loop {
         match probe(address).await {
-            ProbeOutcome::Listens(stream) => {
+            ProbeOutcome::Connected(stream) => {
                 connected = true;
                 let begun = Instant::now();
-                match &proves {
+                match &auth {
                     Some((identity, endpoint, shown)) => {
-                        match identity.present(stream, process.0, *endpoint).await {
+                        match identity.authenticate(stream, process.0, *endpoint).await {
                             Ok(stream) => {
                                 let _held = shown.hold(process.0);
                                 until_closed(stream).await;
@@ -116,16 +116,16 @@ pub async fn keep_connected(
                     }
                     None => until_closed(stream).await,
                 }
-                if let Some(pause) = haste.pause_after(begun.elapsed()) {
+                if let Some(pause) = policy.delay_after(begun.elapsed()) {
                     sleep(pause).await;
                 }
             }
             ProbeOutcome::Refused if connected => {
                 // The receiver is dropped when the cluster's task ends.
-                let _ = tell.send(process).await;
+                let _ = exits.send(process).await;
                 return;
             }
-            ProbeOutcome::Refused | ProbeOutcome::Silence => sleep(PROBE_RETRY_DELAY).await,
+            ProbeOutcome::Refused | ProbeOutcome::Unreachable => sleep(PROBE_RETRY_DELAY).await,
         }
     }
 }
@@ -136,13 +136,13 @@ pub async fn keep_connected(
 /// socket, so it may accept one more short-lived connection. A broker at its connection limit closes every
 /// connection immediately.
 #[derive(Default)]
-pub struct Haste {
+pub struct ReconnectPolicy {
     was_brief: bool,
 }
 
-impl Haste {
+impl ReconnectPolicy {
     /// Returns the delay before reconnecting, if any, after a connection that lasted `held`.
-    pub fn pause_after(&mut self, held: Duration) -> Option<Duration> {
+    pub fn delay_after(&mut self, held: Duration) -> Option<Duration> {
         let is_brief = held < PROBE_RETRY_DELAY;
         let was_brief = std::mem::replace(&mut self.was_brief, is_brief);
         (is_brief && was_brief).then_some(PROBE_RETRY_DELAY)
@@ -164,11 +164,11 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[tokio::test]
-    async fn only_a_refusal_after_a_connection_says_that_a_process_is_gone() {
+    async fn only_refused_reconnect_proves_exit() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let (tell, mut gone) = mpsc::channel(1);
-        let task = tokio::spawn(keep_connected((3, 7), address, None, tell));
+        let (exits, mut gone) = mpsc::channel(1);
+        let task = tokio::spawn(keep_connected((3, 7), address, None, exits));
         // If the process still listens, a closed connection is reopened.
         drop(listener.accept().await.unwrap());
         let (stream, _) = listener.accept().await.unwrap();
@@ -180,9 +180,9 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_dies_slowly_is_asked_again_at_once_and_a_full_one_is_not() {
-        let (mut haste, long, brief) = (Haste::default(), SECOND, SECOND / 100);
-        let pauses = [long, brief, brief, brief, long, brief].map(|held| haste.pause_after(held).is_some());
+    fn reconnect_is_delayed_after_two_brief_connections() {
+        let (mut policy, long, brief) = (ReconnectPolicy::default(), SECOND, SECOND / 100);
+        let pauses = [long, brief, brief, brief, long, brief].map(|held| policy.delay_after(held).is_some());
         assert_eq!(pauses, [false, false, true, true, false, false]);
     }
 }

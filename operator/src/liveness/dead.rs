@@ -9,8 +9,8 @@ use milena_crds::names;
 use serde_json::json;
 
 use super::Liveness;
-use crate::api::{MANAGER, within};
-use crate::brokers::Unmarked;
+use crate::api::{MANAGER, with_timeout};
+use crate::brokers::UnmarkedDeadBroker;
 use crate::error::Error;
 
 impl Liveness {
@@ -22,15 +22,15 @@ impl Liveness {
         futures::future::join_all(all).await.into_iter().all(|marked| marked)
     }
 
-    async fn mark_broker_dead(&self, unmarked: &Unmarked) -> bool {
+    async fn mark_broker_dead(&self, unmarked: &UnmarkedDeadBroker) -> bool {
         let (namespace, cluster) = &self.handle.name;
         match self.annotate(unmarked).await {
             Ok(lease) => {
-                self.handle.state().brokers.take_lease_answer(cluster, &lease, self.clock.now());
+                self.handle.state().brokers.apply_lease_response(cluster, &lease, self.clock.now());
                 true
             }
             // The Lease was renewed or acquired by another process. The watch will deliver that.
-            Err(error) if error.is_harmless() => true,
+            Err(error) if error.is_benign() => true,
             Err(error) => {
                 let broker = unmarked.broker;
                 tracing::warn!(namespace, cluster, broker, %error, "failed to mark a broker as dead in its Lease; retrying");
@@ -41,7 +41,7 @@ impl Liveness {
 
     /// Patches the Lease only if it is unchanged since the decision, because a renewal means that the broker
     /// is alive.
-    async fn annotate(&self, unmarked: &Unmarked) -> Result<Lease, Error> {
+    async fn annotate(&self, unmarked: &UnmarkedDeadBroker) -> Result<Lease, Error> {
         self.context.may_write()?;
         let (namespace, cluster) = &self.handle.name;
         let api: Api<Lease> = Api::namespaced(self.context.client.clone(), namespace);
@@ -51,6 +51,7 @@ impl Liveness {
             "annotations": { names::BELIEVED_DEAD: unmarked.epoch.to_string() },
         }});
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-        within(api.patch(&names::lease(cluster, unmarked.broker), &parameters, &Patch::Merge(patch))).await
+        with_timeout(api.patch(&names::lease(cluster, unmarked.broker), &parameters, &Patch::Merge(patch)))
+            .await
     }
 }

@@ -20,7 +20,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::{Gone, Liveness, ProbeOutcome, probe};
+use super::{ExitedProcess, Liveness, ProbeOutcome, probe};
 use crate::brokers::Process;
 use crate::clock::Clock;
 use crate::identity::Identity;
@@ -29,9 +29,9 @@ use crate::state::Handle;
 /// Timeout for reading one Lease.
 const LEASE_READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for probing a broker.
-const ANSWER: Duration = Duration::from_millis(1500);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Delay before the same broker is probed again.
-const ASK_AGAIN: Duration = Duration::from_millis(250);
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum interval between checks for overdue renewals. A new Lease cannot become overdue sooner.
 const LONGEST_WAIT: Duration = Duration::from_millis(1500);
 /// A Kafka ApiVersions v0 request without a client id.
@@ -39,8 +39,8 @@ const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 0, 0xff, 0xff
 
 /// Probes one cluster's overdue brokers until the cluster is gone. It runs separately from elections, which
 /// block on their writes.
-pub async fn ask_overdue_brokers(handle: Arc<Handle>, identity: Identity, clock: Clock) {
-    let (mut asked, mut questions) = (BTreeSet::new(), FuturesUnordered::new());
+pub async fn probe_overdue_brokers(handle: Arc<Handle>, identity: Identity, clock: Clock) {
+    let (mut asked, mut probes) = (BTreeSet::new(), FuturesUnordered::new());
     let (handle, identity) = (&*handle, &identity);
     while !handle.is_closed() {
         let now = clock.now();
@@ -50,16 +50,16 @@ pub async fn ask_overdue_brokers(handle: Arc<Handle>, identity: Identity, clock:
         };
         for (broker, process) in overdue {
             if asked.insert(broker) {
-                questions.push(async move {
-                    ask_broker(handle, identity, clock, broker, &process).await;
-                    sleep(ASK_AGAIN).await;
+                probes.push(async move {
+                    probe_broker(handle, identity, clock, broker, &process).await;
+                    sleep(PROBE_INTERVAL).await;
                     broker
                 });
             }
         }
         tokio::select! {
             () = sleep(next.map_or(LONGEST_WAIT, |next| next.saturating_sub(now))) => {}
-            Some(broker) = questions.next() => {
+            Some(broker) = probes.next() => {
                 asked.remove(&broker);
             }
         }
@@ -67,8 +67,11 @@ pub async fn ask_overdue_brokers(handle: Arc<Handle>, identity: Identity, clock:
 }
 
 /// Probes one broker and records the result.
-async fn ask_broker(handle: &Handle, identity: &Identity, clock: Clock, broker: i32, process: &Process) {
-    match timeout(ANSWER, hear_from(identity, process)).await.unwrap_or_else(|late| Err(late.into())) {
+async fn probe_broker(handle: &Handle, identity: &Identity, clock: Clock, broker: i32, process: &Process) {
+    match timeout(PROBE_TIMEOUT, check_responds(identity, process))
+        .await
+        .unwrap_or_else(|late| Err(late.into()))
+    {
         Ok(()) => {
             if handle.state().brokers.apply_running(broker, process.epoch, clock.now()) {
                 handle.wake_partitions.notify_one();
@@ -81,13 +84,13 @@ async fn ask_broker(handle: &Handle, identity: &Identity, clock: Clock, broker: 
 /// Checks that a process responds. Connecting is not enough, because the kernel accepts connections for a
 /// frozen process. A TLS handshake works even if the broker does not know this operator's key, which a new
 /// leader cannot publish while writes hang.
-async fn hear_from(identity: &Identity, process: &Process) -> io::Result<()> {
+async fn check_responds(identity: &Identity, process: &Process) -> io::Result<()> {
     let mut stream = TcpStream::connect(process.address().ok_or(io::ErrorKind::AddrNotAvailable)?).await?;
     let Some(endpoint) = process.internal else {
         stream.write_all(&API_VERSIONS).await?;
         return stream.read_i32().await.map(drop);
     };
-    match identity.key_behind(stream).await? == endpoint.key {
+    match identity.peer_key(stream).await? == endpoint.key {
         true => Ok(()),
         false => Err(io::Error::other("a different process responded at the broker's address")),
     }
@@ -102,13 +105,14 @@ impl Liveness {
             let state = self.handle.state();
             (state.brokers.expired(now), state.brokers.is_suspicious(now))
         };
-        let standing: BTreeSet<Gone> = expired.iter().map(|(id, process)| (*id, process.epoch)).collect();
+        let standing: BTreeSet<ExitedProcess> =
+            expired.iter().map(|(id, process)| (*id, process.epoch)).collect();
         self.confirmed.retain(|gone| standing.contains(gone));
         let new = expired
             .into_iter()
             .filter(|(id, process)| is_suspicious || !self.confirmed.contains(&(*id, process.epoch)));
         let all = new.map(|(id, process)| self.confirm_expired_lease(id, process, is_suspicious));
-        let confirmed: Vec<Option<Gone>> = futures::future::join_all(all).await;
+        let confirmed: Vec<Option<ExitedProcess>> = futures::future::join_all(all).await;
         let is_answered = confirmed.iter().all(Option::is_some);
         self.confirmed.extend(confirmed.into_iter().flatten());
         is_answered
@@ -116,7 +120,12 @@ impl Liveness {
 
     /// Reads one Lease, bypassing the cache. If so many Leases expired together that an API server problem is
     /// more likely, also probes the broker.
-    async fn confirm_expired_lease(&self, id: i32, process: Process, is_suspicious: bool) -> Option<Gone> {
+    async fn confirm_expired_lease(
+        &self,
+        id: i32,
+        process: Process,
+        is_suspicious: bool,
+    ) -> Option<ExitedProcess> {
         let (namespace, cluster) = &self.handle.name;
         let api: Api<Lease> = Api::namespaced(self.context.client.clone(), namespace);
         let lease = timeout(LEASE_READ_TIMEOUT, api.get_opt(&names::lease(cluster, id))).await.ok()?.ok()?;
@@ -126,19 +135,19 @@ impl Liveness {
         if is_suspicious && !is_renewed {
             let probed = match process.address() {
                 Some(address) => probe(address).await,
-                None => ProbeOutcome::Silence,
+                None => ProbeOutcome::Unreachable,
             };
             let mut state = self.handle.state();
             match probed {
-                ProbeOutcome::Listens(_) => state.brokers.apply_answer(id, self.clock.now()),
-                ProbeOutcome::Refused | ProbeOutcome::Silence => {
-                    state.brokers.apply_end(id, process.epoch, self.clock.now());
+                ProbeOutcome::Connected(_) => state.brokers.apply_probe_response(id, self.clock.now()),
+                ProbeOutcome::Refused | ProbeOutcome::Unreachable => {
+                    state.brokers.apply_exit(id, process.epoch, self.clock.now());
                 }
             }
         }
         let is_unasked = self.handle.state().brokers.has_expired_unasked(id, self.clock.now());
         if is_unasked {
-            ask_broker(&self.handle, &self.context.identity, self.clock, id, &process).await;
+            probe_broker(&self.handle, &self.context.identity, self.clock, id, &process).await;
         }
         Some((id, process.epoch))
     }

@@ -20,8 +20,8 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::{Liveness, ProbeOutcome, probe};
-use crate::api::{MANAGER, owner, within};
-use crate::brokers::{Missing, Unproven};
+use crate::api::{MANAGER, owner, with_timeout};
+use crate::brokers::{MembershipChanges, UnverifiedBroker};
 use crate::context::Context;
 use crate::error::Error;
 use crate::state::Handle;
@@ -31,54 +31,54 @@ const MEMBERS_WRITE_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Whether a membership update is in progress.
 #[derive(Clone, Default)]
-pub struct Keeping(Arc<AtomicBool>);
+pub struct MembersUpdateInProgress(Arc<AtomicBool>);
 
 impl Liveness {
     /// Starts updating the membership object in the background, unless an update is already running.
-    pub fn keep_members(&self) {
-        let (missing, cluster) = self.missing();
-        let Some(cluster) = cluster.filter(|_| missing != Missing::default()) else { return };
-        if self.context.may_write().is_err() || self.keeping.0.swap(true, Ordering::AcqRel) {
+    pub fn update_members(&self) {
+        let (missing, cluster) = self.membership_changes();
+        let Some(cluster) = cluster.filter(|_| missing != MembershipChanges::default()) else { return };
+        if self.context.may_write().is_err() || self.updating_members.0.swap(true, Ordering::AcqRel) {
             return;
         }
-        let (handle, context, keeping) =
-            (Arc::clone(&self.handle), self.context.clone(), self.keeping.clone());
+        let (handle, context, updating_members) =
+            (Arc::clone(&self.handle), self.context.clone(), self.updating_members.clone());
         tokio::spawn(async move {
-            if let Err(error) = keep(&handle, &context, &cluster, missing).await
-                && !error.is_harmless()
+            if let Err(error) = write_members(&handle, &context, &cluster, missing).await
+                && !error.is_benign()
             {
                 let (namespace, name) = &handle.name;
                 tracing::warn!(namespace, name, %error, "failed to update the cluster membership; retrying");
             }
             sleep(MEMBERS_WRITE_RETRY_DELAY).await;
-            keeping.0.store(false, Ordering::Release);
+            updating_members.0.store(false, Ordering::Release);
             handle.wake_partitions.notify_one();
         });
     }
 
-    fn missing(&self) -> (Missing, Option<Arc<KafkaCluster>>) {
+    fn membership_changes(&self) -> (MembershipChanges, Option<Arc<KafkaCluster>>) {
         let state = self.handle.state();
         let cluster = state.cluster.clone().filter(|cluster| cluster.metadata.deletion_timestamp.is_none());
         let wanted = cluster.as_ref().map(|cluster| cluster.spec.broker_ids()).unwrap_or_default();
-        (state.brokers.missing(self.context.identity.key(), &wanted), cluster)
+        (state.brokers.membership_changes(self.context.identity.key(), &wanted), cluster)
     }
 }
 
-async fn keep(
+async fn write_members(
     handle: &Handle,
     context: &Context,
     cluster: &KafkaCluster,
-    missing: Missing,
+    missing: MembershipChanges,
 ) -> Result<(), Error> {
-    let object = Object { handle, context, name: object_name(&handle.name.1) };
+    let object = MembersObject { handle, context, name: object_name(&handle.name.1) };
     if missing.operator {
         object.write(&Patch::Apply(with_operator(cluster, context)), true).await?;
     }
     let gone =
         missing.departed.into_iter().map(|broker| (annotation_of(Member::Broker(broker)), Value::Null));
-    let proven = futures::future::join_all(missing.unproven.iter().map(|one| prove(context, one))).await;
-    let is_news = |(broker, at): &(i32, Registration)| !handle.state().brokers.is_known(*broker, at);
-    let proven = proven.into_iter().flatten().filter(is_news).map(|(broker, registration)| {
+    let proven = futures::future::join_all(missing.unverified.iter().map(|one| verify(context, one))).await;
+    let is_changed = |(broker, at): &(i32, Registration)| !handle.state().brokers.is_known(*broker, at);
+    let proven = proven.into_iter().flatten().filter(is_changed).map(|(broker, registration)| {
         tracing::info!(
             namespace = handle.name.0,
             name = handle.name.1,
@@ -95,19 +95,19 @@ async fn keep(
 }
 
 /// Connects to a broker's pod and returns its registration, or None if the process cannot be identified yet.
-async fn prove(context: &Context, unproven: &Unproven) -> Option<(i32, Registration)> {
-    let Unproven { broker, epoch, address, port } = *unproven;
+async fn verify(context: &Context, unverified: &UnverifiedBroker) -> Option<(i32, Registration)> {
+    let UnverifiedBroker { broker, epoch, address, port } = *unverified;
     let at = SocketAddr::new(address, port.unwrap_or(names::INTERNAL_PORT));
     let endpoint = match probe(at).await {
-        ProbeOutcome::Listens(stream) => {
-            let key = context.identity.key_behind(stream).await;
+        ProbeOutcome::Connected(stream) => {
+            let key = context.identity.peer_key(stream).await;
             let key =
                 key.inspect_err(|error| tracing::debug!(broker, %error, "cannot verify a broker's key"));
             Some(Endpoint { port: at.port(), key: key.ok()? })
         }
         // Brokers of the first release have no internal port.
         ProbeOutcome::Refused if port.is_none() => None,
-        ProbeOutcome::Refused | ProbeOutcome::Silence => return None,
+        ProbeOutcome::Refused | ProbeOutcome::Unreachable => return None,
     };
     Some((broker, Registration { epoch, address: Some(address), endpoint }))
 }
@@ -128,13 +128,13 @@ fn with_operator(cluster: &KafkaCluster, context: &Context) -> Value {
     json!(KafkaPartitions { metadata, spec })
 }
 
-struct Object<'a> {
+struct MembersObject<'a> {
     handle: &'a Handle,
     context: &'a Context,
     name: String,
 }
 
-impl Object<'_> {
+impl MembersObject<'_> {
     async fn write(&self, patch: &Patch<Value>, applied: bool) -> Result<(), Error> {
         self.context.may_write()?;
         let api: Api<KafkaPartitions> = Api::namespaced(self.context.client.clone(), &self.handle.name.0);
@@ -142,7 +142,7 @@ impl Object<'_> {
             true => PatchParams::apply(MANAGER).force(),
             false => PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() },
         };
-        let written = within(api.patch(&self.name, &parameters, patch)).await?;
+        let written = with_timeout(api.patch(&self.name, &parameters, patch)).await?;
         let mut state = self.handle.state();
         if !state.is_deleted_since(&written.metadata) {
             state.brokers.apply_members(Some(&written));

@@ -15,8 +15,8 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::Liveness;
-use crate::api::{MANAGER, within};
-use crate::brokers::Untold;
+use crate::api::{MANAGER, with_timeout};
+use crate::brokers::MissingOperatorKey;
 use crate::clock::Clock;
 use crate::context::Context;
 use crate::error::Error;
@@ -29,32 +29,37 @@ const KEY_WRITE_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Whether the key is being written to Leases.
 #[derive(Clone, Default)]
-pub struct Telling(Arc<AtomicBool>);
+pub struct KeyWriteInProgress(Arc<AtomicBool>);
 
 impl Liveness {
     /// Starts writing this operator's key to the Leases that lack it, unless that is already in progress.
-    pub fn tell_key(&self) {
+    pub fn publish_operator_key(&self) {
         let key = self.context.identity.key();
-        let is_told = self.handle.state().brokers.untold(key).is_empty();
-        if is_told || self.context.may_write().is_err() || self.telling.0.swap(true, Ordering::AcqRel) {
+        let is_written = self.handle.state().brokers.lacking_operator_key(key).is_empty();
+        if is_written
+            || self.context.may_write().is_err()
+            || self.publishing_key.0.swap(true, Ordering::AcqRel)
+        {
             return;
         }
         let (handle, context, clock) = (Arc::clone(&self.handle), self.context.clone(), self.clock);
-        let telling = self.telling.clone();
+        let publishing_key = self.publishing_key.clone();
         tokio::spawn(async move {
-            let untold = handle.state().brokers.untold(key);
-            let all = untold.into_iter().map(|untold| tell_broker(&handle, &context, clock, untold, key));
-            let mut told = futures::stream::iter(all).buffer_unordered(CONCURRENT_KEY_WRITES);
+            let missing_key = handle.state().brokers.lacking_operator_key(key);
+            let all = missing_key
+                .into_iter()
+                .map(|missing_key| write_key(&handle, &context, clock, missing_key, key));
+            let mut writes = futures::stream::iter(all).buffer_unordered(CONCURRENT_KEY_WRITES);
             let mut are_all = true;
-            while let Some(is_told) = told.next().await {
-                are_all &= is_told;
+            while let Some(is_written) = writes.next().await {
+                are_all &= is_written;
             }
             if !are_all {
                 sleep(KEY_WRITE_RETRY_DELAY).await;
             }
-            telling.0.store(false, Ordering::Release);
+            publishing_key.0.store(false, Ordering::Release);
             // More brokers may have started in the meantime.
-            if !handle.state().brokers.untold(key).is_empty() {
+            if !handle.state().brokers.lacking_operator_key(key).is_empty() {
                 handle.wake_partitions.notify_one();
             }
         });
@@ -62,23 +67,23 @@ impl Liveness {
 }
 
 /// Writes the key to one broker's Lease. Returns false if the write must be retried.
-async fn tell_broker(
+async fn write_key(
     handle: &Handle,
     context: &Context,
     clock: Clock,
-    untold: Untold,
+    missing_key: MissingOperatorKey,
     key: PublicKey,
 ) -> bool {
     let (namespace, cluster) = &handle.name;
-    match annotate(handle, context, untold, key).await {
+    match annotate(handle, context, missing_key, key).await {
         Ok(lease) => {
-            handle.state().brokers.take_lease_answer(cluster, &lease, clock.now());
+            handle.state().brokers.apply_lease_response(cluster, &lease, clock.now());
             true
         }
         Err(error) => {
             // Otherwise the Lease is gone or leadership was lost, which the watches will report.
-            if !error.is_harmless() {
-                let broker = untold.broker;
+            if !error.is_benign() {
+                let broker = missing_key.broker;
                 tracing::warn!(namespace, cluster, broker, %error, "failed to write the operator's key to a broker's Lease; retrying");
             }
             false
@@ -89,7 +94,7 @@ async fn tell_broker(
 async fn annotate(
     handle: &Handle,
     context: &Context,
-    Untold { broker, epoch }: Untold,
+    MissingOperatorKey { broker, epoch }: MissingOperatorKey,
     key: PublicKey,
 ) -> Result<Lease, Error> {
     context.may_write()?;
@@ -102,5 +107,5 @@ async fn annotate(
         "annotations": { names::OPERATOR_KEY: operator_annotation(key, epoch) },
     }});
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-    within(api.patch(&names::lease(cluster, broker), &parameters, &Patch::Merge(patch))).await
+    with_timeout(api.patch(&names::lease(cluster, broker), &parameters, &Patch::Merge(patch))).await
 }

@@ -11,8 +11,8 @@ use milena_crds::names;
 use serde_json::json;
 
 use super::Liveness;
-use crate::api::{MANAGER, within};
-use crate::brokers::Mislabelled;
+use crate::api::{MANAGER, with_timeout};
+use crate::brokers::MislabeledPod;
 use crate::error::Error;
 
 impl Liveness {
@@ -21,10 +21,10 @@ impl Liveness {
         if self.context.may_write().is_err() {
             return;
         }
-        let mislabelled = self.handle.state().brokers.mislabelled();
-        for (broker, pod) in mislabelled {
+        let mislabeled = self.handle.state().brokers.mislabeled_pods();
+        for (broker, pod) in mislabeled {
             match self.label_pod(&pod).await {
-                Err(error) if !error.is_harmless() => {
+                Err(error) if !error.is_benign() => {
                     tracing::warn!(broker, %error, "failed to update the Service selector label of a broker's pod; retrying");
                 }
                 _ => self.handle.state().brokers.apply_label(broker, &pod),
@@ -32,13 +32,13 @@ impl Liveness {
         }
     }
 
-    async fn label_pod(&self, pod: &Mislabelled) -> Result<(), Error> {
+    async fn label_pod(&self, pod: &MislabeledPod) -> Result<(), Error> {
         let api: Api<Pod> = Api::namespaced(self.context.client.clone(), &self.handle.name.0);
-        let value = pod.stays.then(|| true.to_string());
+        let value = pod.is_running.then(|| true.to_string());
         // Include the UID, so that a replacement pod is not patched.
         let patch = json!({ "metadata": { "uid": pod.uid, "labels": { names::REACHABLE: value } } });
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-        within(api.patch_metadata(&pod.name, &parameters, &Patch::Merge(patch))).await?;
+        with_timeout(api.patch_metadata(&pod.name, &parameters, &Patch::Merge(patch))).await?;
         Ok(())
     }
 }

@@ -10,8 +10,8 @@ use milena_crds::names;
 use serde_json::json;
 
 use super::Liveness;
-use crate::api::{MANAGER, ZONE_LABEL, within};
-use crate::brokers::Unzoned;
+use crate::api::{MANAGER, ZONE_LABEL, with_timeout};
+use crate::brokers::ZoneUpdate;
 use crate::error::Error;
 
 impl Liveness {
@@ -28,14 +28,14 @@ impl Liveness {
         if self.context.may_write().is_err() {
             return;
         }
-        let unzoned = self.handle.state().brokers.unzoned();
-        for Unzoned { broker, zone } in unzoned {
+        let zone_updates = self.handle.state().brokers.zone_updates();
+        for ZoneUpdate { broker, zone } in zone_updates {
             match self.write_zone(broker, &zone).await {
                 Ok(lease) => {
                     let (now, cluster) = (self.clock.now(), &self.handle.name.1);
-                    self.handle.state().brokers.take_lease_answer(cluster, &lease, now);
+                    self.handle.state().brokers.apply_lease_response(cluster, &lease, now);
                 }
-                Err(error) if error.is_harmless() => {}
+                Err(error) if error.is_benign() => {}
                 Err(error) => {
                     tracing::warn!(broker, zone, %error, "failed to write a broker's zone to its Lease; retrying");
                 }
@@ -45,7 +45,7 @@ impl Liveness {
 
     async fn read_zone(&self, node: &str) -> Result<Option<String>, Error> {
         let api: Api<Node> = Api::all(self.context.client.clone());
-        match within(api.get_metadata(node)).await {
+        match with_timeout(api.get_metadata(node)).await {
             Ok(node) => Ok(node.labels().get(ZONE_LABEL).filter(|zone| !zone.is_empty()).cloned()),
             // The node is already gone, and so is the pod.
             Err(Error::NotFound) => Ok(None),
@@ -66,6 +66,6 @@ impl Liveness {
         let api: Api<Lease> = Api::namespaced(self.context.client.clone(), namespace);
         let patch = json!({ "metadata": { "labels": { names::RENEWAL: null }, "annotations": { names::ZONE: zone } } });
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-        within(api.patch(&names::lease(cluster, broker), &parameters, &Patch::Merge(patch))).await
+        with_timeout(api.patch(&names::lease(cluster, broker), &parameters, &Patch::Merge(patch))).await
     }
 }

@@ -13,9 +13,9 @@ use crate::error::Error;
 use crate::secrets::Secrets;
 
 /// Polling interval for the Secrets.
-const ROTATION_LOOK: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Polling interval while a Secret is invalid, because someone is probably fixing it.
-const REPAIR_LOOK: Duration = Duration::from_secs(1);
+const INVALID_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The cached Secrets.
 #[derive(Default)]
@@ -29,18 +29,18 @@ pub struct Sources {
 
 impl Sources {
     /// Returns the mirrors with their resolved client configs. Cached Secrets are only read again while
-    /// `is_calm`, that is, outside a cutover or failback.
+    /// `is_stable`, that is, outside a cutover or failback.
     pub async fn resolve(
         &mut self,
         context: &Context,
         namespace: &str,
         objects: &[Arc<KafkaMirror>],
-        is_calm: bool,
+        is_stable: bool,
     ) -> Result<Vec<WantedMirror>, Error> {
         let named: BTreeSet<String> =
             objects.iter().flat_map(|one| &one.spec.source.secrets).cloned().collect();
-        let interval = if self.has_errors { REPAIR_LOOK } else { ROTATION_LOOK };
-        if named != self.asked || is_calm && self.read.is_none_or(|read| read.elapsed() >= interval) {
+        let interval = if self.has_errors { INVALID_POLL_INTERVAL } else { POLL_INTERVAL };
+        if named != self.asked || is_stable && self.read.is_none_or(|read| read.elapsed() >= interval) {
             let mut secrets = BTreeMap::new();
             for name in named.iter().filter(|name| is_name_of_secret(name)) {
                 if let Some(secret) = Secrets::new(context, namespace).get(name).await? {

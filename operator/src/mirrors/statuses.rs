@@ -11,7 +11,7 @@ use milena_controller::mirrors::{MirrorNote, is_status_due, new_troubles};
 use milena_crds::{KafkaMirror, KafkaMirrorStatus};
 use serde_json::json;
 
-use crate::api::{MANAGER, status_patch, within};
+use crate::api::{MANAGER, status_patch, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
 use crate::hash::fnv1a;
@@ -45,7 +45,7 @@ impl Statuses {
                 state.apply_mirror(written);
             }
             drop(state);
-            tell(context, handle, new_troubles(&name, old, status));
+            publish_events(context, handle, new_troubles(&name, old, status));
             self.0.insert(name, Instant::now());
         }
         Ok(())
@@ -66,14 +66,14 @@ async fn write(
         fields.insert("metadata".to_owned(), json!({ "uid": object.uid() }));
     }
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-    within(api.patch_status(&object.name_any(), &parameters, &Patch::Merge(patch)))
+    with_timeout(api.patch_status(&object.name_any(), &parameters, &Patch::Merge(patch)))
         .await
         .map(crate::watch::trim)
 }
 
 /// Logs notes and publishes them as Events in the background. Events of a deleted mirror are attached to its
 /// cluster.
-pub fn tell(context: &Context, handle: &Handle, notes: Vec<MirrorNote>) {
+pub fn publish_events(context: &Context, handle: &Handle, notes: Vec<MirrorNote>) {
     for MirrorNote { mirror, warning, reason, message } in notes {
         let (namespace, name) = &handle.name;
         tracing::info!(namespace, name, mirror, reason, "{message}");
@@ -87,6 +87,6 @@ pub fn tell(context: &Context, handle: &Handle, notes: Vec<MirrorNote>) {
             (context.clone(), if warning { EventType::Warning } else { EventType::Normal });
         // Events with the same reason and action are merged into a series that keeps the first message.
         let action = format!("Mirror-{:016x}", fnv1a(message.as_bytes()));
-        tokio::spawn(async move { context.tell(&about, type_, &reason, &action, message).await });
+        tokio::spawn(async move { context.publish_event(&about, type_, &reason, &action, message).await });
     }
 }

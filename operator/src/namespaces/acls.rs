@@ -14,7 +14,7 @@ const MAX_BYTES: usize = 400_000;
 
 /// Restricts a user's ACLs to the namespace's own resources. `topics` has the Kafka names of its topics.
 /// Returns a message that says what was dropped and how to allow it.
-pub fn narrow(
+pub fn restrict(
     spec: &mut KafkaUserSpec,
     cluster: &KafkaClusterSpec,
     namespace: &str,

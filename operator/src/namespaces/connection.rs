@@ -4,14 +4,14 @@ use milena_crds::listeners::{AuthenticationType, Listener, ListenerType};
 use milena_crds::user::UserAuthenticationType;
 use milena_crds::{KafkaCluster, KafkaUser};
 
-use super::plan::Refusal;
+use super::plan::Rejection;
 
 /// Secret keys and their values.
 pub type Settings = Vec<(&'static str, String)>;
 
 /// Returns the settings for the best listener for a user, or only the user name if no listener supports its
 /// authentication type.
-pub fn settings(cluster: &KafkaCluster, user: &KafkaUser) -> Result<Settings, Refusal> {
+pub fn settings(cluster: &KafkaCluster, user: &KafkaUser) -> Result<Settings, Rejection> {
     let mut settings = vec![("username", user.user_name())];
     let listener = match &cluster.spec.listeners {
         None => None,
@@ -23,9 +23,9 @@ pub fn settings(cluster: &KafkaCluster, user: &KafkaUser) -> Result<Settings, Re
     let mut told = cluster.status.iter().flat_map(|status| &status.listeners);
     let Some(told) = told.find(|told| listener.is_none_or(|listener| listener.name == told.name)) else {
         let message = "the KafkaCluster has no bootstrap address yet: see its conditions";
-        return Err(Refusal::new("AddressUnknown", message.to_owned()));
+        return Err(Rejection::new("AddressUnknown", message.to_owned()));
     };
-    let mechanism = match listener.and_then(login) {
+    let mechanism = match listener.and_then(authentication) {
         Some(AuthenticationType::ScramSha512) => Some("SCRAM-SHA-512"),
         Some(AuthenticationType::ScramSha256) => Some("SCRAM-SHA-256"),
         Some(AuthenticationType::Plain) => Some("PLAIN"),
@@ -44,7 +44,7 @@ pub fn settings(cluster: &KafkaCluster, user: &KafkaUser) -> Result<Settings, Re
     Ok(settings)
 }
 
-fn login(listener: &Listener) -> Option<AuthenticationType> {
+fn authentication(listener: &Listener) -> Option<AuthenticationType> {
     listener.authentication.as_ref().map(|how| how.kind)
 }
 
@@ -60,7 +60,7 @@ fn choose<'a>(listeners: &'a [Listener], user: &KafkaUser) -> Option<&'a Listene
         None => &[OAuth],
     };
     let ranked = listeners.iter().filter_map(|listener| {
-        let way = match login(listener) {
+        let way = match authentication(listener) {
             Some(kind) => Some(ways.iter().position(|way| *way == kind)?),
             None => None,
         };

@@ -11,8 +11,8 @@ use kube::runtime::watcher::Config;
 use kube::{Api, ResourceExt as _};
 use tokio::sync::watch::{Receiver, Sender};
 
-use super::policy::{Labelled, Namespaces};
-use crate::api::within;
+use super::policy::{NamespaceMetadata, Namespaces};
+use crate::api::with_timeout;
 use crate::context::Context;
 use crate::error::Error;
 use crate::watch::{Change, Watch, deliver};
@@ -49,12 +49,13 @@ impl LabelWatch {
 
 async fn watch(context: Context, known: Sender<Option<Arc<Namespaces>>>) {
     let api: Api<Namespace> = Api::all(context.client.clone());
-    while let Err(error) = within(api.list_metadata(&ListParams::default().limit(1))).await {
+    while let Err(error) = with_timeout(api.list_metadata(&ListParams::default().limit(1))).await {
         let mut delay = super::RETRY_DELAY;
         if matches!(error, Error::Refused(_)) {
             if known.borrow().is_none() {
                 tracing::warn!(%error, "no permission to list namespaces; spec.namespaces of KafkaClusters cannot be evaluated");
-                known.send_replace(Some(Arc::new(Namespaces { are_hidden: true, ..Namespaces::default() })));
+                known
+                    .send_replace(Some(Arc::new(Namespaces { is_forbidden: true, ..Namespaces::default() })));
             }
             delay = REFUSED_DELAY;
         }
@@ -65,14 +66,15 @@ async fn watch(context: Context, known: Sender<Option<Arc<Namespaces>>>) {
         config: Config::default(),
         resource: "namespaces".to_owned(),
         cluster_of: |_| Some(String::new()),
-        may_be_refused: true,
+        is_optional: true,
         definition: None,
     };
     let (mut namespaces, mut is_listed) = (Namespaces::default(), false);
     deliver(watch, context.metrics.clone(), move |change| {
-        let is_news = match change {
+        let is_changed = match change {
             Change::Applied(one) | Change::Found(one) => {
-                let new = Labelled { uid: one.uid().unwrap_or_default(), labels: one.labels().clone() };
+                let new =
+                    NamespaceMetadata { uid: one.uid().unwrap_or_default(), labels: one.labels().clone() };
                 let new = Arc::new(new);
                 namespaces.all.insert(one.name_any(), Arc::clone(&new)) != Some(new)
             }
@@ -81,7 +83,7 @@ async fn watch(context: Context, known: Sender<Option<Arc<Namespaces>>>) {
             Change::Listed => !std::mem::replace(&mut is_listed, true),
             Change::Broken => false,
         };
-        if is_news && is_listed {
+        if is_changed && is_listed {
             known.send_replace(Some(Arc::new(namespaces.clone())));
         }
     })

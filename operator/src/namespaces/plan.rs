@@ -11,9 +11,9 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::policy::{Namespaces, Permit, Policy};
-use super::secret::Order;
-use crate::delegates::registry::Shelf;
-use crate::delegates::{Delegate, Kind, Record, delegate_name};
+use super::secret::SecretRequest;
+use crate::delegates::registry::KindCache;
+use crate::delegates::{Delegate, DelegateRecord, Kind, delegate_name};
 use crate::watch::{ObjectName, name_of};
 
 /// Condition type that every object has.
@@ -25,14 +25,14 @@ pub const NAME_TAKEN: &str = "NameTaken";
 
 /// Why an original is rejected, fully or in part.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct Rejection {
     /// Condition reason.
     pub reason: &'static str,
     /// The cause and how to fix it.
     pub message: String,
 }
 
-impl Refusal {
+impl Rejection {
     /// Creates a rejection.
     pub fn new(reason: &'static str, message: String) -> Self {
         Self { reason, message }
@@ -40,7 +40,7 @@ impl Refusal {
 }
 
 /// The inputs that all decisions of one reconcile share.
-pub struct Scene<'a> {
+pub struct PlanInputs<'a> {
     /// The cluster's namespace policy.
     pub policy: &'a Policy,
     /// The namespaces.
@@ -55,7 +55,7 @@ pub struct Scene<'a> {
 #[derive(Debug)]
 pub enum Write {
     /// Creates a delegate, and binds it to its original with this record.
-    Create(Value, Box<Record>),
+    Create(Value, Box<DelegateRecord>),
     /// Applies a merge patch to the named delegate.
     PatchDelegate(String, Value),
     /// Deletes the named delegate if it has this UID and resourceVersion.
@@ -65,11 +65,11 @@ pub enum Write {
     /// Applies a merge patch to the original.
     PatchOriginal(Value),
     /// Removes an annotation with this value from the original.
-    TakeOut(&'static str, String),
+    RemoveAnnotation(&'static str, String),
     /// Applies a merge patch to the original's status.
     Status(Value),
     /// Writes a user's Secret to its namespace.
-    GiveSecret(Box<Order>),
+    UserSecret(Box<SecretRequest>),
 }
 
 /// Writes that run in order until one fails.
@@ -86,12 +86,15 @@ pub type Pair<'a, K> = (&'a Arc<K>, Option<&'a Arc<Delegate<K>>>);
 
 /// Pairs each original with its delegate, and also returns the delegates without an original. Originals are
 /// sorted by their priority for a free name: previous holders first, then by age.
-pub fn pair<K: Kind>(shelf: &Shelf<K>, had_it: fn(&K) -> bool) -> (Vec<Pair<'_, K>>, Vec<&Arc<Delegate<K>>>) {
-    let mut delegates: Vec<_> = shelf.delegates.values().collect();
+pub fn pair<K: Kind>(
+    cache: &KindCache<K>,
+    had_it: fn(&K) -> bool,
+) -> (Vec<Pair<'_, K>>, Vec<&Arc<Delegate<K>>>) {
+    let mut delegates: Vec<_> = cache.delegates.values().collect();
     delegates.sort_by_key(|delegate| (!had_it(&delegate.object), delegate.object.creation_timestamp()));
     let (mut paired, mut single) = (HashMap::new(), Vec::new());
     for delegate in delegates {
-        let original = shelf.originals.get(&delegate.of);
+        let original = cache.originals.get(&delegate.of);
         let fits = original.is_some_and(|original| original.kafka_name() == delegate.object.kafka_name());
         if fits && !paired.contains_key(&delegate.of) {
             paired.insert(&delegate.of, delegate);
@@ -100,12 +103,12 @@ pub fn pair<K: Kind>(shelf: &Shelf<K>, had_it: fn(&K) -> bool) -> (Vec<Pair<'_, 
         }
     }
     let mut pairs: Vec<Pair<'_, K>> =
-        shelf.originals.iter().map(|(name, original)| (original, paired.get(name).copied())).collect();
+        cache.originals.iter().map(|(name, original)| (original, paired.get(name).copied())).collect();
     pairs.sort_by_key(|(original, _)| (!had_it(original), original.creation_timestamp()));
     (pairs, single)
 }
 
-impl Scene<'_> {
+impl PlanInputs<'_> {
     /// Returns whether the cluster accepts a namespace.
     pub fn permit(&self, namespace: &str) -> Permit {
         self.policy.permit(namespace, self.namespaces)
@@ -121,7 +124,7 @@ impl Scene<'_> {
         &self,
         original: &K,
         spec: &impl Serialize,
-        record: Record,
+        record: DelegateRecord,
         more: Vec<(&str, String)>,
     ) -> Write {
         let of = name_of(original);
@@ -170,7 +173,7 @@ pub fn adopt(delegate: String, (namespace, name): &ObjectName) -> Write {
 /// since it was read. `spec` is a merge patch. Returns None if nothing would change.
 pub fn change<K: Kind>(
     delegate: &Delegate<K>,
-    record: &Record,
+    record: &DelegateRecord,
     spec: Option<Value>,
     more: Vec<(&str, String)>,
 ) -> Option<Write> {

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use kube::core::{Selector, SelectorExt as _};
 use milena_crds::KafkaCluster;
 
-use super::plan::Refusal;
+use super::plan::Rejection;
 use crate::api::Scope;
 use crate::watch::ObjectName;
 
 /// The metadata of a namespace.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Labelled {
+pub struct NamespaceMetadata {
     /// UID of the namespace.
     pub uid: String,
     /// Labels of the namespace.
@@ -23,9 +23,9 @@ pub struct Labelled {
 #[derive(Clone, Debug, Default)]
 pub struct Namespaces {
     /// Namespaces by name.
-    pub all: HashMap<String, Arc<Labelled>>,
+    pub all: HashMap<String, Arc<NamespaceMetadata>>,
     /// Whether the operator lacks permission to read namespaces.
-    pub are_hidden: bool,
+    pub is_forbidden: bool,
 }
 
 /// Whether a cluster accepts a namespace.
@@ -34,13 +34,13 @@ pub enum Permit {
     /// The namespace is allowed.
     Allowed,
     /// The namespace is not allowed. Its users lose access, and its topics stay unchanged.
-    Denied(Refusal),
+    Denied(Rejection),
     /// The cluster does not exist.
-    NoCluster(Refusal),
+    NoCluster(Rejection),
     /// The namespace does not exist, or the watch has not delivered it yet.
     NoNamespace,
     /// The result cannot be determined, so everything stays unchanged.
-    Unknown(Refusal),
+    Unknown(Rejection),
 }
 
 /// The namespaces that one cluster allows.
@@ -83,21 +83,21 @@ impl Policy {
                     "the operator does not watch the namespace {namespace}: add it to watchNamespaces in \
                      the operator's chart"
                 );
-                Refusal::new("NamespaceNotWatched", message)
+                Rejection::new("NamespaceNotWatched", message)
             })
         };
-        if let Some(refusal) = unwatched(&self.name.0) {
-            return Permit::Unknown(refusal);
+        if let Some(rejection) = unwatched(&self.name.0) {
+            return Permit::Unknown(rejection);
         }
-        if let Some(refusal) = unwatched(namespace) {
-            return Permit::Denied(refusal);
+        if let Some(rejection) = unwatched(namespace) {
+            return Permit::Denied(rejection);
         }
         if self.cluster.is_none() {
             let message = format!(
                 "there is no KafkaCluster {}: create it, or set spec.cluster to another NAMESPACE/NAME",
                 self.reference()
             );
-            return Permit::NoCluster(Refusal::new("ClusterNotFound", message));
+            return Permit::NoCluster(Rejection::new("ClusterNotFound", message));
         }
         if namespace == self.name.0 {
             return Permit::Allowed;
@@ -107,7 +107,7 @@ impl Policy {
                 "the KafkaCluster {} does not allow the namespace {namespace}: {why}",
                 self.reference()
             );
-            Permit::Denied(Refusal::new("NamespaceNotAllowed", message))
+            Permit::Denied(Rejection::new("NamespaceNotAllowed", message))
         };
         match (&self.selector, namespaces.all.get(namespace)) {
             (None, _) => denied("set a spec.namespaces.selector that matches this namespace".to_owned()),
@@ -116,12 +116,12 @@ impl Policy {
                     "spec.namespaces.selector of the KafkaCluster {} is invalid: {error}",
                     self.reference()
                 );
-                Permit::Unknown(Refusal::new("InvalidSelector", message))
+                Permit::Unknown(Rejection::new("InvalidSelector", message))
             }
-            _ if namespaces.are_hidden => {
+            _ if namespaces.is_forbidden => {
                 let message = "the operator has no permission to read namespace labels: reinstall its RBAC roles with \
                      the matching chart version, or allow it to get, list and watch namespaces";
-                Permit::Unknown(Refusal::new("NoRightToNamespaces", message.to_owned()))
+                Permit::Unknown(Rejection::new("NoRightToNamespaces", message.to_owned()))
             }
             (Some(Ok(_)), None) => Permit::NoNamespace,
             (Some(Ok(selector)), Some(found)) if selector.matches(&found.labels) => Permit::Allowed,

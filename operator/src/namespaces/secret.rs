@@ -22,11 +22,11 @@ use serde_json::json;
 use tokio::task::AbortHandle;
 
 use super::connection::Settings;
-use super::plan::Refusal;
-use super::write::Shell;
-use crate::api::{MANAGER, within};
+use super::plan::Rejection;
+use super::write::Executor;
+use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
-use crate::delegates::registry::{Books, lock};
+use crate::delegates::registry::{DelegateCache, lock};
 use crate::error::Error;
 use crate::ownership::Owner;
 use crate::secrets::{rbac, text};
@@ -40,13 +40,13 @@ const JAAS: &str = "sasl.jaas.config";
 /// Length of a generated password, which gives 190 random bits.
 const PASSWORD_LENGTH: usize = 32;
 /// Delay before retrying a Secret that could not be written.
-const SOON: Duration = Duration::from_secs(15);
+const RETRY_DELAY: Duration = Duration::from_secs(15);
 /// Polling interval for user-provided passwords, whose Secrets are not watched.
-const LATER: Duration = Duration::from_secs(300);
+const PASSWORD_POLL_INTERVAL: Duration = Duration::from_secs(300);
 
 /// A request to write a user's Secret.
 #[derive(Debug)]
-pub struct Order {
+pub struct SecretRequest {
     /// The user.
     pub original: Arc<KafkaUser>,
     /// The name of the delegate's Secret, if it has one.
@@ -54,23 +54,23 @@ pub struct Order {
     /// The connection settings.
     pub settings: Settings,
     /// A hash of all inputs of the Secret.
-    pub stamp: u64,
+    pub input_hash: u64,
 }
 
 /// The result of writing a user's Secret.
 #[derive(Clone, Debug)]
-pub struct Given {
+pub struct SecretResult {
     /// The hash of the inputs.
-    pub stamp: u64,
+    pub input_hash: u64,
     /// Success, or the reason why there is no Secret.
-    pub outcome: Result<(), Refusal>,
+    pub outcome: Result<(), Rejection>,
 }
 
 /// A cached result, valid until the Secret changes or a refresh is due.
 #[derive(Default)]
 struct Entry {
     /// None while the write is in progress, and after it failed.
-    given: Option<Given>,
+    given: Option<SecretResult>,
     /// The Secret's resourceVersion.
     version: Option<String>,
     again: Option<Instant>,
@@ -79,8 +79,8 @@ struct Entry {
 type Entries = Arc<Mutex<HashMap<ObjectName, Entry>>>;
 
 /// The Secrets written for one cluster's users, with a watch in each of their namespaces.
-pub struct Handouts {
-    books: Arc<Books>,
+pub struct UserSecrets {
+    delegate_cache: Arc<DelegateCache>,
     entries: Entries,
     watches: HashMap<String, AbortOnDrop>,
 }
@@ -93,14 +93,14 @@ impl Drop for AbortOnDrop {
     }
 }
 
-impl Handouts {
+impl UserSecrets {
     /// Creates an empty set.
-    pub fn new(books: Arc<Books>) -> Self {
-        Self { books, entries: Entries::default(), watches: HashMap::new() }
+    pub fn new(delegate_cache: Arc<DelegateCache>) -> Self {
+        Self { delegate_cache, entries: Entries::default(), watches: HashMap::new() }
     }
 
     /// Returns the cached results.
-    pub fn given(&self) -> HashMap<ObjectName, Given> {
+    pub fn given(&self) -> HashMap<ObjectName, SecretResult> {
         lock(&self.entries)
             .iter()
             .filter_map(|(name, entry)| Some((name.clone(), entry.given.clone()?)))
@@ -121,31 +121,36 @@ impl Handouts {
         entries.retain(|name, entry| wanted.contains(name) && !entry.is_due());
         for ((namespace, _), _) in entries.iter().filter(|(_, entry)| entry.version.is_some()) {
             self.watches.entry(namespace.clone()).or_insert_with(|| {
-                let (books, entries) = (Arc::clone(&self.books), Arc::clone(&self.entries));
+                let (delegate_cache, entries) = (Arc::clone(&self.delegate_cache), Arc::clone(&self.entries));
                 AbortOnDrop(
-                    tokio::spawn(watch(context.clone(), namespace.clone(), books, entries)).abort_handle(),
+                    tokio::spawn(watch(context.clone(), namespace.clone(), delegate_cache, entries))
+                        .abort_handle(),
                 )
             });
         }
     }
 
     /// Writes a user's Secret and caches the result.
-    pub async fn give(&self, shell: &Shell<'_>, order: &Order) -> Result<(), Error> {
+    pub async fn write_secret(&self, executor: &Executor<'_>, order: &SecretRequest) -> Result<(), Error> {
         let name = name_of(&*order.original);
         // If the Secret changes in the meantime, the watch removes this entry and the write is repeated.
         lock(&self.entries).insert(name.clone(), Entry::default());
-        let made = match make(shell, order).await {
-            Err(Error::Refused(why)) => Err(Refusal::new("SecretNotMade", why)),
+        let made = match sync_secret(executor, order).await {
+            Err(Error::Refused(why)) => Err(Rejection::new("SecretNotMade", why)),
             other => other?,
         };
-        let wait = if made.is_err() { Some(SOON) } else { brought(&order.original).map(|_| LATER) };
+        let wait = if made.is_err() {
+            Some(RETRY_DELAY)
+        } else {
+            password_reference(&order.original).map(|_| PASSWORD_POLL_INTERVAL)
+        };
         let entry = Entry {
             version: made.clone().ok(),
-            given: Some(Given { stamp: order.stamp, outcome: made.map(drop) }),
+            given: Some(SecretResult { input_hash: order.input_hash, outcome: made.map(drop) }),
             again: wait.map(|wait| Instant::now() + wait),
         };
-        lock(&self.entries).entry(name).and_modify(|under_way| *under_way = entry);
-        self.books.wake.notify_one();
+        lock(&self.entries).entry(name).and_modify(|in_flight| *in_flight = entry);
+        self.delegate_cache.wake.notify_one();
         Ok(())
     }
 }
@@ -157,14 +162,14 @@ impl Entry {
 }
 
 /// Drops the cached result of each Secret that is changed or deleted.
-async fn watch(context: Context, namespace: String, books: Arc<Books>, entries: Entries) {
+async fn watch(context: Context, namespace: String, delegate_cache: Arc<DelegateCache>, entries: Entries) {
     let made = format!("{}={MANAGER},{}={COMPONENT}", names::MANAGED_BY, names::COMPONENT);
     let watch: Watch<PartialObjectMeta<Secret>> = Watch {
         api: Api::namespaced(context.client.clone(), &namespace),
         config: Config::default().labels(&made),
         resource: "secrets".to_owned(),
         cluster_of: |_| Some(String::new()),
-        may_be_refused: true,
+        is_optional: true,
         definition: None,
     };
     let mut listed = HashSet::new();
@@ -190,26 +195,29 @@ async fn watch(context: Context, namespace: String, books: Arc<Books>, entries: 
             Change::Broken => {}
         }
         if entries.len() != count {
-            books.wake.notify_one();
+            delegate_cache.wake.notify_one();
         }
     })
     .await;
 }
 
 /// Returns the reference to a user-provided password.
-fn brought(user: &KafkaUser) -> Option<&SecretKey> {
+fn password_reference(user: &KafkaUser) -> Option<&SecretKey> {
     Some(&user.spec.authentication.as_ref()?.password.as_ref()?.value_from.secret_key_ref)
 }
 
 /// Creates or updates the Secret. Returns its resourceVersion.
-async fn make(shell: &Shell<'_>, order: &Order) -> Result<Result<String, Refusal>, Error> {
-    let (user, client) = (&*order.original, &shell.context.client);
+async fn sync_secret(
+    executor: &Executor<'_>,
+    order: &SecretRequest,
+) -> Result<Result<String, Rejection>, Error> {
+    let (user, client) = (&*order.original, &executor.context.client);
     let (namespace, name) = name_of(user);
     let api: Api<Secret> = Api::namespaced(client.clone(), &namespace);
-    let found = match within(api.get_opt(&name)).await {
+    let found = match with_timeout(api.get_opt(&name)).await {
         Err(Error::Refused(_)) => {
-            obtain_right(shell, &namespace).await?;
-            within(api.get_opt(&name)).await?
+            obtain_secret_access(executor, &namespace).await?;
+            with_timeout(api.get_opt(&name)).await?
         }
         found => found?,
     };
@@ -225,9 +233,9 @@ async fn make(shell: &Shell<'_>, order: &Order) -> Result<Result<String, Refusal
         return Err(Error::Refused(why));
     }
 
-    let sources: Api<Secret> = Api::namespaced(client.clone(), &shell.books.cluster.0);
+    let sources: Api<Secret> = Api::namespaced(client.clone(), &executor.delegate_cache.cluster.0);
     let source = match &order.source {
-        Some(source) => within(sources.get(source)).await?,
+        Some(source) => with_timeout(sources.get(source)).await?,
         None => Secret::default(),
     };
     let bytes = |(key, text): (&str, String)| (key.to_owned(), ByteString(text.into_bytes()));
@@ -236,30 +244,30 @@ async fn make(shell: &Shell<'_>, order: &Order) -> Result<Result<String, Refusal
     let mut login = BTreeMap::new();
     let kind = user.spec.authentication.as_ref().map(|how| how.kind);
     if matches!(kind, Some(UserAuthenticationType::ScramSha256 | UserAuthenticationType::ScramSha512)) {
-        let password = match choose_password(shell.context, &api, user, found.as_ref(), &source).await? {
+        let password = match choose_password(executor.context, &api, user, found.as_ref(), &source).await? {
             Ok(password) => password,
-            Err(refusal) => return Ok(Err(refusal)),
+            Err(rejection) => return Ok(Err(rejection)),
         };
         login.extend([(JAAS, jaas_config(&user.user_name(), &password)), (PASSWORD, password)].map(bytes));
         data.extend(login.clone());
     }
 
-    let version = put(shell.context, &api, user, found, data).await?;
+    let version = put(executor.context, &api, user, found, data).await?;
     let has = |(key, value): (&String, &ByteString)| {
         source.data.as_ref().and_then(|all| all.get(key)) == Some(value)
     };
     if !login.iter().all(has) {
-        shell.context.may_write()?;
+        executor.context.may_write()?;
         let patch = json!({ "metadata": { "resourceVersion": source.resource_version() }, "data": login });
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-        within(sources.patch(&source.name_any(), &parameters, &Patch::Merge(patch))).await?;
+        with_timeout(sources.patch(&source.name_any(), &parameters, &Patch::Merge(patch))).await?;
     }
     Ok(Ok(version))
 }
 
 /// Grants the operator access to Secrets. The namespace owns the RoleBinding, because users come and go.
-async fn obtain_right(shell: &Shell<'_>, namespace: &str) -> Result<(), Error> {
-    let Some(found) = shell.scene.namespaces.all.get(namespace) else { return Ok(()) };
+async fn obtain_secret_access(executor: &Executor<'_>, namespace: &str) -> Result<(), Error> {
+    let Some(found) = executor.inputs.namespaces.all.get(namespace) else { return Ok(()) };
     let reference = OwnerReference {
         api_version: "v1".to_owned(),
         kind: "Namespace".to_owned(),
@@ -268,7 +276,7 @@ async fn obtain_right(shell: &Shell<'_>, namespace: &str) -> Result<(), Error> {
         ..OwnerReference::default()
     };
     let owner = Owner { namespace: namespace.to_owned(), cluster: "kafkausers".to_owned(), reference };
-    rbac::obtain(shell.context, &owner).await
+    rbac::obtain(executor.context, &owner).await
 }
 
 /// Returns the user's password. `api` is for the original's namespace, so Secrets of other namespaces cannot
@@ -279,30 +287,30 @@ async fn choose_password(
     user: &KafkaUser,
     found: Option<&Secret>,
     source: &Secret,
-) -> Result<Result<String, Refusal>, Error> {
+) -> Result<Result<String, Rejection>, Error> {
     // Editors append a newline.
     let read = |secret: &Secret, key: &str| {
         let text = text(secret, key)?;
         Some(text.trim_end_matches(['\r', '\n']).to_owned()).filter(|password| !password.is_empty())
     };
     let (namespace, own) = name_of(user);
-    if let Some(SecretKey { name, key }) = brought(user) {
+    if let Some(SecretKey { name, key }) = password_reference(user) {
         // Validate the name, because it becomes part of an API path.
         let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte))
             && name.starts_with(|first: char| first.is_ascii_alphanumeric());
-        let secret = if is_name { within(api.get_opt(name)).await? } else { None };
+        let secret = if is_name { with_timeout(api.get_opt(name)).await? } else { None };
         return Ok(secret.and_then(|secret| read(&secret, key)).ok_or_else(|| {
             let message = format!(
                 "the namespace {namespace} has no Secret {name} with a value for the key {key}: create \
                      it"
             );
-            Refusal::new("PasswordNotFound", message)
+            Rejection::new("PasswordNotFound", message)
         }));
     }
     if found.is_none() && user.status.as_ref().is_some_and(|status| status.secret.is_some()) {
         // Deleting the Secret requests a new password, unless it was deleted with its KafkaUser.
         let users: Api<KafkaUser> = Api::namespaced(context.client.clone(), &namespace);
-        let now = within(users.get_metadata(&own)).await?;
+        let now = with_timeout(users.get_metadata(&own)).await?;
         if now.uid() != user.uid() || now.metadata.deletion_timestamp.is_some() {
             return Err(Error::Conflict);
         }
@@ -332,8 +340,8 @@ async fn put(
         context.may_write()?;
         let parameters = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
         secret = match found {
-            Some(_) => within(api.replace(&user.name_any(), &parameters, &secret)).await?,
-            None => within(api.create(&parameters, &secret)).await?,
+            Some(_) => with_timeout(api.replace(&user.name_any(), &parameters, &secret)).await?,
+            None => with_timeout(api.create(&parameters, &secret)).await?,
         };
     }
     Ok(secret.resource_version().unwrap_or_default())

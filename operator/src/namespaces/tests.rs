@@ -13,11 +13,11 @@ use milena_crds::{KafkaCluster, KafkaTopic};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::plan::{Job, Scene, Write};
-use super::policy::{Labelled, Namespaces, Permit, Policy};
+use super::plan::{Job, PlanInputs, Write};
+use super::policy::{NamespaceMetadata, Namespaces, Permit, Policy};
 use crate::api::Scope;
-use crate::delegates::registry::{DelegateRegistry, Shelf};
-use crate::delegates::{Delegate, Kind, Record};
+use crate::delegates::registry::{DelegateRegistry, KindCache};
+use crate::delegates::{Delegate, DelegateRecord, Kind};
 use crate::watch::Change;
 
 fn yaml(text: &str) -> Value {
@@ -37,14 +37,14 @@ fn object<K: DeserializeOwned + Kind>(at: &str, rest: &str) -> K {
 }
 
 /// Returns the delegate `kafka/NAMESPACE.NAME` of an original. It is bound unless `edit` changes that.
-fn delegate<K: Kind>(of: &str, rest: &str, edit: impl FnOnce(&mut Record)) -> Arc<Delegate<K>> {
+fn delegate<K: Kind>(of: &str, rest: &str, edit: impl FnOnce(&mut DelegateRecord)) -> Arc<Delegate<K>> {
     let mut object: K = object(&format!("kafka/{}", of.replace('/', ".")), rest);
     let (namespace, name) = of.split_once('/').unwrap();
-    let mut record = Record {
+    let mut record = DelegateRecord {
         of: (namespace.to_owned(), name.to_owned()),
         uid: of.to_owned(),
         delegate_uid: object.uid(),
-        ..Record::default()
+        ..DelegateRecord::default()
     };
     edit(&mut record);
     object
@@ -53,11 +53,11 @@ fn delegate<K: Kind>(of: &str, rest: &str, edit: impl FnOnce(&mut Record)) -> Ar
     Delegate::read(&object).unwrap()
 }
 
-fn shelf<K: Kind>(originals: Vec<K>, delegates: Vec<Arc<Delegate<K>>>) -> Shelf<K> {
-    let mut shelf = Shelf::default();
-    originals.into_iter().for_each(|original| shelf.put_original(original));
-    delegates.into_iter().for_each(|delegate| shelf.put_delegate(delegate));
-    shelf
+fn kind_cache<K: Kind>(originals: Vec<K>, delegates: Vec<Arc<Delegate<K>>>) -> KindCache<K> {
+    let mut cache = KindCache::default();
+    originals.into_iter().for_each(|original| cache.put_original(original));
+    delegates.into_iter().for_each(|delegate| cache.put_delegate(delegate));
+    cache
 }
 
 const SELECTOR: &str = "namespaces: {selector: {matchLabels: {kafka: demo}}}";
@@ -75,19 +75,19 @@ fn policy(fields: &str, scope: Scope) -> Policy {
 fn namespaces() -> Namespaces {
     let one = |(name, value): (&str, &str)| {
         let labels = [("kafka".to_owned(), value.to_owned())].into();
-        (name.to_owned(), Arc::new(Labelled { labels, ..Labelled::default() }))
+        (name.to_owned(), Arc::new(NamespaceMetadata { labels, ..NamespaceMetadata::default() }))
     };
     Namespaces {
         all: [("shop", "demo"), ("billing", "demo"), ("other", "no")].map(one).into(),
-        are_hidden: false,
+        is_forbidden: false,
     }
 }
 
 /// Runs `decide` for a cluster with these spec fields. The cluster's namespace has a KafkaTopic `own`.
-fn in_scene<T>(fields: &str, decide: impl FnOnce(&Scene<'_>) -> T) -> T {
+fn with_inputs<T>(fields: &str, decide: impl FnOnce(&PlanInputs<'_>) -> T) -> T {
     let claims = |topic: &str| if topic == "own" { vec!["own".to_owned()] } else { Vec::new() };
     let (policy, namespaces) = (policy(fields, Scope::All), namespaces());
-    decide(&Scene {
+    decide(&PlanInputs {
         policy: &policy,
         namespaces: &namespaces,
         now: Time(Timestamp::UNIX_EPOCH),
@@ -107,9 +107,9 @@ fn word(write: &Write) -> &str {
         Write::Delete(..) => "delete",
         Write::Dispose(_) => "dispose",
         Write::PatchOriginal(_) => "write back",
-        Write::TakeOut(..) => "take out",
+        Write::RemoveAnnotation(..) => "take out",
         Write::Status(status) => status["conditions"][0]["reason"].as_str().unwrap(),
-        Write::GiveSecret(_) => "secret",
+        Write::UserSecret(_) => "secret",
     }
 }
 
@@ -124,10 +124,10 @@ fn written<K>(jobs: &[Job<K>]) -> &Value {
 }
 
 #[test]
-fn a_namespace_is_allowed_by_the_selector_alone() {
+fn only_the_selector_allows_a_namespace() {
     let only = |all: &[&str]| Scope::Only(all.iter().map(|one| (*one).to_owned()).collect());
     let wrong = "namespaces: {selector: {matchExpressions: [{key: a, operator: Near}]}}";
-    for (fields, scope, namespace, are_hidden, said) in [
+    for (fields, scope, namespace, is_forbidden, said) in [
         (SELECTOR, Scope::All, "shop", false, "allowed"),
         (SELECTOR, Scope::All, "other", false, "denied NamespaceNotAllowed"),
         (SELECTOR, Scope::All, "gone", false, "no namespace"),
@@ -140,37 +140,37 @@ fn a_namespace_is_allowed_by_the_selector_alone() {
         (SELECTOR, only(&["kafka"]), "shop", false, "denied NamespaceNotWatched"),
         (SELECTOR, only(&["shop"]), "shop", false, "unknown NamespaceNotWatched"),
     ] {
-        let permit = match policy(fields, scope).permit(namespace, &Namespaces { are_hidden, ..namespaces() })
-        {
-            Permit::Allowed => "allowed".to_owned(),
-            Permit::NoNamespace => "no namespace".to_owned(),
-            Permit::Denied(why) => format!("denied {}", why.reason),
-            Permit::Unknown(why) | Permit::NoCluster(why) => format!("unknown {}", why.reason),
-        };
+        let permit =
+            match policy(fields, scope).permit(namespace, &Namespaces { is_forbidden, ..namespaces() }) {
+                Permit::Allowed => "allowed".to_owned(),
+                Permit::NoNamespace => "no namespace".to_owned(),
+                Permit::Denied(why) => format!("denied {}", why.reason),
+                Permit::Unknown(why) | Permit::NoCluster(why) => format!("unknown {}", why.reason),
+            };
         assert_eq!(permit, said, "{fields} {namespace}");
     }
 }
 
 #[tokio::test]
-async fn only_originals_and_delegates_are_kept() {
+async fn registry_keeps_only_originals_and_delegates() {
     let register = DelegateRegistry::default();
     let plain: KafkaTopic = object("kafka/plain", "spec: {cluster: plain}");
-    assert!(register.sort_out(Change::Applied(plain)).is_some());
+    assert!(register.record_change(Change::Applied(plain)).is_some());
     let original: KafkaTopic = object("shop/a", "spec: {cluster: kafka/demo}");
-    assert!(register.sort_out(Change::Applied(original.clone())).is_none());
-    let [books] = &register.opened().await[..] else { panic!("expected exactly one cluster") };
+    assert!(register.record_change(Change::Applied(original.clone())).is_none());
+    let [delegate_cache] = &register.opened().await[..] else { panic!("expected exactly one cluster") };
 
     let of_version = |version: u32| {
         let rest = format!("{{metadata: {{resourceVersion: '{version}'}}, spec: {{cluster: demo}}}}");
         delegate::<KafkaTopic>("shop/a", &rest, |_| {}).object.clone()
     };
     assert!(
-        register.sort_out(Change::Applied(of_version(5))).is_some(),
+        register.record_change(Change::Applied(of_version(5))).is_some(),
         "the controller also sees delegates"
     );
-    register.sort_out(Change::Deleted(of_version(7)));
-    books.put_answer(of_version(6));
-    assert!(!register.close_if_empty(books));
-    register.sort_out(Change::Deleted(original));
-    assert!(register.close_if_empty(books), "a late response does not restore a deleted delegate");
+    register.record_change(Change::Deleted(of_version(7)));
+    delegate_cache.apply_response(of_version(6));
+    assert!(!register.close_if_empty(delegate_cache));
+    register.record_change(Change::Deleted(original));
+    assert!(register.close_if_empty(delegate_cache), "a late response does not restore a deleted delegate");
 }

@@ -11,10 +11,10 @@ use milena_crds::{KafkaTopic, KafkaTopicSpec, KafkaTopicStatus, names};
 use serde_json::json;
 use uuid::Uuid;
 
-use super::plan::{self, Job, NAME_TAKEN, READY, Refusal, SPEC_APPLIED, Scene, Write};
+use super::plan::{self, Job, NAME_TAKEN, PlanInputs, READY, Rejection, SPEC_APPLIED, Write};
 use super::policy::Permit;
-use crate::delegates::registry::Shelf;
-use crate::delegates::{Delegate, Kind as _, Record, delegate_name};
+use crate::delegates::registry::KindCache;
+use crate::delegates::{Delegate, DelegateRecord, Kind as _, delegate_name};
 use crate::watch::{ObjectName, name_of};
 
 /// Annotations with one-time requests, which are moved to the delegate.
@@ -22,34 +22,34 @@ const REQUESTS: [&str; 3] = [names::ELECT_LEADERS, names::REASSIGN, names::ASSIG
 
 /// Plans the writes for one cluster's topics. `use_of` returns the state of a topic id in the cluster.
 pub fn plan(
-    scene: &Scene<'_>,
-    shelf: &Shelf<KafkaTopic>,
+    inputs: &PlanInputs<'_>,
+    cache: &KindCache<KafkaTopic>,
     use_of: &dyn Fn(Uuid) -> TopicIdUse,
 ) -> Vec<Job<KafkaTopic>> {
-    let (pairs, single) = plan::pair(shelf, has_partitions);
+    let (pairs, single) = plan::pair(cache, has_partitions);
     let mut jobs: Vec<Job<KafkaTopic>> = Vec::new();
     for delegate in single {
-        jobs.push(Job { original: None, writes: part(scene, delegate).into_iter().collect() });
+        jobs.push(Job { original: None, writes: plan_orphan(inputs, delegate).into_iter().collect() });
     }
-    let claiming = shelf.delegates.values().filter(|delegate| !is_outclaimed(&delegate.object));
+    let claiming = cache.delegates.values().filter(|delegate| !has_lost_name(&delegate.object));
     let mut holders: HashMap<String, ObjectName> =
         claiming.map(|delegate| (delegate.object.kafka_name(), delegate.of.clone())).collect();
     for (original, delegate) in pairs {
-        let writes = match (scene.permit(&name_of(&**original).0), delegate) {
+        let writes = match (inputs.permit(&name_of(&**original).0), delegate) {
             (Permit::NoNamespace, _) => Vec::new(),
-            (Permit::Allowed, Some(delegate)) => follow(scene, original, delegate),
-            (Permit::Allowed, None) if original.is_left_alone() => Vec::new(),
-            (Permit::Allowed, None) => match claim(scene, original, &mut holders, use_of) {
+            (Permit::Allowed, Some(delegate)) => sync_delegate(inputs, original, delegate),
+            (Permit::Allowed, None) if original.is_paused_or_deleting() => Vec::new(),
+            (Permit::Allowed, None) => match claim(inputs, original, &mut holders, use_of) {
                 Ok(write) => write.into_iter().collect(),
-                Err(refusal) => refuse(scene, original, refusal).into_iter().collect(),
+                Err(rejection) => report_rejection(inputs, original, rejection).into_iter().collect(),
             },
-            (Permit::Denied(refusal), _) => {
+            (Permit::Denied(rejection), _) => {
                 // Unbind the delegate, so that nothing in the namespace can delete the topic from now on.
                 let unbind = delegate.and_then(|one| plan::change(one, &one.unbound(), None, Vec::new()));
-                unbind.into_iter().chain(refuse(scene, original, refusal)).collect()
+                unbind.into_iter().chain(report_rejection(inputs, original, rejection)).collect()
             }
-            (Permit::NoCluster(refusal) | Permit::Unknown(refusal), _) => {
-                refuse(scene, original, refusal).into_iter().collect()
+            (Permit::NoCluster(rejection) | Permit::Unknown(rejection), _) => {
+                report_rejection(inputs, original, rejection).into_iter().collect()
             }
         };
         jobs.push(Job { original: Some(Arc::clone(original)), writes });
@@ -60,14 +60,14 @@ pub fn plan(
 
 /// Returns the Kafka names of each namespace's topics.
 pub fn by_namespace<'a>(
-    scene: &Scene<'_>,
-    shelf: &'a Shelf<KafkaTopic>,
+    inputs: &PlanInputs<'_>,
+    cache: &'a KindCache<KafkaTopic>,
 ) -> HashMap<&'a str, BTreeSet<&'a str>> {
     let mut all: HashMap<&str, BTreeSet<&str>> = HashMap::new();
-    for delegate in shelf.delegates.values().filter(|delegate| !is_outclaimed(&delegate.object)) {
+    for delegate in cache.delegates.values().filter(|delegate| !has_lost_name(&delegate.object)) {
         let topic = &delegate.object;
         // A re-created delegate has no status for a while, but its clients must keep their access.
-        if has_partitions(topic) || (scene.claims)(topic.topic_name()) == [topic.name_any()] {
+        if has_partitions(topic) || (inputs.claims)(topic.topic_name()) == [topic.name_any()] {
             all.entry(&delegate.of.0).or_default().insert(topic.topic_name());
         }
     }
@@ -79,7 +79,7 @@ fn has_partitions(topic: &KafkaTopic) -> bool {
 }
 
 /// Returns whether the controller gave the topic name to another KafkaTopic.
-fn is_outclaimed(topic: &KafkaTopic) -> bool {
+fn has_lost_name(topic: &KafkaTopic) -> bool {
     topic.conditions().iter().any(|condition| condition.reason == NAME_TAKEN)
 }
 
@@ -92,8 +92,8 @@ fn named_id(topic: &KafkaTopic) -> Option<Uuid> {
 }
 
 /// Returns the write for a delegate whose original is missing.
-fn part(scene: &Scene<'_>, delegate: &Arc<Delegate<KafkaTopic>>) -> Option<Write> {
-    let is_open = matches!(scene.permit(&delegate.of.0), Permit::Unknown(_));
+fn plan_orphan(inputs: &PlanInputs<'_>, delegate: &Arc<Delegate<KafkaTopic>>) -> Option<Write> {
+    let is_open = matches!(inputs.permit(&delegate.of.0), Permit::Unknown(_));
     (delegate.is_bound() && !is_open).then(|| Write::Dispose(Arc::clone(delegate)))
 }
 
@@ -119,24 +119,24 @@ pub fn dispose(
 
 /// Creates the delegate of an original if its topic name is free.
 fn claim(
-    scene: &Scene<'_>,
+    inputs: &PlanInputs<'_>,
     original: &KafkaTopic,
     holders: &mut HashMap<String, ObjectName>,
     use_of: &dyn Fn(Uuid) -> TopicIdUse,
-) -> Result<Option<Write>, Refusal> {
+) -> Result<Option<Write>, Rejection> {
     let (name, topic) = (name_of(original), original.topic_name());
     if topic.starts_with("__") {
         let message =
             format!("the topic name {topic} is reserved, because it starts with __: choose a different name");
-        return Err(Refusal::new("NameReserved", message));
+        return Err(Rejection::new("NameReserved", message));
     }
     if let Some((namespace, holder)) = holders.get(topic) {
         let message = format!(
             "the topic {topic} belongs to the KafkaTopic {namespace}/{holder}: choose a different name"
         );
-        return Err(Refusal::new(NAME_TAKEN, message));
+        return Err(Rejection::new(NAME_TAKEN, message));
     }
-    let (claims, own) = ((scene.claims)(topic), scene.delegate_name(original));
+    let (claims, own) = ((inputs.claims)(topic), inputs.delegate_name(original));
     if claims.contains(&own) {
         holders.insert(topic.to_owned(), name.clone());
         return Ok(Some(plan::adopt(own, &name)));
@@ -145,25 +145,25 @@ fn claim(
         let message = format!(
             "the topic {topic} belongs to the KafkaTopic {}/{holder}: choose a different name, or transfer \
              the topic by annotating that KafkaTopic with {DELEGATE_OF}={}/{}",
-            scene.policy.name.0, name.0, name.1
+            inputs.policy.name.0, name.0, name.1
         );
-        return Err(Refusal::new(NAME_TAKEN, message));
+        return Err(Rejection::new(NAME_TAKEN, message));
     }
-    let records = earlier_records(scene, original, use_of)?;
+    let records = existing_data(inputs, original, use_of)?;
     holders.insert(topic.to_owned(), name);
     let mut annotations = open_requests(original, None);
     match records {
-        Records::Undecided => return Ok(None),
-        Records::Of(id) => annotations.push((names::TOPIC_ID, id.to_string())),
-        Records::None => {}
+        ExistingData::Undecided => return Ok(None),
+        ExistingData::Of(id) => annotations.push((names::TOPIC_ID, id.to_string())),
+        ExistingData::None => {}
     }
-    let spec = for_delegate(scene, original, original.spec.clone());
-    let record = Record { agreed: Some(spec.clone()), ..Record::of(original) };
-    Ok(Some(scene.create(original, &spec, record, annotations)))
+    let spec = for_delegate(inputs, original, original.spec.clone());
+    let record = DelegateRecord { agreed: Some(spec.clone()), ..DelegateRecord::of(original) };
+    Ok(Some(inputs.create(original, &spec, record, annotations)))
 }
 
 /// The existing data that a new delegate takes over.
-enum Records {
+enum ExistingData {
     None,
     Of(Uuid),
     /// The topic's deletion is about to be recorded.
@@ -172,60 +172,64 @@ enum Records {
 
 /// Returns the data to take over. A topic id is only passed on if it belonged to this original, because
 /// anyone who can write the object can put any id in its annotation.
-fn earlier_records(
-    scene: &Scene<'_>,
+fn existing_data(
+    inputs: &PlanInputs<'_>,
     original: &KafkaTopic,
     use_of: &dyn Fn(Uuid) -> TopicIdUse,
-) -> Result<Records, Refusal> {
-    let here = Some(scene.policy.reference());
+) -> Result<ExistingData, Rejection> {
+    let here = Some(inputs.policy.reference());
     let status = original.status.as_ref().filter(|status| status.partitions > 0 && status.cluster == here);
     if let Some(id) = status.and_then(|status| status.topic_id.as_ref()?.parse().ok()) {
         // The original had a delegate, which was deleted or lost with the cluster's namespace.
         let is_lost = matches!(use_of(id), TopicIdUse::Missing | TopicIdUse::Unknown);
-        return Ok(if is_lost { Records::Of(id) } else { Records::None });
+        return Ok(if is_lost { ExistingData::Of(id) } else { ExistingData::None });
     }
-    let Some(id) = named_id(original) else { return Ok(Records::None) };
+    let Some(id) = named_id(original) else { return Ok(ExistingData::None) };
     let name = name_of(original);
     match use_of(id) {
         TopicIdUse::Restorable { object, topic }
-            if object == delegate_name(&scene.policy.name.1, &name, &topic) =>
+            if object == delegate_name(&inputs.policy.name.1, &name, &topic) =>
         {
-            Ok(Records::Of(id))
+            Ok(ExistingData::Of(id))
         }
-        TopicIdUse::Going => Ok(Records::Undecided),
+        TopicIdUse::Going => Ok(ExistingData::Undecided),
         TopicIdUse::Missing => {
             let message = format!(
                 "cannot verify who owns the data of topic id {id}: remove the annotation {} to get an empty \
                  topic, or create a KafkaTopic in the namespace {} with that annotation and \
                  {DELEGATE_OF}={}/{}",
                 names::TOPIC_ID,
-                scene.policy.name.0,
+                inputs.policy.name.0,
                 name.0,
                 name.1
             );
-            Err(Refusal::new("TopicIdNotGiven", message))
+            Err(Rejection::new("TopicIdNotGiven", message))
         }
-        _ => Ok(Records::None),
+        _ => Ok(ExistingData::None),
     }
 }
 
-fn for_delegate(scene: &Scene<'_>, original: &KafkaTopic, spec: KafkaTopicSpec) -> KafkaTopicSpec {
-    KafkaTopicSpec { cluster: scene.policy.name.1.clone(), topic_name: Some(original.kafka_name()), ..spec }
+fn for_delegate(inputs: &PlanInputs<'_>, original: &KafkaTopic, spec: KafkaTopicSpec) -> KafkaTopicSpec {
+    KafkaTopicSpec { cluster: inputs.policy.name.1.clone(), topic_name: Some(original.kafka_name()), ..spec }
 }
 
 /// Keeps an original and its delegate in sync.
-fn follow(scene: &Scene<'_>, original: &KafkaTopic, delegate: &Arc<Delegate<KafkaTopic>>) -> Vec<Write> {
+fn sync_delegate(
+    inputs: &PlanInputs<'_>,
+    original: &KafkaTopic,
+    delegate: &Arc<Delegate<KafkaTopic>>,
+) -> Vec<Write> {
     let (topic, uid) = (&delegate.object, original.uid().unwrap_or_default());
     let is_same = delegate.record.uid == uid;
     if !is_same && delegate.is_bound() && named_id(original) != topic.topic_id() {
         // The original was deleted and re-created, so it is a different topic.
         return vec![Write::Dispose(Arc::clone(delegate))];
     }
-    if is_outclaimed(topic) && !may_have_records(topic) {
+    if has_lost_name(topic) && !may_have_records(topic) {
         return vec![plan::delete(delegate)];
     }
     let mut writes = Vec::new();
-    if !original.is_left_alone() {
+    if !original.is_paused_or_deleting() {
         let agreed = delegate.record.agreed.as_ref().filter(|_| is_same);
         let merged =
             agreed.map_or(original.spec.clone(), |agreed| merge(agreed, &original.spec, &topic.spec));
@@ -233,9 +237,10 @@ fn follow(scene: &Scene<'_>, original: &KafkaTopic, delegate: &Arc<Delegate<Kafk
             let version = json!({ "resourceVersion": original.resource_version() });
             writes.push(Write::PatchOriginal(json!({ "metadata": version, "spec": spec })));
         }
-        let spec = for_delegate(scene, original, merged);
+        let spec = for_delegate(inputs, original, merged);
         let changed = plan::difference(&topic.spec, &spec);
-        let record = Record { delegate_uid: topic.uid(), agreed: Some(spec), ..Record::of(original) };
+        let record =
+            DelegateRecord { delegate_uid: topic.uid(), agreed: Some(spec), ..DelegateRecord::of(original) };
         let (moved, new) = movable_requests(original, topic);
         writes.extend(plan::change(delegate, &record, changed, new));
         writes.extend(moved);
@@ -247,7 +252,7 @@ fn follow(scene: &Scene<'_>, original: &KafkaTopic, delegate: &Arc<Delegate<Kafk
         }));
     }
     if writes.is_empty() {
-        writes.extend(mirror(scene, original, topic));
+        writes.extend(copy_status(inputs, original, topic));
     }
     writes
 }
@@ -295,13 +300,15 @@ fn movable_requests(
             Some(_) => {}
             None => new.push((name, text)),
         }
-        moved.extend(original.annotations().get(name).map(|whole| Write::TakeOut(name, whole.clone())));
+        moved.extend(
+            original.annotations().get(name).map(|whole| Write::RemoveAnnotation(name, whole.clone())),
+        );
     }
     (moved, new)
 }
 
 /// Copies the delegate's status to the original, once it reflects the delegate's current generation.
-fn mirror(scene: &Scene<'_>, original: &KafkaTopic, delegate: &KafkaTopic) -> Option<Write> {
+fn copy_status(inputs: &PlanInputs<'_>, original: &KafkaTopic, delegate: &KafkaTopic) -> Option<Write> {
     let (ready, mut there) = (delegate.ready()?, delegate.status.clone()?);
     // A re-created delegate does not know which requests were handled earlier.
     let before = original.status.as_ref().map(|status| status.carried_out.clone()).unwrap_or_default();
@@ -309,7 +316,7 @@ fn mirror(scene: &Scene<'_>, original: &KafkaTopic, delegate: &KafkaTopic) -> Op
         remember(&mut there.carried_out, &annotation, &requests.join(","));
     }
     let status = KafkaTopicStatus {
-        conditions: vec![scene.condition(
+        conditions: vec![inputs.condition(
             original,
             READY,
             ready.status == "True",
@@ -317,7 +324,7 @@ fn mirror(scene: &Scene<'_>, original: &KafkaTopic, delegate: &KafkaTopic) -> Op
             ready.message.clone(),
         )],
         observed_generation: original.metadata.generation,
-        cluster: there.cluster.as_ref().map(|_| scene.policy.reference()),
+        cluster: there.cluster.as_ref().map(|_| inputs.policy.reference()),
         ..there
     };
     let partitions = status.partitions;
@@ -327,17 +334,17 @@ fn mirror(scene: &Scene<'_>, original: &KafkaTopic, delegate: &KafkaTopic) -> Op
     let mut status = shown.status?;
     status
         .conditions
-        .extend(differs.map(|(reason, why)| scene.condition(original, SPEC_APPLIED, false, reason, why)));
+        .extend(differs.map(|(reason, why)| inputs.condition(original, SPEC_APPLIED, false, reason, why)));
     plan::status(&original.status, status)
 }
 
 /// Reports why the original is rejected. The status keeps its topic details, because the original stays tied
 /// to that topic.
-fn refuse(scene: &Scene<'_>, original: &KafkaTopic, refusal: Refusal) -> Option<Write> {
-    let has_lost_it = refusal.reason == NAME_TAKEN;
+fn report_rejection(inputs: &PlanInputs<'_>, original: &KafkaTopic, rejection: Rejection) -> Option<Write> {
+    let has_lost_it = rejection.reason == NAME_TAKEN;
     let known = original.status.clone().filter(|_| has_partitions(original) && !has_lost_it);
     let status = KafkaTopicStatus {
-        conditions: vec![scene.condition(original, READY, false, refusal.reason, refusal.message)],
+        conditions: vec![inputs.condition(original, READY, false, rejection.reason, rejection.message)],
         observed_generation: original.metadata.generation,
         ..known.unwrap_or_default()
     };

@@ -11,13 +11,13 @@ use milena_auth::certificate::MappingRules;
 use milena_crds::user::UserAuthenticationType;
 use milena_crds::{KafkaClusterSpec, KafkaUser};
 
-use super::plan::{NAME_TAKEN, Refusal};
+use super::plan::{NAME_TAKEN, Rejection};
 use crate::delegates::{Delegate, original_of};
 use crate::watch::{ObjectName, name_of};
 
 /// Normalizes a name so that certificate and password users compare equal. The certificate of `alice` has the
 /// subject `CN=alice`.
-pub fn fold(name: &str) -> String {
+pub fn normalize(name: &str) -> String {
     name.strip_prefix("CN=").unwrap_or(name).trim().to_lowercase()
 }
 
@@ -58,7 +58,9 @@ impl<'a> Names<'a> {
         let rules = listeners.filter_map(|one| one.authentication.as_ref()?.principal_mapping_rules.as_ref());
         let super_users = cluster.authorization.iter().flat_map(|authorization| &authorization.super_users);
         let mut names = Self {
-            super_users: super_users.map(|name| fold(name.strip_prefix("User:").unwrap_or(name))).collect(),
+            super_users: super_users
+                .map(|name| normalize(name.strip_prefix("User:").unwrap_or(name)))
+                .collect(),
             passwords,
             mappings: rules.filter_map(|rules| MappingRules::parse(rules).ok()).collect(),
             holders: HashMap::new(),
@@ -95,26 +97,26 @@ impl<'a> Names<'a> {
         let subject = format!("CN={}", name.strip_prefix("CN=").unwrap_or(&name));
         let mapped =
             self.mappings.iter().filter(|_| has_certificate).filter_map(|rules| rules.user(&subject));
-        mapped.chain([name]).map(|name| fold(&name)).collect()
+        mapped.chain([name]).map(|name| normalize(&name)).collect()
     }
 
     /// Returns whether an ordinary KafkaUser in the cluster's namespace has the same user name as a delegate.
     pub fn is_shared(&self, delegate: &KafkaUser) -> bool {
-        let holders = self.holders.get(&fold(&delegate.user_name()));
+        let holders = self.holders.get(&normalize(&delegate.user_name()));
         holders.into_iter().flatten().any(|holder| matches!(holder, Holder::Own(_)))
     }
 
     /// Returns why a namespace's user cannot have its name. `delegate` is its existing delegate, if any.
-    pub fn refuse(
+    pub fn check_name(
         &self,
         namespace: &str,
         user: &KafkaUser,
         delegate: Option<&Delegate<KafkaUser>>,
-    ) -> Option<Refusal> {
+    ) -> Option<Rejection> {
         let name = user.user_name();
         let accounts = format!("system:serviceaccount:{namespace}:");
         let is_own_account = name.starts_with(&accounts) && user.spec.authentication.is_none();
-        let no = |reason, why: String| Some(Refusal::new(reason, format!("the user {name} {why}")));
+        let no = |reason, why: String| Some(Rejection::new(reason, format!("the user {name} {why}")));
         for alias in self.aliases(user, gets_certificate(user)) {
             if self.super_users.contains(&alias) || matches!(alias.as_str(), "*" | "anonymous") {
                 return no("NameReserved", "is reserved by the cluster: choose a different name".to_owned());
@@ -134,7 +136,7 @@ impl<'a> Names<'a> {
                 );
             }
             let mut holders = self.holders.get(&alias).into_iter().flatten();
-            if let Some((space, holder)) = holders.find_map(|holder| holder.goes_before(namespace, delegate))
+            if let Some((space, holder)) = holders.find_map(|holder| holder.has_priority(namespace, delegate))
             {
                 return no(
                     NAME_TAKEN,
@@ -148,7 +150,7 @@ impl<'a> Names<'a> {
 
 impl Holder<'_> {
     /// Returns the holder's name if it has priority over a user in `namespace` with this delegate.
-    fn goes_before(&self, namespace: &str, delegate: Option<&Delegate<KafkaUser>>) -> Option<ObjectName> {
+    fn has_priority(&self, namespace: &str, delegate: Option<&Delegate<KafkaUser>>) -> Option<ObjectName> {
         let age = |one: &Delegate<KafkaUser>| (one.object.creation_timestamp(), one.object.name_any());
         match self {
             // A later KafkaUser without authentication only adds ACLs. With authentication it is a different

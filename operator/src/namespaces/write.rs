@@ -13,14 +13,14 @@ use milena_crds::namespaces::ORIGINAL;
 use milena_kubeclient::Annotation;
 use serde_json::{Value, json};
 
-use super::plan::{Job, READY, Scene, Write};
-use super::policy::{Labelled, Namespaces, Permit};
-use super::secret::Handouts;
+use super::plan::{Job, PlanInputs, READY, Write};
+use super::policy::{NamespaceMetadata, Namespaces, Permit};
+use super::secret::UserSecrets;
 use super::topics;
-use crate::api::{MANAGER, within};
+use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
-use crate::delegates::registry::Books;
-use crate::delegates::{Delegate, Kind, Record, original_of};
+use crate::delegates::registry::DelegateCache;
+use crate::delegates::{Delegate, DelegateRecord, Kind, original_of};
 use crate::error::Error;
 use crate::watch::name_of;
 
@@ -41,13 +41,13 @@ pub enum Outcome {
 }
 
 /// The context for writes.
-pub struct Shell<'a> {
+pub struct Executor<'a> {
     /// The operator's context.
     pub context: &'a Context,
     /// The cache that receives the responses.
-    pub books: &'a Books,
+    pub delegate_cache: &'a DelegateCache,
     /// The inputs of the plan.
-    pub scene: &'a Scene<'a>,
+    pub inputs: &'a PlanInputs<'a>,
 }
 
 /// The UID and generation of an original.
@@ -68,15 +68,15 @@ impl Writer {
     }
 
     /// Forgets the rejections whose delay has passed.
-    pub fn end_waits(&mut self) {
+    pub fn expire_delays(&mut self) {
         self.refused.retain(|_, until| *until > Instant::now());
     }
 
     /// Runs jobs concurrently. A failing job does not block the others.
-    pub async fn carry_out<K: Kind>(
+    pub async fn execute<K: Kind>(
         &mut self,
-        shell: &Shell<'_>,
-        handouts: &Handouts,
+        executor: &Executor<'_>,
+        user_secrets: &UserSecrets,
         mut jobs: Vec<Job<K>>,
     ) -> Outcome {
         let version = |job: &Job<K>| job.original.as_ref().map(|it| (it.uid(), it.meta().generation));
@@ -84,16 +84,16 @@ impl Writer {
         let changes_delegate =
             |job: &Job<K>| matches!(job.writes.first(), Some(Write::PatchDelegate(..) | Write::Delete(..)));
         jobs.retain(|job| changes_delegate(job) || !self.refused.contains_key(&version(job)));
-        let under_way: Vec<_> = jobs.iter().map(|job| shell.run(handouts, job)).collect();
+        let in_flight: Vec<_> = jobs.iter().map(|job| executor.run(user_secrets, job)).collect();
         let results: Vec<Result<(), Error>> =
-            stream::iter(under_way).buffered(CONCURRENT_JOBS).collect().await;
+            stream::iter(in_flight).buffered(CONCURRENT_JOBS).collect().await;
         let mut outcome = Outcome::Done;
         for (job, result) in jobs.iter().zip(results) {
             let Err(error) = result else { continue };
-            if !error.is_harmless() {
+            if !error.is_benign() {
                 let original = job.original.as_deref().map(name_of);
                 let original = original.map(|(namespace, name)| format!("{namespace}/{name}"));
-                let cluster = shell.scene.policy.reference();
+                let cluster = executor.inputs.policy.reference();
                 tracing::warn!(cluster, kind = %K::kind(&()), original, %error, "failed to sync a resource from another namespace; retrying");
             }
             outcome = outcome.max(match error {
@@ -109,16 +109,16 @@ impl Writer {
     }
 }
 
-fn patching() -> PatchParams {
+fn patch_params() -> PatchParams {
     PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() }
 }
 
-impl Shell<'_> {
-    async fn run<K: Kind>(&self, handouts: &Handouts, job: &Job<K>) -> Result<(), Error> {
+impl Executor<'_> {
+    async fn run<K: Kind>(&self, user_secrets: &UserSecrets, job: &Job<K>) -> Result<(), Error> {
         for write in &job.writes {
             self.context.may_write()?;
             let done = match (write, job.original.as_deref()) {
-                (Write::GiveSecret(order), _) => handouts.give(self, order).await,
+                (Write::UserSecret(order), _) => user_secrets.write_secret(self, order).await,
                 (Write::Dispose(delegate), _) => self.dispose(delegate).await,
                 (Write::Create(..) | Write::PatchDelegate(..) | Write::Delete(..), _) => {
                     self.write_delegate::<K>(write).await
@@ -128,7 +128,7 @@ impl Shell<'_> {
             };
             if let (Err(Error::Refused(why)), Some(original)) = (&done, job.original.as_deref()) {
                 let message = format!("the API server rejected the operator's write for this object: {why}");
-                let ready = self.scene.condition(original, READY, false, "WriteRefused", message);
+                let ready = self.inputs.condition(original, READY, false, "WriteRefused", message);
                 if original.conditions() != std::slice::from_ref(&ready) {
                     let status =
                         json!({ "conditions": [ready], "observedGeneration": original.meta().generation });
@@ -143,40 +143,46 @@ impl Shell<'_> {
     async fn write_original<K: Kind>(&self, original: &K, write: &Write) -> Result<(), Error> {
         let ((namespace, name), uid) = (name_of(original), original.uid());
         let api: Api<K> = Api::namespaced(self.context.client.clone(), &namespace);
-        let answer = match write {
+        let response = match write {
             Write::PatchOriginal(patch) => {
-                within(api.patch(&name, &patching(), &Patch::Merge(patch))).await?
+                with_timeout(api.patch(&name, &patch_params(), &Patch::Merge(patch))).await?
             }
             Write::Status(status) => {
                 // Include the UID, so that a re-created object is not patched.
                 let patch = json!({ "metadata": { "uid": uid }, "status": status });
-                within(api.patch_status(&name, &patching(), &Patch::Merge(patch))).await.map_err(other_uid)?
+                with_timeout(api.patch_status(&name, &patch_params(), &Patch::Merge(patch)))
+                    .await
+                    .map_err(uid_mismatch_to_conflict)?
             }
-            Write::TakeOut(annotation, value) => {
+            Write::RemoveAnnotation(annotation, value) => {
                 let request = Annotation { object: &name, uid: uid.as_deref(), name: annotation, value };
                 // If the annotation has changed in the meantime, the API server reports the patch as invalid.
-                let taken = within(request.replace(&api, MANAGER, None)).await;
+                let taken = with_timeout(request.replace(&api, MANAGER, None)).await;
                 taken.map_err(
                     |error| if matches!(error, Error::Refused(_)) { Error::Conflict } else { error },
                 )?
             }
             _ => return Ok(()),
         };
-        self.books.put_answer(answer);
+        self.delegate_cache.apply_response(response);
         Ok(())
     }
 
     async fn write_delegate<K: Kind>(&self, write: &Write) -> Result<(), Error> {
-        let api: Api<K> = Api::namespaced(self.context.client.clone(), &self.books.cluster.0);
+        let api: Api<K> = Api::namespaced(self.context.client.clone(), &self.delegate_cache.cluster.0);
         match write {
             Write::Create(object, record) => self.create(&api, object, record).await?,
             Write::PatchDelegate(name, patch) => {
-                self.books.put_answer(within(api.patch(name, &patching(), &Patch::Merge(patch))).await?);
+                self.delegate_cache.apply_response(
+                    with_timeout(api.patch(name, &patch_params(), &Patch::Merge(patch))).await?,
+                );
             }
             Write::Delete(name, uid, version) => {
                 let same = Preconditions { uid: uid.clone(), resource_version: version.clone() };
-                match within(api.delete(name, &DeleteParams::default().preconditions(same))).await {
-                    Ok(_) => tracing::info!(namespace = self.books.cluster.0, name, "deleted a delegate"),
+                match with_timeout(api.delete(name, &DeleteParams::default().preconditions(same))).await {
+                    Ok(_) => {
+                        tracing::info!(namespace = self.delegate_cache.cluster.0, name, "deleted a delegate")
+                    }
                     Err(Error::NotFound) => {}
                     Err(error) => return Err(error),
                 }
@@ -186,18 +192,23 @@ impl Shell<'_> {
         Ok(())
     }
 
-    async fn create<K: Kind>(&self, api: &Api<K>, object: &Value, record: &Record) -> Result<(), Error> {
+    async fn create<K: Kind>(
+        &self,
+        api: &Api<K>,
+        object: &Value,
+        record: &DelegateRecord,
+    ) -> Result<(), Error> {
         let object: K = serde_json::from_value(object.clone())?;
         let name = object.name_any();
         let parameters = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
-        let made = match within(api.create(&parameters, &object)).await {
+        let made = match with_timeout(api.create(&parameters, &object)).await {
             Err(Error::Conflict) => {
-                let other = within(api.get(&name)).await?;
+                let other = with_timeout(api.get(&name)).await?;
                 if original_of(&other) == original_of(&object) || other.kafka_name() == object.kafka_name() {
                     // The watch will deliver it shortly.
                     return Err(Error::Conflict);
                 }
-                let namespace = &self.books.cluster.0;
+                let namespace = &self.delegate_cache.cluster.0;
                 return Err(Error::Refused(format!(
                     "the delegate name {namespace}/{name} is already in use: rename this object"
                 )));
@@ -205,11 +216,13 @@ impl Shell<'_> {
             made => made?,
         };
         // Bind the delegate immediately, because the original may be deleted before the next reconcile.
-        let record = Record { delegate_uid: made.uid(), ..record.clone() };
+        let record = DelegateRecord { delegate_uid: made.uid(), ..record.clone() };
         let patch = json!({ "metadata": { "uid": made.uid(), "annotations": { ORIGINAL: record.text() } } });
-        self.books.put_answer(made);
-        let bound = within(api.patch(&name, &patching(), &Patch::Merge(patch))).await.map_err(other_uid)?;
-        self.books.put_answer(bound);
+        self.delegate_cache.apply_response(made);
+        let bound = with_timeout(api.patch(&name, &patch_params(), &Patch::Merge(patch)))
+            .await
+            .map_err(uid_mismatch_to_conflict)?;
+        self.delegate_cache.apply_response(bound);
         Ok(())
     }
 
@@ -217,17 +230,20 @@ impl Shell<'_> {
     /// to each other, so the namespace may have lost a label before the original was deleted.
     async fn dispose(&self, delegate: &Delegate<KafkaTopic>) -> Result<(), Error> {
         let ((namespace, name), client) = (&delegate.of, &self.context.client);
-        let mut permit = self.scene.permit(namespace);
+        let mut permit = self.inputs.permit(namespace);
         let mut found = None;
         if !matches!(permit, Permit::Denied(_)) {
-            found = within(Api::<KafkaTopic>::namespaced(client.clone(), namespace).get_opt(name)).await?;
-            if self.scene.policy.has_selector() && *namespace != self.books.cluster.0 {
-                let now = within(Api::<Namespace>::all(client.clone()).get_metadata_opt(namespace)).await?;
-                let labelled =
-                    now.map(|now| Labelled { labels: now.labels().clone(), ..Labelled::default() });
-                let all =
-                    labelled.map(|labelled| (namespace.clone(), Arc::new(labelled))).into_iter().collect();
-                permit = self.scene.policy.permit(namespace, &Namespaces { all, are_hidden: false });
+            found =
+                with_timeout(Api::<KafkaTopic>::namespaced(client.clone(), namespace).get_opt(name)).await?;
+            if self.inputs.policy.has_selector() && *namespace != self.delegate_cache.cluster.0 {
+                let now =
+                    with_timeout(Api::<Namespace>::all(client.clone()).get_metadata_opt(namespace)).await?;
+                let labeled = now.map(|now| NamespaceMetadata {
+                    labels: now.labels().clone(),
+                    ..NamespaceMetadata::default()
+                });
+                let all = labeled.map(|labeled| (namespace.clone(), Arc::new(labeled))).into_iter().collect();
+                permit = self.inputs.policy.permit(namespace, &Namespaces { all, is_forbidden: false });
             }
         }
         self.context.may_write()?;
@@ -239,7 +255,7 @@ impl Shell<'_> {
 }
 
 /// Converts a UID mismatch, which the API server reports as invalid, into a conflict.
-fn other_uid(error: Error) -> Error {
+fn uid_mismatch_to_conflict(error: Error) -> Error {
     match error {
         Error::Refused(why) if why.contains("metadata.uid") => Error::Conflict,
         error => error,

@@ -26,7 +26,7 @@ fn other(kind: &str, name: &str, controller: bool) -> OwnerReference {
 }
 
 #[test]
-fn whose_an_object_is() {
+fn objects_are_classified_by_owner_and_labels() {
     let made = json!({ names::CLUSTER: "demo", names::MANAGED_BY: MANAGER });
     let neighbours = json!({ names::CLUSTER: "demo-large", names::MANAGED_BY: MANAGER });
     let helms = json!({ names::CLUSTER: "demo", names::MANAGED_BY: "Helm" });
@@ -51,12 +51,12 @@ fn whose_an_object_is() {
     .into_iter()
     .enumerate()
     {
-        assert_eq!(judge(&object("demo", labels, &owners), &demo()), claim, "case {number}");
+        assert_eq!(classify(&object("demo", labels, &owners), &demo()), claim, "case {number}");
     }
 }
 
 #[test]
-fn a_copy_under_another_name_is_no_part_of_the_cluster() {
+fn renamed_copy_is_not_part_of_the_cluster() {
     let made = json!({ names::CLUSTER: "demo", names::MANAGED_BY: MANAGER });
     for (plural, name, is_part) in [
         ("services", "demo-broker-7", true),
@@ -73,17 +73,15 @@ fn a_copy_under_another_name_is_no_part_of_the_cluster() {
 }
 
 #[test]
-fn an_owner_takes_the_place_of_the_earlier_one_of_its_name() {
+fn owner_replaces_earlier_owner_of_same_name() {
     let (now, copies) = (owner("demo", "now"), other("Secret", "demo-copies", false));
     let owners = with_owners(&[copies.clone(), owner("demo", "x")], std::slice::from_ref(&now));
     assert_eq!(owners, [now, copies]);
-    assert!(
-        owners.iter().all(is_given_by_operator) && !is_given_by_operator(&other("Secret", "mine", false))
-    );
+    assert!(owners.iter().all(is_set_by_operator) && !is_set_by_operator(&other("Secret", "mine", false)));
 }
 
 #[test]
-fn the_operator_takes_the_fields_of_the_program_that_made_a_copy() {
+fn operator_takes_over_managed_fields_of_a_copy() {
     let entry = |manager: &str, operation: &str, fields: Value| -> ManagedFieldsEntry {
         serde_json::from_value(json!({ "manager": manager, "operation": operation, "fieldsV1": fields }))
             .unwrap()

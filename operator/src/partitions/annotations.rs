@@ -14,10 +14,10 @@ use milena_crds::elections::ElectionRequest;
 use milena_crds::{KafkaCluster, KafkaTopic, names};
 use serde_json::json;
 
-use crate::api::{MANAGER, within};
+use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
-use crate::requests::{Done, finish};
+use crate::requests::{HandledRequest, finish};
 use crate::state::Handle;
 
 /// Maximum number of election annotations removed concurrently.
@@ -26,13 +26,13 @@ const CONCURRENT_ANNOTATION_WRITES: usize = 16;
 const ANNOTATION_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Removes the annotation of a request that the plan has handled.
-pub async fn take_out_answered(
+pub async fn remove_handled_request(
     context: &Context,
     handle: &Handle,
-    answer: &HandledAnnotation,
+    response: &HandledAnnotation,
 ) -> Result<(), Error> {
-    let HandledAnnotation { topic, uid, annotation, value, placed } = answer;
-    let done = Done {
+    let HandledAnnotation { topic, uid, annotation, value, placed } = response;
+    let done = HandledRequest {
         namespace: &handle.name.0,
         name: topic,
         uid: uid.as_deref(),
@@ -60,33 +60,37 @@ pub async fn take_out_answered(
 }
 
 /// Records on a KafkaTopic which partitions its request has placed, before the request is removed.
-async fn pin(context: &Context, done: &Done<'_>, placed: &BTreeSet<i32>) -> Result<(), Error> {
+async fn pin(context: &Context, done: &HandledRequest<'_>, placed: &BTreeSet<i32>) -> Result<(), Error> {
     if placed.is_empty() {
         return Ok(());
     }
     let api: Api<KafkaTopic> = Api::namespaced(context.client.clone(), done.namespace);
-    let found = within(api.get(done.name)).await?;
+    let found = with_timeout(api.get(done.name)).await?;
     let Some(text) = Pinned::of(found.metadata.annotations.as_ref()).text_with(placed) else { return Ok(()) };
     context.may_write()?;
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
     let body = json!({ "metadata": { "uid": done.uid, "annotations": { names::PINNED: text } } });
-    within(api.patch(done.name, &parameters, &Patch::Merge(body))).await.map(drop)
+    with_timeout(api.patch(done.name, &parameters, &Patch::Merge(body))).await.map(drop)
 }
 
 /// Removes election requests that were handled or rejected. It runs concurrently with later plans.
-pub async fn take_out_elections(context: Context, handle: Arc<Handle>, done: Vec<HandledElectionRequest>) {
-    let all = futures::stream::iter(done).map(|done| take_out_election(&context, &handle, done));
+pub async fn remove_election_requests(
+    context: Context,
+    handle: Arc<Handle>,
+    done: Vec<HandledElectionRequest>,
+) {
+    let all = futures::stream::iter(done).map(|done| remove_election_request(&context, &handle, done));
     all.buffer_unordered(CONCURRENT_ANNOTATION_WRITES).for_each(|()| std::future::ready(())).await;
     handle.wake_partitions.notify_one();
 }
 
-async fn take_out_election(context: &Context, handle: &Handle, done: HandledElectionRequest) {
+async fn remove_election_request(context: &Context, handle: &Handle, done: HandledElectionRequest) {
     let HandledElectionRequest { name, uid, text, refused } = &done;
     // A rejected election may be requested again.
     let is_refused =
         |one: &&str| one.parse::<ElectionRequest>().is_ok_and(|wish| refused.contains(&wish.partition));
     let carried_out: Vec<&str> = text.split(',').filter(|one| !is_refused(one)).collect();
-    let request = Done {
+    let request = HandledRequest {
         namespace: &handle.name.0,
         name,
         uid: uid.as_deref(),
@@ -97,7 +101,7 @@ async fn take_out_election(context: &Context, handle: &Handle, done: HandledElec
     };
     let topic = finish::<KafkaTopic>(context, &request).await;
     if let Err(error) = &topic {
-        if !error.is_harmless() {
+        if !error.is_benign() {
             tracing::warn!(topic = name, %error, "failed to remove the annotation {}; retrying", names::ELECT_LEADERS);
         }
         tokio::time::sleep(ANNOTATION_RETRY_DELAY).await;
@@ -117,7 +121,7 @@ pub async fn end_restore(
     cluster: &KafkaCluster,
     declared: &str,
 ) -> Result<(), Error> {
-    let done = Done {
+    let done = HandledRequest {
         namespace: &handle.name.0,
         name: &handle.name.1,
         uid: cluster.metadata.uid.as_deref(),
@@ -128,11 +132,11 @@ pub async fn end_restore(
     };
     let got = finish::<KafkaCluster>(context, &done).await?;
     let about = got.object_ref(&());
-    handle.state().take_cluster_answer(got);
+    handle.state().apply_cluster_response(got);
     handle.wake_partitions.notify_one();
     handle.wake_objects.notify_one();
     let message = "Recovery from the etcd restore is complete: every partition has the latest state that its replicas \
          knew";
-    context.tell(&about, EventType::Normal, "RestoreOver", "Plan", message.to_owned()).await;
+    context.publish_event(&about, EventType::Normal, "RestoreOver", "Plan", message.to_owned()).await;
     Ok(())
 }

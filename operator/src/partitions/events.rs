@@ -12,7 +12,7 @@ use crate::hash::fnv1a;
 use crate::state::Handle;
 
 /// Capacity of the queue.
-const LINE: usize = 1024;
+const QUEUE_CAPACITY: usize = 1024;
 
 /// A queue of Events that are written one at a time, so that no plan waits for them.
 pub struct Events(mpsc::Sender<(ObjectReference, Note)>);
@@ -20,8 +20,8 @@ pub struct Events(mpsc::Sender<(ObjectReference, Note)>);
 impl Events {
     /// Returns the queue, and a future that writes its Events until the queue is dropped.
     pub fn new(context: Context) -> (Self, impl Future<Output = ()>) {
-        let (line, notes) = mpsc::channel(LINE);
-        (Self(line), write(context, notes))
+        let (queue, notes) = mpsc::channel(QUEUE_CAPACITY);
+        (Self(queue), write(context, notes))
     }
 
     /// Logs and queues the notes of a plan. If the queue is full, they are only logged.
@@ -52,7 +52,7 @@ async fn write(context: Context, mut notes: mpsc::Receiver<(ObjectReference, Not
             true => format!("Move-{:016x}", fnv1a(note.message.as_bytes())),
             false => "Plan".to_owned(),
         };
-        context.tell(&about, type_, note.reason, &action, note.message).await;
+        context.publish_event(&about, type_, note.reason, &action, note.message).await;
     }
 }
 

@@ -15,7 +15,7 @@ use milena_crds::topic::requests::Remembers as _;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
-use crate::api::{CARRIED_OUT, MANAGER, within};
+use crate::api::{CARRIED_OUT, MANAGER, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
 use crate::state::Handle;
@@ -26,7 +26,7 @@ use crate::watch::trim;
 const CONCURRENT_STATUS_WRITES: usize = 16;
 /// Maximum number of concurrent minor writes, which only report out-of-sync replicas. A failure causes
 /// thousands of them, and they must not delay the partition changes that end the failure.
-const MINOR_AT_ONCE: usize = 2;
+const CONCURRENT_MINOR_WRITES: usize = 2;
 /// Delay of a minor write. A broker restart causes thousands of them, and they become obsolete moments later.
 const MINOR_WAIT: Duration = Duration::from_secs(5);
 /// Delay after a failed write.
@@ -38,12 +38,12 @@ const OPTIONAL: [&str; 3] = ["observedGeneration", "topicId", "topicName"];
 /// write when the previous write is done.
 #[derive(Default)]
 pub struct Statuses {
-    lines: Mutex<Lines>,
+    queues: Mutex<Queues>,
     more: Notify,
 }
 
 #[derive(Default)]
-struct Lines {
+struct Queues {
     /// Writes that are due.
     due: VecDeque<StatusWrite>,
     /// Minor writes that are due, and run with low concurrency.
@@ -54,7 +54,7 @@ struct Lines {
     waited: HashMap<String, Instant>,
 }
 
-impl Lines {
+impl Queues {
     fn put(&mut self, write: StatusWrite, now: Instant) {
         let waited = self.waited.remove(&write.name).is_some_and(|until| now < until);
         match (write.minor, waited) {
@@ -65,16 +65,16 @@ impl Lines {
     }
 
     /// Returns the next write to start, given the number of writes in flight.
-    fn next(&mut self, under_way: usize) -> Option<StatusWrite> {
-        match under_way {
-            ..MINOR_AT_ONCE => self.due.pop_front().or_else(|| self.due_minor.pop_front()),
-            MINOR_AT_ONCE..CONCURRENT_STATUS_WRITES => self.due.pop_front(),
+    fn next(&mut self, in_flight: usize) -> Option<StatusWrite> {
+        match in_flight {
+            ..CONCURRENT_MINOR_WRITES => self.due.pop_front().or_else(|| self.due_minor.pop_front()),
+            CONCURRENT_MINOR_WRITES..CONCURRENT_STATUS_WRITES => self.due.pop_front(),
             _ => None,
         }
     }
 
     /// Returns the topics whose delay has passed.
-    fn ripe(&mut self, now: Instant) -> Vec<String> {
+    fn take_elapsed(&mut self, now: Instant) -> Vec<String> {
         let count = self.minor.partition_point(|(until, _)| *until <= now);
         let names: Vec<String> = self.minor.drain(..count).map(|(_, name)| name).collect();
         if !names.is_empty() {
@@ -90,38 +90,38 @@ impl Statuses {
     /// Queues status writes.
     pub fn put(&self, writes: Vec<StatusWrite>) {
         if !writes.is_empty() {
-            let (mut lines, now) = (self.lines(), Instant::now());
-            writes.into_iter().for_each(|write| lines.put(write, now));
-            drop(lines);
+            let (mut queues, now) = (self.queues(), Instant::now());
+            writes.into_iter().for_each(|write| queues.put(write, now));
+            drop(queues);
             self.more.notify_one();
         }
     }
 
-    fn next(&self, under_way: usize) -> Option<StatusWrite> {
-        self.lines().next(under_way)
+    fn next(&self, in_flight: usize) -> Option<StatusWrite> {
+        self.queues().next(in_flight)
     }
 
-    fn lines(&self) -> MutexGuard<'_, Lines> {
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
+    fn queues(&self) -> MutexGuard<'_, Queues> {
+        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Writes queued statuses until the task is aborted.
     pub async fn run(self: Arc<Self>, handle: Arc<Handle>, context: Context) {
         let api: Api<KafkaTopic> = Api::namespaced(context.client.clone(), &handle.name.0);
-        let mut under_way = FuturesUnordered::new();
+        let mut in_flight = FuturesUnordered::new();
         loop {
-            let (ripe, next) = {
-                let mut lines = self.lines();
-                let ripe = lines.ripe(Instant::now());
-                (ripe, lines.minor.front().map(|(until, _)| *until))
+            let (elapsed, next) = {
+                let mut queues = self.queues();
+                let elapsed = queues.take_elapsed(Instant::now());
+                (elapsed, queues.minor.front().map(|(until, _)| *until))
             };
-            judge_anew(&handle, &ripe);
-            while let Some(write) = self.next(under_way.len()) {
-                under_way.push(carry_out(&context, &api, write));
+            reevaluate(&handle, &elapsed);
+            while let Some(write) = self.next(in_flight.len()) {
+                in_flight.push(write_status(&context, &api, write));
             }
             tokio::select! {
-                Some((name, answer)) = under_way.next() => hand_in(&handle, &name, answer),
-                () = self.more.notified(), if under_way.len() < CONCURRENT_STATUS_WRITES => {}
+                Some((name, response)) = in_flight.next() => apply_response(&handle, &name, response),
+                () = self.more.notified(), if in_flight.len() < CONCURRENT_STATUS_WRITES => {}
                 () = until(next), if next.is_some() => {}
             }
         }
@@ -135,7 +135,7 @@ async fn until(time: Option<Instant>) {
 }
 
 /// Has the controller issue new writes for the statuses that still differ.
-fn judge_anew(handle: &Handle, names: &[String]) {
+fn reevaluate(handle: &Handle, names: &[String]) {
     if !names.is_empty() {
         let mut state = handle.state();
         names.iter().for_each(|name| state.controller.status_done(name));
@@ -145,9 +145,9 @@ fn judge_anew(handle: &Handle, names: &[String]) {
 }
 
 /// Passes the result of a write to the controller.
-fn hand_in(handle: &Handle, name: &str, answer: Option<KafkaTopic>) {
+fn apply_response(handle: &Handle, name: &str, response: Option<KafkaTopic>) {
     let mut state = handle.state();
-    if let Some(topic) = answer {
+    if let Some(topic) = response {
         state.controller.take_topic_answer(Arc::new(trim(topic).with_open_requests()));
     }
     state.controller.status_done(name);
@@ -156,15 +156,15 @@ fn hand_in(handle: &Handle, name: &str, answer: Option<KafkaTopic>) {
 }
 
 /// Writes one status. On failure it returns None, and the controller evaluates the status again.
-async fn carry_out(
+async fn write_status(
     context: &Context,
     api: &Api<KafkaTopic>,
     write: StatusWrite,
 ) -> (String, Option<KafkaTopic>) {
-    let answer = match patch(context, api, &write).await {
+    let response = match patch(context, api, &write).await {
         Ok(topic) => Some(topic),
         Err(error) => {
-            if !error.is_harmless() {
+            if !error.is_benign() {
                 tracing::warn!(topic = write.name, %error, "failed to write a KafkaTopic's status");
             }
             // Also wait if the object is gone or leadership was lost; a fast retry would not help.
@@ -172,7 +172,7 @@ async fn carry_out(
             None
         }
     };
-    (write.name, answer)
+    (write.name, response)
 }
 
 async fn patch(context: &Context, api: &Api<KafkaTopic>, write: &StatusWrite) -> Result<KafkaTopic, Error> {
@@ -191,11 +191,11 @@ async fn patch(context: &Context, api: &Api<KafkaTopic>, write: &StatusWrite) ->
         let metadata =
             json!({ "uid": write.uid, "resourceVersion": write.version, "annotations": annotations });
         let body = Patch::Merge(json!({ "metadata": metadata }));
-        let _: KafkaTopic = within(api.patch(&write.name, &parameters, &body)).await?;
+        let _: KafkaTopic = with_timeout(api.patch(&write.name, &parameters, &body)).await?;
     }
     // Include the UID, so that the API server reports a conflict for a re-created object.
     let body = json!({ "metadata": { "uid": write.uid }, "status": status });
-    within(api.patch_status(&write.name, &parameters, &Patch::Merge(body))).await
+    with_timeout(api.patch_status(&write.name, &parameters, &Patch::Merge(body))).await
 }
 
 #[cfg(test)]
@@ -210,27 +210,31 @@ mod tests {
     }
 
     #[test]
-    fn what_passes_by_itself_is_not_written() {
-        let (mut lines, begun) = (Lines::default(), Instant::now());
-        lines.put(write("offline", false), begun);
-        lines.put(write("behind", true), begun);
-        lines.put(write("passing", true), begun + MINOR_WAIT / 2);
-        assert_eq!(lines.due.iter().map(|write| write.name.as_str()).collect::<Vec<_>>(), ["offline"]);
-        assert!(lines.ripe(begun).is_empty());
-        assert_eq!(lines.ripe(begun + MINOR_WAIT), ["behind"]);
+    fn minor_writes_are_delayed_and_throttled() {
+        let (mut queues, begun) = (Queues::default(), Instant::now());
+        queues.put(write("offline", false), begun);
+        queues.put(write("behind", true), begun);
+        queues.put(write("passing", true), begun + MINOR_WAIT / 2);
+        assert_eq!(queues.due.iter().map(|write| write.name.as_str()).collect::<Vec<_>>(), ["offline"]);
+        assert!(queues.take_elapsed(begun).is_empty());
+        assert_eq!(queues.take_elapsed(begun + MINOR_WAIT), ["behind"]);
         // After the delay, the status still differs.
-        lines.put(write("behind", true), begun + MINOR_WAIT);
+        queues.put(write("behind", true), begun + MINOR_WAIT);
         // The next write is delayed again.
-        lines.put(write("behind", true), begun + MINOR_WAIT);
-        assert_eq!((lines.due.len(), lines.due_minor.len()), (1, 1));
+        queues.put(write("behind", true), begun + MINOR_WAIT);
+        assert_eq!((queues.due.len(), queues.due_minor.len()), (1, 1));
         // So is a write for a topic that had nothing to write when its delay passed.
-        assert_eq!(lines.ripe(begun + 2 * MINOR_WAIT), ["passing", "behind"]);
-        lines.put(write("passing", true), begun + 3 * MINOR_WAIT);
-        assert_eq!((lines.due_minor.len(), lines.minor.len()), (1, 1));
+        assert_eq!(queues.take_elapsed(begun + 2 * MINOR_WAIT), ["passing", "behind"]);
+        queues.put(write("passing", true), begun + 3 * MINOR_WAIT);
+        assert_eq!((queues.due_minor.len(), queues.minor.len()), (1, 1));
         let name = |write: Option<StatusWrite>| write.map(|write| write.name);
-        assert_eq!(name(lines.next(CONCURRENT_STATUS_WRITES)), None);
-        assert_eq!(name(lines.next(MINOR_AT_ONCE)).as_deref(), Some("offline"));
-        assert_eq!(name(lines.next(MINOR_AT_ONCE)), None, "minor writes do not crowd out other writes");
-        assert_eq!(name(lines.next(MINOR_AT_ONCE - 1)).as_deref(), Some("behind"));
+        assert_eq!(name(queues.next(CONCURRENT_STATUS_WRITES)), None);
+        assert_eq!(name(queues.next(CONCURRENT_MINOR_WRITES)).as_deref(), Some("offline"));
+        assert_eq!(
+            name(queues.next(CONCURRENT_MINOR_WRITES)),
+            None,
+            "minor writes do not crowd out other writes"
+        );
+        assert_eq!(name(queues.next(CONCURRENT_MINOR_WRITES - 1)).as_deref(), Some("behind"));
     }
 }

@@ -12,7 +12,7 @@ use milena_controller::{ChunkWrite, PartitionRun};
 use milena_crds::partitions::KafkaPartitions;
 use milena_crds::{KafkaCluster, names};
 
-use crate::api::{MANAGER, owner, within};
+use crate::api::{MANAGER, owner, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
 use crate::state::{Handle, Versions};
@@ -65,13 +65,13 @@ async fn write_and_apply(
     let annotations = handle.state().annotations_of(&change);
     match write(context, cluster, version, annotations, &change).await {
         Ok(object) => {
-            handle.state().take_chunk_answer(object);
+            handle.state().apply_chunk_response(object);
             Ok(())
         }
         Err(error) => {
             // Whether or not the write succeeded, the next plan must start from the current state.
             match read(context, cluster, change.chunk).await {
-                Ok(Some(object)) => handle.state().take_chunk_answer(object),
+                Ok(Some(object)) => handle.state().apply_chunk_response(object),
                 Ok(None) => {
                     let name = names::partitions_object(&handle.name.1, change.chunk);
                     handle.state().remove_chunk(&handle.name.1, &name, None);
@@ -111,8 +111,8 @@ async fn write(
     };
     let mut request = request.map_err(kube::Error::BuildRequest)?;
     request.headers_mut().insert(ACCEPT, HeaderValue::from_static(METADATA));
-    let answer: PartialObjectMeta<KafkaPartitions> = within(context.client.request(request)).await?;
-    Ok(KafkaPartitions { metadata: answer.metadata, ..object })
+    let response: PartialObjectMeta<KafkaPartitions> = with_timeout(context.client.request(request)).await?;
+    Ok(KafkaPartitions { metadata: response.metadata, ..object })
 }
 
 /// Reads an object, bypassing the cache.
@@ -124,7 +124,7 @@ async fn read(
     cluster: &KafkaCluster,
     chunk: u32,
 ) -> Result<Option<KafkaPartitions>, Error> {
-    within(api(context, cluster).get_opt(&names::partitions_object(&cluster.name_any(), chunk))).await
+    with_timeout(api(context, cluster).get_opt(&names::partitions_object(&cluster.name_any(), chunk))).await
 }
 
 fn api(context: &Context, cluster: &KafkaCluster) -> Api<KafkaPartitions> {

@@ -12,8 +12,8 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use super::credentials::Credentials;
 use super::query::Metric;
-use super::{GROUP, Refusal, VERSION};
-use crate::api::within;
+use super::{ErrorResponse, GROUP, VERSION};
+use crate::api::with_timeout;
 
 /// The sender of a request.
 #[derive(Debug, PartialEq, Eq)]
@@ -69,8 +69,10 @@ impl FrontProxy {
     }
 
     /// Returns the user in the headers if the certificates belong to the API server.
-    fn user(&self, shown: &[CertificateDer<'_>], headers: &HeaderMap, now: i64) -> Option<User> {
-        self.clients.name_of(shown, now).filter(|name| self.names.is_empty() || self.names.contains(name))?;
+    fn user(&self, peer_certificates: &[CertificateDer<'_>], headers: &HeaderMap, now: i64) -> Option<User> {
+        self.clients
+            .name_of(peer_certificates, now)
+            .filter(|name| self.names.is_empty() || self.names.contains(name))?;
         let text =
             |value: &hyper::header::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
         let all = |names: &[String]| -> Vec<String> {
@@ -98,19 +100,25 @@ impl FrontProxy {
 /// Identifies the caller from a request's headers and the connection's client certificates.
 pub fn identify(
     credentials: &Credentials,
-    shown: &[CertificateDer<'_>],
+    peer_certificates: &[CertificateDer<'_>],
     headers: &HeaderMap,
     now: i64,
-) -> Result<Caller, Refusal> {
-    let replica = || credentials.replicas.name_of(shown, now).map(|_| Caller::Replica);
-    let caller = credentials.front_proxy.user(shown, headers, now).map(Caller::User).or_else(replica);
+) -> Result<Caller, ErrorResponse> {
+    let replica = || credentials.replicas.name_of(peer_certificates, now).map(|_| Caller::Replica);
+    let caller =
+        credentials.front_proxy.user(peer_certificates, headers, now).map(Caller::User).or_else(replica);
     caller.ok_or_else(|| {
-        Refusal::new(StatusCode::UNAUTHORIZED, "metrics are only served through the API server")
+        ErrorResponse::new(StatusCode::UNAUTHORIZED, "metrics are only served through the API server")
     })
 }
 
 /// Checks with a SubjectAccessReview that the user may read a metric in a namespace.
-pub async fn authorize(client: &Client, user: &User, namespace: &str, metric: Metric) -> Result<(), Refusal> {
+pub async fn authorize(
+    client: &Client,
+    user: &User,
+    namespace: &str,
+    metric: Metric,
+) -> Result<(), ErrorResponse> {
     let attributes = ResourceAttributes {
         group: Some(GROUP.to_owned()),
         version: Some(VERSION.to_owned()),
@@ -129,13 +137,15 @@ pub async fn authorize(client: &Client, user: &User, namespace: &str, metric: Me
     };
     let (api, review) =
         (Api::all(client.clone()), SubjectAccessReview { spec, ..SubjectAccessReview::default() });
-    let review = within(api.create(&PostParams::default(), &review)).await.map_err(Refusal::unavailable)?;
+    let review = with_timeout(api.create(&PostParams::default(), &review))
+        .await
+        .map_err(ErrorResponse::unavailable)?;
     if review.status.is_some_and(|status| status.allowed) {
         return Ok(());
     }
     let message =
         format!("{} may not list {} of {GROUP} in the namespace {namespace}", user.name, metric.name());
-    Err(Refusal::new(StatusCode::FORBIDDEN, message))
+    Err(ErrorResponse::new(StatusCode::FORBIDDEN, message))
 }
 
 #[cfg(test)]
@@ -147,7 +157,7 @@ mod tests {
     const NOW: i64 = 1_798_000_000;
 
     #[test]
-    fn headers_count_from_the_front_proxy_alone() {
+    fn only_front_proxy_headers_are_trusted() {
         let [authority, other] = ["proxies", "proxies"].map(|name| Authority::generate(name, NOW).unwrap());
         let data = [
             ("requestheader-client-ca-file", authority.certificates()),
@@ -167,8 +177,9 @@ mod tests {
         .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()))
         .collect();
         let user = |data: &BTreeMap<String, String>, by: &Authority, name: &str, headers: &HeaderMap| {
-            let shown = read_certificates(by.sign_user(name, NOW).unwrap().certificate.as_bytes()).unwrap();
-            FrontProxy::read(data).unwrap().user(&shown, headers, NOW)
+            let peer_certificates =
+                read_certificates(by.sign_user(name, NOW).unwrap().certificate.as_bytes()).unwrap();
+            FrontProxy::read(data).unwrap().user(&peer_certificates, headers, NOW)
         };
         let (groups, extra) =
             (vec!["a".into(), "b".into()], [("example.com/scope".into(), vec!["read".into()])]);

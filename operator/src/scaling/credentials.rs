@@ -25,13 +25,13 @@ use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 
 use super::callers::FrontProxy;
 use super::{GROUP, VERSION};
-use crate::api::{MANAGER, within};
+use crate::api::{MANAGER, with_timeout};
 use crate::clock::unix_time;
 use crate::context::Context;
 use crate::secrets::text;
 
 /// Annotation of the Secret with the leader's address and port.
-pub const WORKING_REPLICA: &str = "milena.dev/working-replica";
+pub const LEADER_ADDRESS: &str = "milena.dev/working-replica";
 /// Polling interval for the Secret, the APIService and the API server's certificates.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
 /// Delay after a failure, or while the CA is missing.
@@ -64,20 +64,20 @@ pub fn secrets(context: &Context) -> Api<Secret> {
 }
 
 /// Keeps `current` up to date until the operator stops. While the API server is down, the last value is kept.
-pub async fn keep(
+pub async fn keep_refreshed(
     context: Context,
     own_address: SocketAddr,
     current: watch::Sender<Option<Arc<Credentials>>>,
 ) {
-    let (mut leader, mut told) = (context.leader.clone(), None);
+    let (mut leader, mut last_failure) = (context.leader.clone(), None);
     loop {
         leader.mark_unchanged();
         let failure = refresh(&context, own_address, &current).await.err().map(|error| error.to_string());
-        if let Some(error) = failure.as_ref().filter(|_| failure != told) {
+        if let Some(error) = failure.as_ref().filter(|_| failure != last_failure) {
             tracing::warn!(error, "failed to refresh the external metrics certificates; retrying");
         }
         let is_served = failure.is_none() && current.borrow().is_some();
-        told = failure;
+        last_failure = failure;
         tokio::select! {
             () = sleep(if is_served { REFRESH_INTERVAL } else { REFRESH_RETRY_DELAY }) => {}
             Ok(()) = leader.changed() => {}
@@ -92,24 +92,24 @@ async fn refresh(
 ) -> Result<(), Failure> {
     let (name, now) = (object_name(context), unix_time());
     let of_secret = |error| format!("the Secret {name}: {error}");
-    let secret = within(secrets(context).get(&name)).await.map_err(of_secret)?;
+    let secret = with_timeout(secrets(context).get(&name)).await.map_err(of_secret)?;
     let pair = text(&secret, "ca.crt").zip(text(&secret, "ca.key"));
     let found = pair.and_then(|(certificates, key)| Authority::read(&certificates, &key).ok());
-    let works = context.may_write().is_ok();
+    let is_leader = context.may_write().is_ok();
     let authority = match found {
-        Some(found) if works => found.renew(now)?.unwrap_or(found),
+        Some(found) if is_leader => found.renew(now)?.unwrap_or(found),
         Some(found) => found,
-        None if works => Authority::generate(&name, now)?,
+        None if is_leader => Authority::generate(&name, now)?,
         None => return Ok(()),
     };
-    if works {
+    if is_leader {
         store(context, &secret, &authority, own_address).await.map_err(of_secret)?;
     }
     let front_proxy = read_front_proxy(context).await.map_err(|error| {
         format!("the ConfigMap extension-apiserver-authentication in kube-system: {error}")
     })?;
     current.send_replace(Some(Arc::new(sign(&authority, &host_name(context), front_proxy, now)?)));
-    if works {
+    if is_leader {
         publish(context, &authority)
             .await
             .map_err(|error| format!("the APIService {VERSION}.{GROUP}: {error}"))?;
@@ -129,26 +129,26 @@ async fn store(
 ) -> Result<(), crate::error::Error> {
     let address = address.to_string();
     let has_authority = text(secret, "ca.crt").as_deref() == Some(authority.certificates());
-    if has_authority && secret.annotations().get(WORKING_REPLICA) == Some(&address) {
+    if has_authority && secret.annotations().get(LEADER_ADDRESS) == Some(&address) {
         return Ok(());
     }
     let patch = Patch::Merge(json!({
-        "metadata": { "resourceVersion": secret.resource_version(), "annotations": { WORKING_REPLICA: address } },
+        "metadata": { "resourceVersion": secret.resource_version(), "annotations": { LEADER_ADDRESS: address } },
         "stringData": { "ca.crt": authority.certificates(), "ca.key": authority.key() },
     }));
-    within(secrets(context).patch(&secret.name_any(), &patch_parameters(), &patch)).await.map(drop)
+    with_timeout(secrets(context).patch(&secret.name_any(), &patch_parameters(), &patch)).await.map(drop)
 }
 
 async fn read_front_proxy(context: &Context) -> Result<FrontProxy, Failure> {
     let api: Api<ConfigMap> = Api::namespaced(context.client.clone(), "kube-system");
-    let data = within(api.get("extension-apiserver-authentication")).await?.data;
+    let data = with_timeout(api.get("extension-apiserver-authentication")).await?.data;
     Ok(FrontProxy::read(&data.unwrap_or_default())?)
 }
 
 /// Writes the CA certificate to the APIService's `caBundle`.
 async fn publish(context: &Context, authority: &Authority) -> Result<(), Failure> {
     let (api, name) = (Api::<APIService>::all(context.client.clone()), format!("{VERSION}.{GROUP}"));
-    let spec = within(api.get(&name)).await?.spec.unwrap_or_default();
+    let spec = with_timeout(api.get(&name)).await?.spec.unwrap_or_default();
     let service = spec.service.unwrap_or_default();
     let service = (service.namespace.unwrap_or_default(), service.name.unwrap_or_default());
     if service != (context.lease.0.clone(), object_name(context)) {
@@ -161,7 +161,7 @@ async fn publish(context: &Context, authority: &Authority) -> Result<(), Failure
     let bundle = ByteString(authority.certificates().into());
     if spec.ca_bundle.as_ref() != Some(&bundle) {
         let patch = Patch::Merge(json!({ "spec": { "caBundle": bundle } }));
-        within(api.patch(&name, &patch_parameters(), &patch)).await?;
+        with_timeout(api.patch(&name, &patch_parameters(), &patch)).await?;
     }
     Ok(())
 }
@@ -172,7 +172,7 @@ fn sign(
     front_proxy: FrontProxy,
     now: i64,
 ) -> Result<Credentials, Failure> {
-    let shown = |issued: Issued| -> Result<Arc<SingleCertAndKey>, Failure> {
+    let resolver = |issued: Issued| -> Result<Arc<SingleCertAndKey>, Failure> {
         let chain = read_certificates(issued.certificate.as_bytes())?;
         Ok(Arc::new(certified_key(chain, read_private_key(issued.key.as_bytes())?)?))
     };
@@ -181,12 +181,12 @@ fn sign(
     let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(Arc::new(AnyClient::default()))
-        .with_cert_resolver(shown(authority.sign_server(&[host.to_owned()], now)?)?);
+        .with_cert_resolver(resolver(authority.sign_server(&[host.to_owned()], now)?)?);
     let client = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(trusted.clone())?))
-        .with_client_cert_resolver(shown(authority.sign_user(MANAGER, now)?)?);
+        .with_client_cert_resolver(resolver(authority.sign_user(MANAGER, now)?)?);
     Ok(Credentials {
         server: server.into(),
         client: client.into(),

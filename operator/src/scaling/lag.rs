@@ -18,19 +18,19 @@ use milena_internal::read_frame;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
-use super::Refusal;
+use super::ErrorResponse;
 use super::query::{Metric, Query};
-use crate::api::within;
+use crate::api::with_timeout;
 use crate::brokers::Process;
 use crate::context::Context;
 use crate::error::Error;
 use crate::identity::Identity;
 use crate::liveness::{ProbeOutcome, probe};
-use crate::namespaces::refuse_namespace;
+use crate::namespaces::check_namespace;
 use crate::state::Clusters;
 
 /// Timeout of one request to a broker.
-const LAG_QUESTION_TIMEOUT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the lag as a Kubernetes quantity, for an autoscaler in `namespace`.
 pub async fn find(
@@ -39,13 +39,13 @@ pub async fn find(
     namespace: &str,
     metric: Metric,
     query: &Query,
-) -> Result<String, Refusal> {
+) -> Result<String, ErrorResponse> {
     let home = query.cluster_namespace.as_deref().unwrap_or(namespace);
     let name = match &query.cluster {
         Some(name) => (home.to_owned(), name.clone()),
         None if home == namespace => (home.to_owned(), only_cluster(context, namespace).await?),
         None => {
-            return Err(Refusal::new(
+            return Err(ErrorResponse::new(
                 StatusCode::BAD_REQUEST,
                 "the label cluster-namespace also requires the label cluster",
             ));
@@ -57,30 +57,30 @@ pub async fn find(
     });
     let Some(cluster) = cluster else {
         let message = format!("the operator manages no KafkaCluster {} in the namespace {home}", name.1);
-        return Err(Refusal::new(StatusCode::NOT_FOUND, message));
+        return Err(ErrorResponse::new(StatusCode::NOT_FOUND, message));
     };
-    let refusal = refuse_namespace(context, &name, Some(cluster.clone()), namespace).await;
-    if let Some(refusal) = refusal.map_err(Refusal::unavailable)? {
-        return Err(Refusal::new(StatusCode::FORBIDDEN, refusal.message));
+    let refusal = check_namespace(context, &name, Some(cluster.clone()), namespace).await;
+    if let Some(refusal) = refusal.map_err(ErrorResponse::unavailable)? {
+        return Err(ErrorResponse::new(StatusCode::FORBIDDEN, refusal.message));
     }
-    let only_of = (home != namespace && keeps_namespaces_apart(&cluster.spec)).then_some(namespace);
+    let only_of = (home != namespace && isolates_namespaces(&cluster.spec)).then_some(namespace);
     let brokers = Brokers { identity: &context.identity, processes };
     let mut positions = brokers.positions(query, only_of).await?;
     positions.retain(|position| query.counts_uncommitted || position.offset.is_some());
-    let (records, age_ms) = brokers.behind(positions, metric == Metric::Seconds).await?;
+    let (records, age_ms) = brokers.lag(positions, metric == Metric::Seconds).await?;
     Ok(match metric {
         Metric::Records => records.to_string(),
         Metric::Seconds => format!("{age_ms}m"),
     })
 }
 
-async fn only_cluster(context: &Context, namespace: &str) -> Result<String, Refusal> {
+async fn only_cluster(context: &Context, namespace: &str) -> Result<String, ErrorResponse> {
     let api: Api<KafkaCluster> = Api::namespaced(context.client.clone(), namespace);
-    let names: Vec<String> = match within(api.list_metadata(&ListParams::default())).await {
+    let names: Vec<String> = match with_timeout(api.list_metadata(&ListParams::default())).await {
         Ok(list) => list.iter().map(|cluster| cluster.name_any()).collect(),
         // The operator does not watch this namespace.
         Err(Error::Refused(_)) => Vec::new(),
-        Err(error) => return Err(Refusal::unavailable(error)),
+        Err(error) => return Err(ErrorResponse::unavailable(error)),
     };
     let (status, advice) = match &names[..] {
         [only] => return Ok(only.clone()),
@@ -90,11 +90,11 @@ async fn only_cluster(context: &Context, namespace: &str) -> Result<String, Refu
         ),
         _ => (StatusCode::BAD_REQUEST, "several KafkaClusters: select one with the label cluster"),
     };
-    Err(Refusal::new(status, format!("the namespace {namespace} has {advice}")))
+    Err(ErrorResponse::new(status, format!("the namespace {namespace} has {advice}")))
 }
 
 /// Returns whether other namespaces may only access their own groups.
-fn keeps_namespaces_apart(spec: &KafkaClusterSpec) -> bool {
+fn isolates_namespaces(spec: &KafkaClusterSpec) -> bool {
     spec.authorization.is_some()
         && spec.namespaces.as_ref().is_none_or(|them| them.rights != NamespaceRights::Any)
 }
@@ -112,18 +112,18 @@ struct Brokers<'a> {
 impl Brokers<'_> {
     /// Returns the group's committed offsets from the first broker that has the group. If `only_of` is set,
     /// groups of other namespaces are treated as missing.
-    async fn positions(&self, query: &Query, only_of: Option<&str>) -> Result<Vec<Position>, Refusal> {
-        let question = Request::Offsets { group: query.group.clone(), topic: query.topic.clone() };
-        let mut answers: FuturesUnordered<_> =
-            self.processes.keys().map(|id| self.ask(*id, &question)).collect();
+    async fn positions(&self, query: &Query, only_of: Option<&str>) -> Result<Vec<Position>, ErrorResponse> {
+        let request = Request::Offsets { group: query.group.clone(), topic: query.topic.clone() };
+        let mut responses: FuturesUnordered<_> =
+            self.processes.keys().map(|id| self.send(*id, &request)).collect();
         let mut failure = self.processes.is_empty().then(|| "no broker is running".to_owned());
-        while let Some(answer) = answers.next().await {
-            match answer {
+        while let Some(response) = responses.next().await {
+            match response {
                 Ok(Response::Offsets { group, is_share_group, positions })
                     if only_of.is_none_or(|namespace| is_group_of(namespace, &group)) =>
                 {
                     return match &query.topic {
-                        _ if is_share_group => Err(Refusal::new(
+                        _ if is_share_group => Err(ErrorResponse::new(
                             StatusCode::BAD_REQUEST,
                             "the group is a share group, which has no committed offsets",
                         )),
@@ -132,12 +132,12 @@ impl Brokers<'_> {
                         Some(topic)
                             if only_of.is_some() && positions.iter().all(|one| one.offset.is_none()) =>
                         {
-                            Err(Refusal::new(
+                            Err(ErrorResponse::new(
                                 StatusCode::NOT_FOUND,
                                 format!("the group has no committed offset for the topic {topic}"),
                             ))
                         }
-                        Some(topic) if positions.is_empty() => Err(Refusal::new(
+                        Some(topic) if positions.is_empty() => Err(ErrorResponse::new(
                             StatusCode::NOT_FOUND,
                             format!("the cluster has no topic {topic}"),
                         )),
@@ -153,11 +153,13 @@ impl Brokers<'_> {
             GroupName::Sha256(hash) => format!("whose id has the SHA-256 {hash}…"),
         };
         Err(match (failure, only_of) {
-            (Some(why), _) => {
-                Refusal::unavailable(format!("none of the responding brokers has a group {group}; {why}"))
+            (Some(why), _) => ErrorResponse::unavailable(format!(
+                "none of the responding brokers has a group {group}; {why}"
+            )),
+            (None, None) => {
+                ErrorResponse::new(StatusCode::NOT_FOUND, format!("the cluster has no group {group}"))
             }
-            (None, None) => Refusal::new(StatusCode::NOT_FOUND, format!("the cluster has no group {group}")),
-            (None, Some(own)) => Refusal::new(
+            (None, Some(own)) => ErrorResponse::new(
                 StatusCode::NOT_FOUND,
                 format!(
                     "the cluster has no group {group} that this namespace may read; allowed names are \
@@ -168,31 +170,31 @@ impl Brokers<'_> {
     }
 
     /// Returns the number of records after these positions, and the age of the oldest record in milliseconds.
-    async fn behind(&self, positions: Vec<Position>, with_age: bool) -> Result<(i64, i64), Refusal> {
+    async fn lag(&self, positions: Vec<Position>, with_age: bool) -> Result<(i64, i64), ErrorResponse> {
         let mut by_leader = BTreeMap::<i32, Vec<Position>>::new();
         for position in positions {
             let Position { topic, partition, leader, .. } = &position;
             let leaderless =
-                || Refusal::unavailable(format!("partition {partition} of {topic} has no leader"));
+                || ErrorResponse::unavailable(format!("partition {partition} of {topic} has no leader"));
             by_leader.entry(leader.ok_or_else(leaderless)?).or_default().push(position);
         }
         let parts = by_leader.into_iter().map(|(id, positions)| async move {
-            match self.ask(id, &Request::Behind { positions, with_age }).await? {
+            match self.send(id, &Request::Behind { positions, with_age }).await? {
                 Response::Behind { records, age_ms } => Ok((records, age_ms)),
                 _ => Err(format!("broker {id} sent an unexpected response")),
             }
         });
-        let parts = try_join_all(parts).await.map_err(Refusal::unavailable)?;
+        let parts = try_join_all(parts).await.map_err(ErrorResponse::unavailable)?;
         Ok(parts
             .into_iter()
             .fold((0, 0), |(sum, most), (records, age_ms)| (records.saturating_add(sum), age_ms.max(most))))
     }
 
-    async fn ask(&self, id: i32, question: &Request) -> Result<Response, String> {
-        let answer = timeout(LAG_QUESTION_TIMEOUT, self.exchange(id, question)).await;
-        match answer.unwrap_or_else(|late| Err(late.into())) {
+    async fn send(&self, id: i32, request: &Request) -> Result<Response, String> {
+        let response = timeout(REQUEST_TIMEOUT, self.exchange(id, request)).await;
+        match response.unwrap_or_else(|late| Err(late.into())) {
             Ok(Response::Unknown(why)) => Err(format!("broker {id}: {why}")),
-            Ok(answer) => Ok(answer),
+            Ok(response) => Ok(response),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 Err(format!("broker {id} closed the connection; it may run a release without lag metrics"))
             }
@@ -200,14 +202,14 @@ impl Brokers<'_> {
         }
     }
 
-    async fn exchange(&self, id: i32, question: &Request) -> io::Result<Response> {
+    async fn exchange(&self, id: i32, request: &Request) -> io::Result<Response> {
         let known = self.processes.get(&id).and_then(|process| process.address().zip(process.internal));
         let (address, endpoint) = known.ok_or(io::ErrorKind::AddrNotAvailable)?;
-        let ProbeOutcome::Listens(stream) = probe(address).await else {
+        let ProbeOutcome::Connected(stream) = probe(address).await else {
             return Err(io::ErrorKind::NotConnected.into());
         };
-        let mut stream = self.identity.present(stream, id, endpoint).await?;
-        stream.write_all(&question.encode()).await?;
+        let mut stream = self.identity.authenticate(stream, id, endpoint).await?;
+        stream.write_all(&request.encode()).await?;
         stream.flush().await?;
         Response::decode(&read_frame(&mut stream, MAX_RESPONSE).await?).map_err(io::Error::other)
     }

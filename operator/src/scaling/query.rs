@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use hyper::StatusCode;
 use milena_internal::lag::GroupName;
 
-use super::{GROUP, Refusal, VERSION};
+use super::{ErrorResponse, GROUP, VERSION};
 
 /// The labels that a selector may use.
 const LABELS: [&str; 6] = ["group", "group-sha256", "cluster", "cluster-namespace", "topic", "uncommitted"];
@@ -47,7 +47,7 @@ pub enum Route<'a> {
 }
 
 impl<'a> Route<'a> {
-    pub fn of(path: &'a str) -> Result<Self, Refusal> {
+    pub fn of(path: &'a str) -> Result<Self, ErrorResponse> {
         let is_name = |name: &str| {
             !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
         };
@@ -63,7 +63,7 @@ impl<'a> Route<'a> {
         };
         route.ok_or_else(|| {
             let names = Metric::ALL.map(Metric::name).join(" and ");
-            Refusal::new(
+            ErrorResponse::new(
                 StatusCode::NOT_FOUND,
                 format!("not found: Milena only serves the namespaced metrics {names}"),
             )
@@ -89,10 +89,10 @@ pub struct Query {
 
 impl Query {
     /// Parses a URL query string.
-    pub fn parse(query: &str) -> Result<Self, Refusal> {
+    pub fn parse(query: &str) -> Result<Self, ErrorResponse> {
         let selector = form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == "labelSelector");
         Self::of_selector(&selector.unwrap_or_default().1)
-            .map_err(|why| Refusal::new(StatusCode::BAD_REQUEST, why))
+            .map_err(|why| ErrorResponse::new(StatusCode::BAD_REQUEST, why))
     }
 
     fn of_selector(selector: &str) -> Result<Self, String> {
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_selector_is_read_as_autoscalers_and_people_write_it() {
+    fn equivalent_selector_forms_are_parsed() {
         for query in [
             "labelSelector=cluster%3Ddemo%2Cgroup%3Dshop.billing",
             "timeout=5s&labelSelector=group==shop.billing,+cluster+=+demo",
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_selector_that_would_mean_something_else_is_refused_with_the_cause() {
+    fn invalid_selector_is_rejected_with_cause() {
         for (selector, cause) in [
             ("", "one group"),
             ("group=a,group-sha256=0123456789abcdef", "one group"),
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_taken_says_the_same_when_it_is_written_down_again() {
+    fn accepted_selectors_round_trip() {
         let pieces = ["group=", "group", ",topic=", "=", "!", ",", " in (", ")", " ", "é", "a", "%", "+"];
         let (mut random, mut taken) = (StdRng::seed_from_u64(1), 0);
         for length in (0..20_000).map(|round| round % 8) {

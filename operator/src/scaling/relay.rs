@@ -13,9 +13,9 @@ use milena_http::{BoxError, Connection};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use super::Refusal;
-use super::credentials::{Credentials, WORKING_REPLICA, host_name, object_name, secrets};
-use crate::api::within;
+use super::ErrorResponse;
+use super::credentials::{Credentials, LEADER_ADDRESS, host_name, object_name, secrets};
+use crate::api::with_timeout;
 use crate::context::Context;
 use crate::liveness::{ProbeOutcome, probe};
 
@@ -25,27 +25,27 @@ const RELAY_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_RELAYED_BYTES: usize = 1 << 20;
 
 /// Relays a request to the leader, and returns the status and body of the response.
-pub async fn ask_working_replica(
+pub async fn relay_to_leader(
     context: &Context,
     credentials: &Credentials,
     uri: &Uri,
-) -> Result<(StatusCode, Bytes), Refusal> {
-    let answer = timeout(RELAY_TIMEOUT, ask(context, credentials, uri)).await;
-    let answer = answer.unwrap_or_else(|_| Err("the request timed out".into()));
-    answer.map_err(|error| {
-        Refusal::unavailable(format!("the operator's leader replica did not respond: {error}"))
+) -> Result<(StatusCode, Bytes), ErrorResponse> {
+    let response = timeout(RELAY_TIMEOUT, send(context, credentials, uri)).await;
+    let response = response.unwrap_or_else(|_| Err("the request timed out".into()));
+    response.map_err(|error| {
+        ErrorResponse::unavailable(format!("the operator's leader replica did not respond: {error}"))
     })
 }
 
-async fn ask(
+async fn send(
     context: &Context,
     credentials: &Credentials,
     uri: &Uri,
 ) -> Result<(StatusCode, Bytes), BoxError> {
-    let secret = within(secrets(context).get(&object_name(context))).await?;
+    let secret = with_timeout(secrets(context).get(&object_name(context))).await?;
     let address: SocketAddr =
-        secret.annotations().get(WORKING_REPLICA).ok_or("no leader has published its address yet")?.parse()?;
-    let ProbeOutcome::Listens(stream) = probe(address).await else {
+        secret.annotations().get(LEADER_ADDRESS).ok_or("no leader has published its address yet")?.parse()?;
+    let ProbeOutcome::Connected(stream) = probe(address).await else {
         return Err(format!("cannot connect to {address}").into());
     };
     let host = host_name(context);

@@ -8,7 +8,7 @@ use milena_crds::KafkaSchema;
 
 /// Returns the schemas that are part of a cycle, each with its rejection. `objects` must have distinct
 /// subjects.
-pub fn refuse<'a>(objects: &[&'a KafkaSchema]) -> Vec<(&'a KafkaSchema, Outcome)> {
+pub fn reject_cycles<'a>(objects: &[&'a KafkaSchema]) -> Vec<(&'a KafkaSchema, Outcome)> {
     let by_subject: HashMap<String, &KafkaSchema> = objects.iter().map(|one| (one.subject(), *one)).collect();
     let follows = |one: &'a KafkaSchema| one.spec.references.iter().filter(|used| used.version.is_none());
     let leads_to = |first: &'a str, goal: &str| {
@@ -56,7 +56,8 @@ mod tests {
             let spec = json!({ "cluster": "demo", "schema": "\"string\"", "references": [used] });
             KafkaSchema::new(name, serde_json::from_value(spec).unwrap())
         });
-        let refused: Vec<String> = refuse(&objects.each_ref()).iter().map(|(one, _)| one.subject()).collect();
+        let refused: Vec<String> =
+            reject_cycles(&objects.each_ref()).iter().map(|(one, _)| one.subject()).collect();
         assert_eq!(refused, ["own", "a", "b"]);
     }
 }

@@ -14,16 +14,16 @@ use kube::api::{DeleteParams, ObjectMeta, Patch, PatchParams, PostParams};
 use kube::{Api, Client};
 use tokio::time::sleep;
 
-use crate::api::{MANAGER, Scope, within};
+use crate::api::{MANAGER, Scope, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
 use crate::ownership::Owner;
 
 /// Number of checks whether a new RoleBinding is in effect, which takes a moment.
-const NEW_RIGHT_CHECKS: u32 = 40;
-const NEW_RIGHT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+const ACCESS_CHECKS: u32 = 40;
+const ACCESS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Back-off between checks whether another replica has obtained access.
-const MISSING_RIGHT_WAITS: ExponentialBuilder = ExponentialBuilder::new()
+const ACCESS_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(100))
     .with_max_delay(Duration::from_secs(15))
     .without_max_times();
@@ -32,14 +32,15 @@ const MISSING_RIGHT_WAITS: ExponentialBuilder = ExponentialBuilder::new()
 /// Secrets fail and report the problem.
 pub async fn obtain(context: &Context, cluster: &Owner) -> Result<(), Error> {
     let namespace = &cluster.namespace;
-    if is_there(&context.client, namespace).await? {
+    if has_access(&context.client, namespace).await? {
         return Ok(());
     }
     context.may_write()?;
     let Some(binding) = binding(&context.client, cluster).await? else { return Ok(()) };
     let (name, api) = (name_of(cluster), Api::<RoleBinding>::namespaced(context.client.clone(), namespace));
     delete_if_of_another_installation(&api, &name, &binding.role_ref).await?;
-    match within(api.patch(&name, &PatchParams::apply(MANAGER).force(), &Patch::Apply(&binding))).await {
+    match with_timeout(api.patch(&name, &PatchParams::apply(MANAGER).force(), &Patch::Apply(&binding))).await
+    {
         Ok(_) => {
             tracing::info!(namespace, name, "granted the operator access to the Secrets of this namespace")
         }
@@ -50,11 +51,11 @@ pub async fn obtain(context: &Context, cluster: &Owner) -> Result<(), Error> {
         }
         Err(error) => return Err(error),
     }
-    for _ in 0..NEW_RIGHT_CHECKS {
-        if is_there(&context.client, namespace).await? {
+    for _ in 0..ACCESS_CHECKS {
+        if has_access(&context.client, namespace).await? {
             break;
         }
-        sleep(NEW_RIGHT_CHECK_INTERVAL).await;
+        sleep(ACCESS_CHECK_INTERVAL).await;
     }
     Ok(())
 }
@@ -71,8 +72,10 @@ async fn delete_if_of_another_installation(
         let its_role = |one: &Subject| role_of(one.namespace.as_deref().unwrap_or_default(), &one.name);
         found.role_ref != *role && matches!(subjects, [one] if found.role_ref.name == its_role(one))
     };
-    let deleted = match within(api.get(name)).await {
-        Ok(found) if is_stale(&found) => within(api.delete(name, &DeleteParams::default())).await.map(drop),
+    let deleted = match with_timeout(api.get(name)).await {
+        Ok(found) if is_stale(&found) => {
+            with_timeout(api.delete(name, &DeleteParams::default())).await.map(drop)
+        }
         other => other.map(drop),
     };
     match deleted {
@@ -84,7 +87,7 @@ async fn delete_if_of_another_installation(
 /// Adds the backup Secret as a second owner of the binding, because the operator must read and delete the
 /// backup Secrets after the KafkaCluster is gone. Each cluster has its own binding, so deleting one cluster
 /// does not affect another.
-pub async fn extend_to(context: &Context, copies: &Owner) -> Result<(), Error> {
+pub async fn add_backup_owner(context: &Context, copies: &Owner) -> Result<(), Error> {
     if matches!(context.scope, Scope::Only(_)) {
         return Ok(());
     }
@@ -93,7 +96,7 @@ pub async fn extend_to(context: &Context, copies: &Owner) -> Result<(), Error> {
     let api = Api::<RoleBinding>::namespaced(context.client.clone(), &copies.namespace);
     // Use a different field manager, so that this owner is added and does not replace the first.
     let parameters = PatchParams::apply(&format!("{MANAGER}-copies")).force();
-    match within(api.patch(&name_of(copies), &parameters, &Patch::Apply(&binding))).await {
+    match with_timeout(api.patch(&name_of(copies), &parameters, &Patch::Apply(&binding))).await {
         // Without the chart's ClusterRole, other roles grant the access.
         Ok(_) | Err(Error::Refused(_) | Error::NotFound) => Ok(()),
         Err(error) => Err(error),
@@ -102,13 +105,13 @@ pub async fn extend_to(context: &Context, copies: &Owner) -> Result<(), Error> {
 
 /// Waits until the operator has access, regardless of which replica obtained it.
 pub async fn wait_until_granted(client: &Client, namespace: &str) {
-    let mut waits = MISSING_RIGHT_WAITS.build();
-    while !matches!(is_there(client, namespace).await, Ok(true)) {
+    let mut waits = ACCESS_BACKOFF.build();
+    while !matches!(has_access(client, namespace).await, Ok(true)) {
         sleep(waits.next().unwrap_or_default()).await;
     }
 }
 
-async fn is_there(client: &Client, namespace: &str) -> Result<bool, Error> {
+async fn has_access(client: &Client, namespace: &str) -> Result<bool, Error> {
     let asked = ResourceAttributes {
         namespace: Some(namespace.to_owned()),
         resource: Some("secrets".to_owned()),
@@ -117,8 +120,8 @@ async fn is_there(client: &Client, namespace: &str) -> Result<bool, Error> {
     };
     let spec = SelfSubjectAccessReviewSpec { resource_attributes: Some(asked), ..Default::default() };
     let review = SelfSubjectAccessReview { spec, ..SelfSubjectAccessReview::default() };
-    let answer = within(Api::all(client.clone()).create(&PostParams::default(), &review)).await?;
-    Ok(answer.status.is_some_and(|status| status.allowed))
+    let response = with_timeout(Api::all(client.clone()).create(&PostParams::default(), &review)).await?;
+    Ok(response.status.is_some_and(|status| status.allowed))
 }
 
 fn name_of(cluster: &Owner) -> String {
@@ -134,8 +137,8 @@ fn role_of(namespace: &str, account: &str) -> String {
 /// named after it.
 async fn binding(client: &Client, cluster: &Owner) -> Result<Option<RoleBinding>, Error> {
     let review = SelfSubjectReview::default();
-    let answer = within(Api::all(client.clone()).create(&PostParams::default(), &review)).await?;
-    let user = answer.status.and_then(|status| status.user_info?.username).unwrap_or_default();
+    let response = with_timeout(Api::all(client.clone()).create(&PostParams::default(), &review)).await?;
+    let user = response.status.and_then(|status| status.user_info?.username).unwrap_or_default();
     let account = user.strip_prefix("system:serviceaccount:").and_then(|account| account.split_once(':'));
     Ok(account.map(|(namespace, name)| RoleBinding {
         metadata: ObjectMeta {

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_topic_is_kept_as_it_is_and_not_as_it_cannot_be() {
+    fn topic_backup_uses_applied_values() {
         let id = "11111111-2222-3333-4444-555555555555";
         let topic: KafkaTopic = serde_json::from_value(json!({
             "apiVersion": "milena.dev/v1alpha1", "kind": "KafkaTopic",
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_fit_whatever_the_name() {
+    fn long_names_get_hashed_keys() {
         assert_eq!(key("kafkatopics", "a"), "kafkatopics.a");
         let long = key("kafkatopics", &"x".repeat(253));
         assert!(long.len() < 40 && long != key("kafkatopics", &"x".repeat(252)));

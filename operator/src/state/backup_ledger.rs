@@ -9,11 +9,11 @@ use milena_crds::{KafkaCluster, KafkaTopic, KafkaUser, names};
 
 use super::{State, backup_format};
 use crate::hash::fnv1a;
-use crate::ownership::{is_given_by_operator, is_optional_part};
+use crate::ownership::{is_optional_part, is_set_by_operator};
 use crate::secrets::Component;
 
 /// Size in bytes above which a Secret gets no new entries, because every change rewrites the whole Secret.
-const FULL: usize = 128 * 1024;
+const MAX_SECRET_BYTES: usize = 128 * 1024;
 
 /// Pending changes by key: the new content, or None to remove the entry.
 pub type Changes = BTreeMap<String, Option<String>>;
@@ -26,20 +26,20 @@ pub type Name = (String, String);
 pub struct Ledger {
     /// Whether this replica writes the Secrets. Changes are not tracked otherwise.
     is_open: bool,
-    kept: BTreeMap<String, Kept>,
+    stored: BTreeMap<String, StoredEntry>,
     due: Changes,
-    /// Keys that a watch delivered between [`Ledger::open`] and [`Ledger::note_listed`]. The list may be
+    /// Keys that a watch delivered between [`Ledger::open`] and [`Ledger::record_listed`]. The list may be
     /// older.
     watched: Option<BTreeSet<String>>,
     owned: BTreeMap<Name, Owned>,
     /// Whether there may be work to do.
-    pub has_news: bool,
+    pub has_changes: bool,
     /// Whether this process has seen the KafkaCluster and has not deleted its backup Secrets since.
     pub had_cluster: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Kept {
+struct StoredEntry {
     /// Number of the Secret.
     secret: u32,
     /// Hash of the stored content. None while a write is in flight or after it failed.
@@ -51,19 +51,19 @@ struct Kept {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owned {
     /// Which owners it should have.
-    pub part: Part,
+    pub part: OwnerPolicy,
     /// The UIDs of its owners.
     pub owners: Vec<String>,
 }
 
 /// The owners that an object should have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum OwnerPolicy {
     /// The KafkaCluster and the first backup Secret.
     Ordinary,
     /// For the CA and credentials: the same owners if the volumes are deleted with the cluster, and otherwise
     /// none.
-    Lasting,
+    WithVolumes,
     /// For the membership object: only the KafkaCluster.
     Members,
     /// For a user's Secret: the KafkaUser.
@@ -75,17 +75,17 @@ impl Owned {
     fn of(plural: &str, metadata: &ObjectMeta) -> Option<Self> {
         let owners = metadata.owner_references.as_deref().unwrap_or_default();
         // Kubernetes copies a Service's labels to its EndpointSlices, which must stay owned by the Service.
-        let is_anothers = owners.iter().any(|one| one.controller == Some(true) && !is_given_by_operator(one));
-        if is_anothers || !owners.iter().any(is_given_by_operator) && !is_optional_part(plural, metadata) {
+        let is_anothers = owners.iter().any(|one| one.controller == Some(true) && !is_set_by_operator(one));
+        if is_anothers || !owners.iter().any(is_set_by_operator) && !is_optional_part(plural, metadata) {
             return None;
         }
         let label = metadata.labels.as_ref().and_then(|labels| labels.get(names::COMPONENT));
         let component = Component::ALL.into_iter().find(|one| label.is_some_and(|label| label == one.name()));
         let part = match (plural, component) {
-            ("secrets", Some(Component::User)) => Part::Users,
-            ("secrets", Some(component)) if component.is_lasting() => Part::Lasting,
-            ("kafkapartitions", _) => Part::Members,
-            _ => Part::Ordinary,
+            ("secrets", Some(Component::User)) => OwnerPolicy::Users,
+            ("secrets", Some(component)) if component.lives_with_volumes() => OwnerPolicy::WithVolumes,
+            ("kafkapartitions", _) => OwnerPolicy::Members,
+            _ => OwnerPolicy::Ordinary,
         };
         Some(Self { part, owners: owners.iter().map(|owner| owner.uid.clone()).collect() })
     }
@@ -94,16 +94,17 @@ impl Owned {
 impl Ledger {
     /// Starts tracking changes. `there` has the Secret number, key and content of each existing entry.
     pub fn open(&mut self, there: impl IntoIterator<Item = (u32, String, String)>) {
-        let kept = |(secret, key, text): (u32, String, String)| {
-            (key, Kept { secret, hash: Some(fnv1a(text.as_bytes())), bytes: text.len() })
+        let stored = |(secret, key, text): (u32, String, String)| {
+            (key, StoredEntry { secret, hash: Some(fnv1a(text.as_bytes())), bytes: text.len() })
         };
-        (self.is_open, self.kept, self.due) = (true, there.into_iter().map(kept).collect(), Changes::new());
+        (self.is_open, self.stored, self.due) =
+            (true, there.into_iter().map(stored).collect(), Changes::new());
         self.watched = Some(BTreeSet::new());
     }
 
     /// Stops tracking changes, because another replica is the leader or the Secrets are gone.
     pub fn close(&mut self) {
-        (self.is_open, self.kept, self.due) = (false, BTreeMap::new(), Changes::new());
+        (self.is_open, self.stored, self.due) = (false, BTreeMap::new(), Changes::new());
         self.watched = None;
     }
 
@@ -113,7 +114,7 @@ impl Ledger {
     }
 
     /// Records a resource's current content, or None if it was deleted.
-    pub fn note(&mut self, key: String, text: Option<String>) {
+    pub fn record(&mut self, key: String, text: Option<String>) {
         if !self.is_open {
             return;
         }
@@ -121,23 +122,23 @@ impl Ledger {
             watched.insert(key.clone());
         }
         let hash = text.as_ref().map(|text| Some(fnv1a(text.as_bytes())));
-        if self.kept.get(&key).map(|kept| kept.hash) == hash {
+        if self.stored.get(&key).map(|stored| stored.hash) == hash {
             self.due.remove(&key);
         } else {
             self.due.insert(key, text);
-            self.has_news = true;
+            self.has_changes = true;
         }
     }
 
     /// Records the result of a list that started after [`Ledger::open`]. Entries that are not in the list are
     /// removed, except for `unlisted`. Changes that a watch delivered in the meantime take precedence.
-    pub fn note_listed(&mut self, mut listed: Changes, unlisted: &str) {
+    pub fn record_listed(&mut self, mut listed: Changes, unlisted: &str) {
         let watched = self.watched.take().unwrap_or_default();
-        for key in self.kept.keys().filter(|key| *key != unlisted) {
+        for key in self.stored.keys().filter(|key| *key != unlisted) {
             listed.entry(key.clone()).or_default();
         }
         for (key, text) in listed.into_iter().filter(|(key, _)| !watched.contains(key)) {
-            self.note(key, text);
+            self.record(key, text);
         }
     }
 
@@ -150,19 +151,21 @@ impl Ledger {
     /// goes to the first Secret with free space.
     pub fn take(&mut self) -> BTreeMap<u32, Changes> {
         let mut bytes: BTreeMap<u32, usize> = BTreeMap::new();
-        for kept in self.kept.values() {
-            *bytes.entry(kept.secret).or_default() += kept.bytes;
+        for stored in self.stored.values() {
+            *bytes.entry(stored.secret).or_default() += stored.bytes;
         }
         let mut writes: BTreeMap<u32, Changes> = BTreeMap::new();
         for (key, text) in std::mem::take(&mut self.due) {
-            let known = self.kept.get(&key).map(|kept| kept.secret);
-            let first_free = || (0..).find(|number| bytes.get(number).is_none_or(|used| *used < FULL));
+            let known = self.stored.get(&key).map(|stored| stored.secret);
+            let first_free =
+                || (0..).find(|number| bytes.get(number).is_none_or(|used| *used < MAX_SECRET_BYTES));
             let Some(secret) = known.or_else(first_free) else { continue };
             let size = text.as_ref().map_or(0, String::len);
             if known.is_none() {
                 *bytes.entry(secret).or_default() += size;
             }
-            self.kept.entry(key.clone()).or_insert(Kept { secret, hash: None, bytes: size }).hash = None;
+            self.stored.entry(key.clone()).or_insert(StoredEntry { secret, hash: None, bytes: size }).hash =
+                None;
             writes.entry(secret).or_default().insert(key, text);
         }
         writes
@@ -176,10 +179,11 @@ impl Ledger {
             }
             match text {
                 Some(text) => {
-                    let kept = Kept { secret, hash: Some(fnv1a(text.as_bytes())), bytes: text.len() };
-                    self.kept.insert(key, kept);
+                    let stored =
+                        StoredEntry { secret, hash: Some(fnv1a(text.as_bytes())), bytes: text.len() };
+                    self.stored.insert(key, stored);
                 }
-                None => drop(self.kept.remove(&key)),
+                None => drop(self.stored.remove(&key)),
             }
         }
     }
@@ -192,14 +196,14 @@ impl Ledger {
     }
 
     /// Records the current metadata of an object of the cluster or a user, or None if it was deleted.
-    pub fn see(&mut self, plural: &str, name: &str, metadata: Option<&ObjectMeta>) {
+    pub fn record_metadata(&mut self, plural: &str, name: &str, metadata: Option<&ObjectMeta>) {
         let key = (plural.to_owned(), name.to_owned());
         let owned = metadata.and_then(|metadata| Owned::of(plural, metadata));
         match owned {
             Some(owned) if self.owned.get(&key) == Some(&owned) => {}
             Some(owned) => {
                 self.owned.insert(key, owned);
-                self.has_news = true;
+                self.has_changes = true;
             }
             None => drop(self.owned.remove(&key)),
         }
@@ -219,24 +223,24 @@ impl Ledger {
 
 impl State {
     /// Records a KafkaTopic or its deletion.
-    pub fn copy_topic(&mut self, name: &str, topic: Option<&KafkaTopic>) {
-        if self.copies.is_open() {
-            self.copies.note(backup_format::key("kafkatopics", name), topic.map(backup_format::of_topic));
+    pub fn back_up_topic(&mut self, name: &str, topic: Option<&KafkaTopic>) {
+        if self.backup.is_open() {
+            self.backup.record(backup_format::key("kafkatopics", name), topic.map(backup_format::of_topic));
         }
     }
 
     /// Records a KafkaUser or its deletion.
-    pub fn copy_user(&mut self, name: &str, user: Option<&KafkaUser>) {
-        if self.copies.is_open() {
-            self.copies.note(backup_format::key("kafkausers", name), user.map(backup_format::of_user));
+    pub fn back_up_user(&mut self, name: &str, user: Option<&KafkaUser>) {
+        if self.backup.is_open() {
+            self.backup.record(backup_format::key("kafkausers", name), user.map(backup_format::of_user));
         }
     }
 
     /// Records the KafkaCluster.
-    pub fn copy_cluster(&mut self, cluster: &KafkaCluster) {
-        self.copies.had_cluster = true;
-        if self.copies.is_open() {
-            self.copies.note(
+    pub fn back_up_cluster(&mut self, cluster: &KafkaCluster) {
+        self.backup.had_cluster = true;
+        if self.backup.is_open() {
+            self.backup.record(
                 backup_format::key("kafkaclusters", &cluster.name_any()),
                 Some(backup_format::of_cluster(cluster)),
             );
@@ -253,28 +257,28 @@ mod tests {
     }
 
     #[test]
-    fn what_another_controller_owns_is_not_the_clusters() {
+    fn objects_of_other_controllers_are_not_tracked() {
         let mut ledger = Ledger::default();
         for (version, kind) in [("v1", "Service"), ("milena.dev/v1alpha1", "KafkaCluster")] {
             let owner = serde_json::json!({ "apiVersion": version, "kind": kind, "name": "demo", "uid": "1", "controller": true });
             let metadata = serde_json::from_value(serde_json::json!({ "ownerReferences": [owner] })).unwrap();
-            ledger.see("endpointslices", kind, Some(&metadata));
+            ledger.record_metadata("endpointslices", kind, Some(&metadata));
         }
         assert_eq!(ledger.owned().map(|(name, _)| name.1.as_str()).collect::<Vec<_>>(), ["KafkaCluster"]);
     }
 
     #[test]
-    fn what_is_kept_is_written_once() {
+    fn unchanged_entry_is_written_once() {
         let mut ledger = Ledger::default();
-        ledger.note("a".to_owned(), Some("1".to_owned()));
+        ledger.record("a".to_owned(), Some("1".to_owned()));
         assert!(ledger.take().is_empty(), "another replica writes");
         ledger.open([(1, "a".to_owned(), "1".to_owned()), (0, "gone".to_owned(), "x".to_owned())]);
-        ledger.note("a".to_owned(), Some("1".to_owned()));
-        assert!(!ledger.has_news);
-        ledger.note("a".to_owned(), Some("2".to_owned()));
-        ledger.note("b".to_owned(), Some("1".to_owned()));
-        assert!(ledger.has_news);
-        ledger.note_listed(Changes::new(), "cluster");
+        ledger.record("a".to_owned(), Some("1".to_owned()));
+        assert!(!ledger.has_changes);
+        ledger.record("a".to_owned(), Some("2".to_owned()));
+        ledger.record("b".to_owned(), Some("1".to_owned()));
+        assert!(ledger.has_changes);
+        ledger.record_listed(Changes::new(), "cluster");
         let writes = ledger.take();
         assert_eq!(writes[&0], changes(&[("b", Some("1")), ("gone", None)]));
         assert_eq!(writes[&1], changes(&[("a", Some("2"))]), "it stays in the same Secret");
@@ -282,43 +286,43 @@ mod tests {
         ledger.wrote(1, writes[&1].clone());
         assert_eq!(ledger.take(), [(0, writes[&0].clone())].into());
         ledger.wrote(0, writes[&0].clone());
-        ledger.note("gone".to_owned(), None);
+        ledger.record("gone".to_owned(), None);
         assert!(ledger.take().is_empty());
     }
 
     #[test]
-    fn what_came_since_a_write_that_failed_counts() {
+    fn newer_change_wins_over_failed_write() {
         let mut ledger = Ledger::default();
         ledger.open([]);
-        ledger.note("a".to_owned(), Some("1".to_owned()));
+        ledger.record("a".to_owned(), Some("1".to_owned()));
         let first = ledger.take().remove(&0).unwrap();
-        ledger.note("a".to_owned(), Some("2".to_owned()));
+        ledger.record("a".to_owned(), Some("2".to_owned()));
         ledger.failed(first);
         assert_eq!(ledger.take()[&0], changes(&[("a", Some("2"))]));
     }
 
     #[test]
-    fn what_changes_while_its_copy_is_written_is_written_next() {
+    fn change_during_write_is_written_next() {
         let mut ledger = Ledger::default();
         ledger.open([(0, "back".to_owned(), "1".to_owned())]);
-        ledger.note_listed(
+        ledger.record_listed(
             changes(&[("back", Some("2")), ("deleted", Some("1")), ("same", Some("1"))]),
             "cluster",
         );
         let first = ledger.take().remove(&0).unwrap();
         let meanwhile = changes(&[("back", Some("1")), ("deleted", None), ("same", Some("1"))]);
-        meanwhile.into_iter().for_each(|(key, text)| ledger.note(key, text));
+        meanwhile.into_iter().for_each(|(key, text)| ledger.record(key, text));
         ledger.wrote(0, first);
         assert_eq!(ledger.take()[&0], changes(&[("back", Some("1")), ("deleted", None)]));
     }
 
     #[test]
-    fn a_list_takes_back_nothing_that_a_watch_has_shown() {
+    fn list_does_not_override_watch_events() {
         let mut ledger = Ledger::default();
         ledger.open(["anew", "cluster"].map(|key| (0, key.to_owned(), "1".to_owned())));
         let meanwhile = changes(&[("anew", Some("1")), ("deleted", None), ("edited", Some("2"))]);
-        meanwhile.into_iter().for_each(|(key, text)| ledger.note(key, text));
-        ledger.note_listed(
+        meanwhile.into_iter().for_each(|(key, text)| ledger.record(key, text));
+        ledger.record_listed(
             changes(&[("deleted", Some("1")), ("edited", Some("1")), ("other", Some("1"))]),
             "cluster",
         );
@@ -326,14 +330,14 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_takes_no_more_than_it_can() {
+    fn entries_are_split_across_secrets() {
         let mut ledger = Ledger::default();
         ledger.open([]);
         for number in 0..1000 {
-            ledger.note(format!("{number:04}"), Some("x".repeat(1000)));
+            ledger.record(format!("{number:04}"), Some("x".repeat(1000)));
         }
         let writes = ledger.take();
         assert_eq!(writes.values().map(BTreeMap::len).sum::<usize>(), 1000);
-        assert!(writes.len() > 5 && writes.values().all(|some| some.len() * 1000 < FULL + 2000));
+        assert!(writes.len() > 5 && writes.values().all(|some| some.len() * 1000 < MAX_SECRET_BYTES + 2000));
     }
 }

@@ -14,23 +14,23 @@ use super::State;
 
 /// The last seen metadata of one cluster's KafkaPartitions objects.
 #[derive(Debug, Default)]
-pub struct Objects {
-    known: BTreeMap<u32, Known>,
+pub struct ChunkIndex {
+    known: BTreeMap<u32, ChunkMetadata>,
 }
 
 #[derive(Debug)]
-struct Known {
+struct ChunkMetadata {
     version: String,
     /// UID of the owning KafkaCluster.
     owner: Option<String>,
     uid: Option<String>,
     /// The UID that the object records as its own. A mismatch identifies a restored copy.
-    noted_uid: Option<String>,
+    recorded_uid: Option<String>,
     is_copy: bool,
     cluster_id: Option<String>,
 }
 
-impl Objects {
+impl ChunkIndex {
     /// Returns the number of objects.
     pub fn len(&self) -> usize {
         self.known.len()
@@ -76,8 +76,9 @@ impl State {
         let Some(cluster) = &self.cluster else { return Vec::new() };
         let (owner, id) =
             (cluster.uid().filter(|_| cluster.spec.storage.delete_with_cluster), self.cluster_id());
-        let is_old =
-            |known: &Known| known.noted_uid != known.uid || known.owner != owner || known.cluster_id != id;
+        let is_old = |known: &ChunkMetadata| {
+            known.recorded_uid != known.uid || known.owner != owner || known.cluster_id != id
+        };
         self.objects.known.iter().filter(|(_, known)| is_old(known)).map(|(chunk, _)| *chunk).collect()
     }
 
@@ -92,9 +93,9 @@ impl State {
     }
 
     /// Stores a KafkaPartitions object from a response, unless it was deleted since.
-    pub fn take_chunk_answer(&mut self, answer: KafkaPartitions) {
-        if !self.is_deleted_since(&answer.metadata) {
-            self.apply_chunk(answer);
+    pub fn apply_chunk_response(&mut self, response: KafkaPartitions) {
+        if !self.is_deleted_since(&response.metadata) {
+            self.apply_chunk(response);
         }
     }
 
@@ -102,15 +103,15 @@ impl State {
     pub fn apply_chunk(&mut self, mut object: KafkaPartitions) {
         let Some(chunk) = names::chunk_of_object(&object.spec.cluster, &object.name_any()) else { return };
         object.hold_if_copy();
-        let known = Known {
+        let known = ChunkMetadata {
             version: object.resource_version().unwrap_or_default(),
             owner: owner_of(&object),
             uid: object.uid(),
-            noted_uid: object.annotations().get(names::OWN_UID).cloned(),
+            recorded_uid: object.annotations().get(names::OWN_UID).cloned(),
             is_copy: object.is_copy(),
             cluster_id: named_cluster_id(object.annotations()),
         };
-        let older = |last: &Known| number(&known.version) < number(&last.version);
+        let older = |last: &ChunkMetadata| number(&known.version) < number(&last.version);
         if self.objects.known.get(&chunk).is_some_and(older) || self.is_foreign(&known) {
             return;
         }
@@ -124,7 +125,7 @@ impl State {
     /// Removes a deleted or missing KafkaPartitions object.
     pub fn remove_chunk(&mut self, cluster: &str, name: &str, version: Option<&str>) {
         let Some(chunk) = names::chunk_of_object(cluster, name) else { return };
-        let newer = |last: &Known| version.is_some_and(|gone| number(gone) < number(&last.version));
+        let newer = |last: &ChunkMetadata| version.is_some_and(|gone| number(gone) < number(&last.version));
         if self.objects.known.get(&chunk).is_some_and(newer) {
             return;
         }
@@ -152,7 +153,7 @@ impl State {
 
     /// Returns whether an object belongs to an earlier cluster of the same name, and is about to be garbage
     /// collected.
-    fn is_foreign(&self, known: &Known) -> bool {
+    fn is_foreign(&self, known: &ChunkMetadata) -> bool {
         let uid = self.cluster.as_ref().and_then(|cluster| cluster.uid());
         !known.is_copy && known.owner.is_some() && uid.is_some() && known.owner != uid
     }

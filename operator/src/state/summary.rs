@@ -23,7 +23,7 @@ pub struct Summary {
     /// Brokers that hold a replica.
     pub brokers_in_use: BTreeSet<i32>,
     /// Brokers that cannot serve some of their partitions, with the number of those partitions if known.
-    pub troubled: BTreeMap<i32, Option<usize>>,
+    pub with_offline_partitions: BTreeMap<i32, Option<usize>>,
     /// Partitions that are on hold after an etcd restore.
     pub held: i32,
     /// Brokers that those partitions wait for.
@@ -75,7 +75,12 @@ pub fn summarize(state: &State) -> Summary {
         under_replicated: size(summary.under_replicated),
         missing: summary.missing,
         brokers_in_use: summary.brokers_in_use,
-        troubled: state.brokers.troubled().iter().map(|(id, offline)| (*id, offline.count())).collect(),
+        with_offline_partitions: state
+            .brokers
+            .with_offline_partitions()
+            .iter()
+            .map(|(id, offline)| (*id, offline.count()))
+            .collect(),
         held: size(summary.held),
         awaited: summary.awaited,
         declared: DeclaredRestore::of(annotations).is_some(),

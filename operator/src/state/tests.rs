@@ -41,7 +41,7 @@ fn known(clusters: &Clusters) -> Option<Arc<Handle>> {
 }
 
 #[test]
-fn a_cluster_is_known_as_long_as_anything_speaks_of_it() {
+fn cluster_state_lives_while_any_object_refers_to_it() {
     let (clusters, begun) = clusters();
     clusters.topic(Change::Found(topic("early", 2)));
     let handle = known(&clusters).unwrap();
@@ -58,7 +58,7 @@ fn a_cluster_is_known_as_long_as_anything_speaks_of_it() {
 }
 
 #[test]
-fn an_older_version_of_partitions_is_passed_over() {
+fn older_partitions_version_is_ignored() {
     let (clusters, _) = clusters();
     clusters.cluster(Change::Applied(cluster()));
     let chunk = |version| -> KafkaPartitions {
@@ -75,7 +75,7 @@ fn an_older_version_of_partitions_is_passed_over() {
 }
 
 #[test]
-fn a_write_is_tested_against_the_version_that_was_decided_on() {
+fn write_uses_the_version_that_the_plan_saw() {
     let (clusters, _) = clusters();
     clusters.cluster(Change::Applied(cluster()));
     clusters.topic(Change::Applied(topic("sample", 2)));
@@ -101,7 +101,7 @@ fn a_write_is_tested_against_the_version_that_was_decided_on() {
 }
 
 #[test]
-fn partitions_of_an_earlier_cluster_are_not_taken_over() {
+fn partitions_of_earlier_cluster_are_ignored() {
     let (clusters, _) = clusters();
     clusters.cluster(Change::Applied(cluster()));
     let mut old: KafkaPartitions = object("KafkaPartitions", "demo-0", 3, json!({ "cluster": CLUSTER }));
@@ -111,7 +111,7 @@ fn partitions_of_an_earlier_cluster_are_not_taken_over() {
 }
 
 #[test]
-fn records_of_a_topic_that_went_with_its_cluster_wait_for_a_restore() {
+fn topic_deleted_with_its_cluster_keeps_data_for_restore() {
     for cluster_goes_first in [true, false] {
         let (clusters, _) = clusters();
         let key = "00000000-0000-0000-0000-000000000002/0";
@@ -155,10 +155,10 @@ fn at<K: Resource + Clone>(object: &K, version: u32) -> K {
 }
 
 /// Delivers a response at version 5 after various watch events for an object that started at version 1.
-fn answers_give_way<K: Resource + Clone>(
+fn assert_watch_wins_over_response<K: Resource + Clone>(
     mut first: K,
     show: fn(&Clusters, Change<K>),
-    answer: fn(&mut State, K),
+    response: fn(&mut State, K),
     version: fn(&State) -> Option<String>,
 ) {
     first.labels_mut().insert(names::CLUSTER.to_owned(), CLUSTER.to_owned());
@@ -177,56 +177,58 @@ fn answers_give_way<K: Resource + Clone>(
         show(&clusters, Change::Applied(first.clone()));
         changes.into_iter().for_each(|change| show(&clusters, change));
         let handle = known(&clusters).unwrap();
-        answer(&mut handle.state(), at(&first, 5));
+        response(&mut handle.state(), at(&first, 5));
         assert_eq!(version(&handle.state()).as_deref(), expected, "after {what}");
     }
 }
 
 #[test]
-fn a_late_answer_takes_back_nothing_that_a_watch_has_shown() {
-    for answer in [State::take_cluster_answer, State::take_status_answer] {
-        answers_give_way(cluster(), Clusters::cluster, answer, |state| {
+fn late_response_does_not_override_watch_events() {
+    for response in [State::apply_cluster_response, State::apply_status_response] {
+        assert_watch_wins_over_response(cluster(), Clusters::cluster, response, |state| {
             state.cluster.as_ref()?.resource_version()
         });
     }
     let user = object("KafkaUser", "bob", 1, json!({ "cluster": CLUSTER }));
-    answers_give_way(user, Clusters::user, State::take_user_answer, |state| {
+    assert_watch_wins_over_response(user, Clusters::user, State::apply_user_response, |state| {
         state.users.get("bob")?.resource_version()
     });
-    answers_give_way(
+    assert_watch_wins_over_response(
         object("Service", "demo", 1, json!({})),
         |clusters, change| clusters.owned("services", change),
-        |state, answer| state.take_owned_answer(("services".to_owned(), "demo".to_owned()), answer),
+        |state, response| state.apply_owned_response(("services".to_owned(), "demo".to_owned()), response),
         |state| state.owned.values().next()?.resource_version(),
     );
-    answers_give_way(
+    assert_watch_wins_over_response(
         object("Secret", "bob", 1, json!({})),
         Clusters::secret,
-        |state, answer| state.take_secret_answer("bob".to_owned(), Known::of(&answer.metadata)),
+        |state, response| {
+            state.apply_secret_response("bob".to_owned(), SecretMetadata::of(&response.metadata))
+        },
         |state| Some(state.secrets.get("bob")?.version.clone()),
     );
 }
 
 #[test]
-fn a_late_answer_does_not_bring_partitions_back() {
+fn late_response_does_not_restore_deleted_partitions() {
     let (clusters, _) = clusters();
     clusters.cluster(Change::Applied(cluster()));
     let handle = known(&clusters).unwrap();
     let chunk: KafkaPartitions = object("KafkaPartitions", "demo-0", 2, json!({ "cluster": CLUSTER }));
     clusters.chunk(Change::Deleted(at(&chunk, 6)));
-    handle.state().take_chunk_answer(at(&chunk, 5));
+    handle.state().apply_chunk_response(at(&chunk, 5));
     assert_eq!(handle.state().objects.version(0), None);
 }
 
 #[test]
-fn a_secret_that_has_only_lost_its_label_is_known_by_an_answer() {
+fn response_restores_secret_that_only_lost_its_label() {
     let (clusters, _) = clusters();
     clusters.cluster(Change::Applied(cluster()));
     let mut secret: PartialObjectMeta<Secret> = object("Secret", "bob", 6, json!({}));
     secret.labels_mut().insert(names::CLUSTER.to_owned(), CLUSTER.to_owned());
     clusters.secret(Change::Deleted(secret.clone()));
     let handle = known(&clusters).unwrap();
-    handle.state().take_secret_answer("bob".to_owned(), Known::of(&secret.metadata));
+    handle.state().apply_secret_response("bob".to_owned(), SecretMetadata::of(&secret.metadata));
     assert!(
         handle.state().secrets.contains_key("bob"),
         "otherwise the user's entry would be rewritten forever"

@@ -11,7 +11,7 @@ use kube::{Resource, ResourceExt as _};
 use milena_crds::{KafkaCluster, KafkaUser};
 
 use super::{OwnedName, State};
-use crate::secrets::Known;
+use crate::secrets::SecretMetadata;
 use crate::watch::{Change, version_of};
 
 /// Number of deletions to remember. It exceeds the number of a cluster's objects that can be deleted during
@@ -31,7 +31,7 @@ impl Deletions {
         object.uid().zip(version_of(object))
     }
 
-    pub(super) fn note(&mut self, deletion: Option<Deletion>) {
+    pub(super) fn record(&mut self, deletion: Option<Deletion>) {
         self.0.extend(deletion);
         if self.0.len() > MAX_DELETIONS {
             self.0.pop_front();
@@ -49,54 +49,54 @@ impl Deletions {
 
 impl State {
     /// Returns whether the object in a response has been deleted since.
-    pub fn is_deleted_since(&self, answer: &ObjectMeta) -> bool {
-        let known = answer.uid.as_ref().zip(answer.resource_version.as_ref());
+    pub fn is_deleted_since(&self, response: &ObjectMeta) -> bool {
+        let known = response.uid.as_ref().zip(response.resource_version.as_ref());
         known.is_some_and(|(uid, version)| self.deletions.has_since(uid, version))
     }
 
     /// Stores the response to a KafkaCluster write.
-    pub fn take_cluster_answer(&mut self, answer: KafkaCluster) {
-        if self.cluster.as_deref().is_some_and(|known| follows(&answer, known)) {
-            self.set_cluster(Some(Arc::new(answer)));
+    pub fn apply_cluster_response(&mut self, response: KafkaCluster) {
+        if self.cluster.as_deref().is_some_and(|known| follows(&response, known)) {
+            self.set_cluster(Some(Arc::new(response)));
         }
     }
 
     /// Stores the response to a status write. A new spec is left to the watch, which may have to deliver
     /// older specs first.
-    pub fn take_status_answer(&mut self, answer: KafkaCluster) {
+    pub fn apply_status_response(&mut self, response: KafkaCluster) {
         if let Some(known) = &mut self.cluster
-            && follows(&answer, known)
-            && known.metadata.generation == answer.metadata.generation
+            && follows(&response, known)
+            && known.metadata.generation == response.metadata.generation
         {
-            *known = Arc::new(answer);
+            *known = Arc::new(response);
         }
     }
 
     /// Stores the response to a KafkaUser write.
-    pub fn take_user_answer(&mut self, answer: KafkaUser) {
-        if self.users.get(&answer.name_any()).is_some_and(|known| follows(&answer, known)) {
-            self.apply_user(answer);
+    pub fn apply_user_response(&mut self, response: KafkaUser) {
+        if self.users.get(&response.name_any()).is_some_and(|known| follows(&response, known)) {
+            self.apply_user(response);
         }
     }
 
     /// Stores the response for an owned object, which may be new.
-    pub fn take_owned_answer(&mut self, name: OwnedName, answer: DynamicObject) {
-        let is_old = self.owned.get(&name).is_some_and(|known| version_of(&**known) > version_of(&answer));
-        if !is_old && !self.is_deleted_since(&answer.metadata) {
-            self.owned.insert(name, Arc::new(answer));
+    pub fn apply_owned_response(&mut self, name: OwnedName, response: DynamicObject) {
+        let is_old = self.owned.get(&name).is_some_and(|known| version_of(&**known) > version_of(&response));
+        if !is_old && !self.is_deleted_since(&response.metadata) {
+            self.owned.insert(name, Arc::new(response));
         }
     }
 
     /// Stores the response for a Secret, which may be new.
-    pub fn take_secret_answer(&mut self, name: String, answer: Known) {
-        let is_old = self.secrets.get(&name).is_some_and(|known| known.is_newer_than(&answer.version));
-        if !is_old && !self.deletions.has_since(&answer.uid, &answer.version) {
-            self.secrets.insert(name, answer);
+    pub fn apply_secret_response(&mut self, name: String, response: SecretMetadata) {
+        let is_old = self.secrets.get(&name).is_some_and(|known| known.is_newer_than(&response.version));
+        if !is_old && !self.deletions.has_since(&response.uid, &response.version) {
+            self.secrets.insert(name, response);
         }
     }
 }
 
 /// Returns whether a response is for the cached object and is at least as new.
-fn follows<K: Resource>(answer: &K, known: &K) -> bool {
-    answer.meta().uid == known.meta().uid && version_of(answer) >= version_of(known)
+fn follows<K: Resource>(response: &K, known: &K) -> bool {
+    response.meta().uid == known.meta().uid && version_of(response) >= version_of(known)
 }

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_broker_wrote_is_left_alone() {
+    fn broker_written_entries_are_never_stale() {
         let entry = |secret: &str| ByteString(format!(r#"{{"user": "x"{secret}}}"#).into_bytes());
         let ours = entry(r#", "secret": "bob/7""#);
         let data = [("bob".to_owned(), ours), ("kafka-configs".to_owned(), entry(""))];

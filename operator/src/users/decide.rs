@@ -5,10 +5,10 @@ use milena_crds::KafkaUser;
 use milena_crds::credentials::entry_key;
 use milena_crds::user::UserAuthenticationType;
 
-use crate::secrets::{Component, Known};
+use crate::secrets::{Component, SecretMetadata};
 
 /// Maximum length of a certificate's common name (X.520).
-const LONGEST: usize = 64;
+const MAX_COMMON_NAME: usize = 64;
 
 /// The step to take for one user.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,23 +23,23 @@ pub enum Step {
     /// Generate a password, or apply a changed password.
     Password,
     /// Poll a user-provided password that was already applied. Its Secret is not watched.
-    LookAgain,
+    PollPassword,
     /// Issue a certificate.
     Certificate,
     /// The spec is invalid.
-    Wrong(Trouble),
+    Invalid(UserProblem),
 }
 
 /// Why a user cannot authenticate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Trouble {
+pub struct UserProblem {
     /// Condition reason.
     pub reason: &'static str,
     /// What is wrong and how to fix it.
     pub message: String,
 }
 
-impl Trouble {
+impl UserProblem {
     /// Creates a problem report.
     pub fn new(reason: &'static str, message: String) -> Self {
         Self { reason, message }
@@ -73,7 +73,7 @@ pub fn has_certificate(user: &KafkaUser) -> bool {
 }
 
 /// Returns whether the password comes from a user-provided Secret.
-pub fn brings_password(user: &KafkaUser) -> bool {
+pub fn has_password_reference(user: &KafkaUser) -> bool {
     has_password(user) && user.spec.authentication.as_ref().is_some_and(|how| how.password.is_some())
 }
 
@@ -82,7 +82,7 @@ pub fn common_name(user: &KafkaUser) -> Option<String> {
     let name = user.user_name();
     let name = name.strip_prefix("CN=").unwrap_or(&name);
     let is_plain = !name.is_empty()
-        && name.len() <= LONGEST
+        && name.len() <= MAX_COMMON_NAME
         && !name.contains([',', '=', '+', '"', '\\', '<', '>', ';', '#']);
     (is_plain && name.trim() == name).then(|| name.to_owned())
 }
@@ -91,7 +91,7 @@ pub fn common_name(user: &KafkaUser) -> Option<String> {
 /// that its credentials entry was derived from, and `signer` is the CA's fingerprint.
 pub fn decide(
     user: &KafkaUser,
-    secret: Option<&Known>,
+    secret: Option<&SecretMetadata>,
     entry: Option<&str>,
     signer: Option<&str>,
     now: i64,
@@ -104,25 +104,25 @@ pub fn decide(
                 "the user name is too long for password authentication: create a KafkaUser with a shorter \
                  name"
                     .to_owned();
-            return Step::Wrong(Trouble::new("InvalidUserName", message));
+            return Step::Invalid(UserProblem::new("InvalidUserName", message));
         }
         let is_current = own.is_some_and(|own| entry == Some(&version_of(&user.name_any(), &own.version)));
-        return match (is_current, brings_password(user)) {
+        return match (is_current, has_password_reference(user)) {
             (false, _) => Step::Password,
-            (true, true) => Step::LookAgain,
+            (true, true) => Step::PollPassword,
             (true, false) => Step::Settled,
         };
     }
     if has_certificate(user) {
         if common_name(user).is_none() {
             let message = format!(
-                "\"{}\" is not a valid certificate name, which has at most {LONGEST} characters and none of \
+                "\"{}\" is not a valid certificate name, which has at most {MAX_COMMON_NAME} characters and none of \
                  , = + \" \\ < > ; #. Create a KafkaUser with a different spec.userName",
                 user.user_name()
             );
-            return Step::Wrong(Trouble::new("InvalidUserName", message));
+            return Step::Invalid(UserProblem::new("InvalidUserName", message));
         }
-        let is_good = own.is_some_and(|own| has_good_certificate(own, signer, now));
+        let is_good = own.is_some_and(|own| has_valid_certificate(own, signer, now));
         return if is_good { Step::Settled } else { Step::Certificate };
     }
     own.map_or(Step::Settled, |own| Step::RemoveSecret { uid: own.uid.clone() })
@@ -130,7 +130,7 @@ pub fn decide(
 
 /// Returns whether a Secret's annotation says that the CA `signer` signed its certificate, and that no
 /// renewal is due.
-pub fn has_good_certificate(secret: &Known, signer: Option<&str>, now: i64) -> bool {
+pub fn has_valid_certificate(secret: &SecretMetadata, signer: Option<&str>, now: i64) -> bool {
     let note = secret.certificate.as_deref().and_then(|note| note.split_once(' '));
     note.is_some_and(|(renewal, by)| {
         Some(by) == signer && renewal.parse::<i64>().is_ok_and(|renewal| renewal > now)

@@ -8,39 +8,39 @@ use milena_crds::user::SecretKey;
 use rand::Rng as _;
 use rand::distr::{Alphanumeric, SampleString as _};
 
-use super::decide::{Trouble, version_of};
+use super::decide::{UserProblem, version_of};
 use crate::error::Error;
 use crate::ownership::{Claim, Owner};
-use crate::secrets::{Component, Known, Secrets, Wanted, text};
+use crate::secrets::{Component, DesiredSecret, SecretMetadata, Secrets, text};
 
 /// Length of a generated password, which gives 190 random bits.
 const LENGTH: usize = 32;
 
 /// A new or changed password.
-pub struct Made {
+pub struct NewPassword {
     /// The Secret that holds it.
-    pub secret: Known,
+    pub secret: SecretMetadata,
     /// The key and content of the user's entry in the credentials Secret.
     pub entry: (String, String),
 }
 
 /// Creates the Secret, or applies the password in it. Returns None if the entry `is_current` and the Secret
 /// is unchanged.
-pub async fn make(
+pub async fn sync_password(
     secrets: &Secrets<'_>,
     owner: &Owner,
     user: &KafkaUser,
     is_current: bool,
-) -> Result<Result<Option<Made>, Trouble>, Error> {
+) -> Result<Result<Option<NewPassword>, UserProblem>, Error> {
     let (name, user_name) = (user.name_any(), user.user_name());
     let found = secrets.get(&name).await?;
     let claim = found.as_ref().map(|found| owner.claim(found, Component::User));
     let own = found.as_ref().filter(|_| claim != Some(Claim::Foreign));
     let source = user.spec.authentication.as_ref().and_then(|how| how.password.as_ref());
     let password = match source {
-        Some(source) => match brought(secrets, &source.value_from.secret_key_ref).await? {
+        Some(source) => match read_referenced_password(secrets, &source.value_from.secret_key_ref).await? {
             Ok(password) => password,
-            Err(trouble) => return Ok(Err(trouble)),
+            Err(problem) => return Ok(Err(problem)),
         },
         None => {
             let own = own.and_then(|own| text(own, "password")).map(|own| without_line_end(&own));
@@ -55,10 +55,10 @@ pub async fn make(
         Some(_) if is_current => return Ok(Ok(None)),
         Some(found) => found.clone(),
         None => {
-            let wanted = Wanted { name: &name, component: Component::User, data, certificate: None };
+            let wanted = DesiredSecret { name: &name, component: Component::User, data, certificate: None };
             match secrets.put(found.as_ref(), owner, wanted).await {
                 Ok(secret) => secret,
-                Err(Error::Refused(why)) => return Ok(Err(Trouble::new("SecretNotMade", why))),
+                Err(Error::Refused(why)) => return Ok(Err(UserProblem::new("SecretNotMade", why))),
                 Err(error) => return Err(error),
             }
         }
@@ -66,7 +66,7 @@ pub async fn make(
     let mut credentials = user_credentials(&user_name, &password, rand::rng().random());
     credentials.secret = Some(version_of(&name, &secret.resource_version().unwrap_or_default()));
     let entry = (entry_key(&user_name).unwrap_or_default(), serde_json::to_string(&credentials)?);
-    Ok(Ok(Some(Made { secret: Known::of(&secret.metadata), entry })))
+    Ok(Ok(Some(NewPassword { secret: SecretMetadata::of(&secret.metadata), entry })))
 }
 
 /// Strips the trailing newline that editors append.
@@ -75,23 +75,26 @@ fn without_line_end(text: &str) -> String {
 }
 
 /// Reads a user-provided password.
-async fn brought(secrets: &Secrets<'_>, source: &SecretKey) -> Result<Result<String, Trouble>, Error> {
+async fn read_referenced_password(
+    secrets: &Secrets<'_>,
+    source: &SecretKey,
+) -> Result<Result<String, UserProblem>, Error> {
     let SecretKey { name, key } = source;
-    let trouble = |message| Ok(Err(Trouble::new("PasswordNotFound", message)));
+    let problem = |message| Ok(Err(UserProblem::new("PasswordNotFound", message)));
     let secret = match secrets.get(name).await {
         Ok(Some(secret)) => secret,
         Ok(None) => {
-            return trouble(format!(
+            return problem(format!(
                 "there is no Secret {name}: create it with the password in the key {key}"
             ));
         }
-        Err(Error::Refused(why)) => return trouble(why),
+        Err(Error::Refused(why)) => return problem(why),
         Err(error) => return Err(error),
     };
     let password = text(&secret, key).map(|text| without_line_end(&text));
     match password.filter(|password| !password.is_empty()) {
         Some(password) => Ok(Ok(password)),
-        None => trouble(format!("the Secret {name} has no value for the key {key}")),
+        None => problem(format!("the Secret {name} has no value for the key {key}")),
     }
 }
 
@@ -110,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_passwords_cannot_end_their_quotes() {
+    fn jaas_values_are_escaped() {
         let config = jaas_config("a\"b", "c\\");
         assert!(config.ends_with(r#" required username="a\"b" password="c\\";"#), "{config}");
     }

@@ -8,7 +8,7 @@ use kube::ResourceExt as _;
 use milena_crds::KafkaUser;
 use milena_crds::user::KafkaUserStatus;
 
-use super::decide::{Trouble, has_certificate, has_password};
+use super::decide::{UserProblem, has_certificate, has_password};
 use crate::context::Context;
 use crate::error::Error;
 
@@ -20,7 +20,7 @@ const SPEC_APPLIED: &str = "SpecApplied";
 pub async fn write(
     context: &Context,
     user: Arc<KafkaUser>,
-    verdict: Result<(), Trouble>,
+    verdict: Result<(), UserProblem>,
 ) -> Result<Option<KafkaUser>, Error> {
     let wanted = status(&user, verdict);
     let Some(mut got) = context.update_status(&*user, &wanted).await? else { return Ok(None) };
@@ -31,17 +31,17 @@ pub async fn write(
 }
 
 /// Builds the desired status.
-pub fn status(user: &KafkaUser, verdict: Result<(), Trouble>) -> KafkaUserStatus {
+pub fn status(user: &KafkaUser, verdict: Result<(), UserProblem>) -> KafkaUserStatus {
     let has_secret = has_password(user) || has_certificate(user);
     let name = user.name_any();
     // A user no longer belongs to a cluster that was deleted.
-    let is_lost = verdict.as_ref().is_err_and(|trouble| trouble.reason == Trouble::NO_CLUSTER);
+    let is_lost = verdict.as_ref().is_err_and(|problem| problem.reason == UserProblem::NO_CLUSTER);
     let (value, reason, mut message) = match verdict {
-        Err(trouble) => ("False", trouble.reason, trouble.message),
+        Err(problem) => ("False", problem.reason, problem.message),
         Ok(()) if has_secret => ("True", READY, format!("the Secret {name} contains the user's credentials")),
         Ok(()) => ("True", READY, "the user's credentials are managed outside the operator".to_owned()),
     };
-    if let Some(host) = unmet_host(user) {
+    if let Some(host) = unmatchable_host(user) {
         message.push_str(&format!(
             "; the ACL rule for host \"{host}\" matches no client: a host must be an IP address, or * for \
              any host"
@@ -82,7 +82,7 @@ fn condition(user: &KafkaUser, type_: &str, value: &str, reason: &str, message: 
 }
 
 /// Returns an ACL host that can never match a client. Kafka also accepts such rules.
-fn unmet_host(user: &KafkaUser) -> Option<&str> {
+fn unmatchable_host(user: &KafkaUser) -> Option<&str> {
     let rules = user.spec.authorization.iter().flat_map(|authorization| &authorization.acls);
     let mut hosts = rules.map(|rule| rule.host.as_str());
     hosts.find(|host| *host != "*" && host.parse::<IpAddr>().is_err())

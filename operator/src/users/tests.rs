@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::decide::{Step, decide};
 use super::status::status;
-use crate::secrets::Known;
+use crate::secrets::SecretMetadata;
 
 const NOW: i64 = 1_798_000_000;
 
@@ -18,8 +18,8 @@ fn user(spec: Value) -> KafkaUser {
     serde_json::from_value(whole).unwrap()
 }
 
-fn secret(owner: &str, certificate: Option<&str>) -> Known {
-    Known {
+fn secret(owner: &str, certificate: Option<&str>) -> SecretMetadata {
+    SecretMetadata {
         uid: "s".to_owned(),
         version: "7".to_owned(),
         owner: owner.to_owned(),
@@ -29,7 +29,7 @@ fn secret(owner: &str, certificate: Option<&str>) -> Known {
 }
 
 #[test]
-fn what_is_to_be_done_for_a_user() {
+fn step_depends_on_spec_secret_and_entry() {
     let scram = json!({ "authentication": { "type": "scram-sha-512" } });
     let key = json!({ "secretKeyRef": { "name": "a", "key": "b" } });
     let brought = json!({ "authentication": { "type": "scram-sha-256", "password": { "valueFrom": key } } });
@@ -37,7 +37,7 @@ fn what_is_to_be_done_for_a_user() {
     let later = format!("{} x", NOW + 1);
     let now = format!("{NOW} x");
     let remove = Step::RemoveSecret { uid: "s".to_owned() };
-    let cases: [(&Value, Option<Known>, Option<&str>, Step); 16] = [
+    let cases: [(&Value, Option<SecretMetadata>, Option<&str>, Step); 16] = [
         (&scram, None, None, Step::Password),
         (&scram, Some(secret("a", None)), None, Step::Password),
         (&scram, Some(secret("a", None)), Some("alice/6"), Step::Password),
@@ -45,7 +45,7 @@ fn what_is_to_be_done_for_a_user() {
         // The Secret belongs to an earlier KafkaUser of the same name.
         (&scram, Some(secret("b", None)), Some("alice/7"), Step::Password),
         (&brought, Some(secret("a", None)), None, Step::Password),
-        (&brought, Some(secret("a", None)), Some("alice/7"), Step::LookAgain),
+        (&brought, Some(secret("a", None)), Some("alice/7"), Step::PollPassword),
         (&tls, None, None, Step::Certificate),
         (&tls, Some(secret("a", Some(&later))), None, Step::Settled),
         (&tls, Some(secret("a", Some(&now))), None, Step::Certificate),
@@ -66,7 +66,7 @@ fn what_is_to_be_done_for_a_user() {
 }
 
 #[test]
-fn names_that_certificates_and_credentials_cannot_have() {
+fn invalid_user_names_are_rejected() {
     for (name, kind, is_wrong) in [
         ("CN=alice", "tls", false),
         ("alice", "tls", false),
@@ -78,12 +78,12 @@ fn names_that_certificates_and_credentials_cannot_have() {
     ] {
         let user = user(json!({ "userName": name, "authentication": { "type": kind } }));
         let step = decide(&user, None, None, None, NOW);
-        assert_eq!(matches!(step, Step::Wrong(_)), is_wrong, "{kind} {name}: {step:?}");
+        assert_eq!(matches!(step, Step::Invalid(_)), is_wrong, "{kind} {name}: {step:?}");
     }
 }
 
 #[test]
-fn a_status_is_written_once() {
+fn status_is_stable() {
     let mut alice = user(json!({ "authentication": { "type": "tls" } }));
     let first = status(&alice, Ok(()));
     assert_eq!((first.username.as_deref(), first.secret.as_deref()), (Some("CN=alice"), Some("alice")));
@@ -95,7 +95,7 @@ fn a_status_is_written_once() {
 }
 
 #[test]
-fn a_host_from_which_nobody_comes_is_told_of() {
+fn unmatchable_acl_host_is_reported() {
     let told = |host: &str| {
         let resource = json!({ "type": "topic", "name": "orders" });
         let acl = json!({ "type": "deny", "resource": resource, "operations": ["Read"], "host": host });

@@ -18,13 +18,13 @@ fn api(client: &Client, kind: &str) -> Api<DynamicObject> {
 }
 
 /// Waits until the `Ready` condition has `reason` for the current generation, and returns its message.
-async fn told(client: &Client, kind: &str, name: &str, reason: &str) -> String {
+async fn wait_for_reason(client: &Client, kind: &str, name: &str, reason: &str) -> String {
     until(&format!("the {kind} {name} has the reason {reason}"), async || {
         let object = api(client, kind).get(name).await.unwrap();
         let ready = object.data.pointer("/status/conditions/0")?;
-        let is_so =
+        let predicate =
             ready["reason"] == reason && ready["observedGeneration"].as_i64() == object.metadata.generation;
-        is_so.then(|| ready["message"].as_str().unwrap().to_owned())
+        predicate.then(|| ready["message"].as_str().unwrap().to_owned())
     })
     .await
 }
@@ -36,21 +36,25 @@ async fn put_secret(client: &Client, name: &str, data: Value) {
     secrets.patch(name, &PatchParams::apply("test").force(), &Patch::Apply(secret)).await.unwrap();
 }
 
-pub async fn workers_get_a_login_and_connectors_their_secrets(client: &Client) {
-    what_can_never_be_is_refused(client).await;
+pub async fn workers_get_credentials_and_connector_secrets(client: &Client) {
+    invalid_specs_are_rejected(client).await;
     let sink = json!({ "connect": "work", "class": "Sink", "config": { "topics": ["a", "b"] } });
     apply(client, "KafkaConnector", "sink", sink).await;
-    assert!(told(client, "KafkaConnector", "sink", "ConnectNotFound").await.contains("no KafkaConnect work"));
+    assert!(
+        wait_for_reason(client, "KafkaConnector", "sink", "ConnectNotFound")
+            .await
+            .contains("no KafkaConnect work")
+    );
     let copied = json!([{ "name": "files", "artifacts": [{ "type": "copy", "reference": "files:1", "path": "/jars" }] }]);
     let mut spec = json!({ "cluster": "piped", "image": "connect:1", "replicas": 2, "plugins": copied });
     apply(client, "KafkaConnect", "work", spec.clone()).await;
-    told(client, "KafkaConnect", "work", "ClusterNotFound").await;
+    wait_for_reason(client, "KafkaConnect", "work", "ClusterNotFound").await;
     let listener =
         json!({ "name": "words", "port": 9093, "tls": true, "authentication": { "type": "scram-sha-512" } });
     apply(client, "KafkaCluster", "piped", json!({ "storage": { "size": "1Gi" }, "listeners": [listener] }))
         .await;
-    assert!(told(client, "KafkaConnect", "work", "Starting").await.starts_with("0 of 2 workers"));
-    told(client, "KafkaConnector", "sink", "WorkersNotReady").await;
+    assert!(wait_for_reason(client, "KafkaConnect", "work", "Starting").await.starts_with("0 of 2 workers"));
+    wait_for_reason(client, "KafkaConnector", "sink", "WorkersNotReady").await;
 
     let secrets: Api<Secret> = Api::default_namespaced(client.clone());
     let sets: Api<StatefulSet> = Api::default_namespaced(client.clone());
@@ -88,12 +92,14 @@ pub async fn workers_get_a_login_and_connectors_their_secrets(client: &Client) {
 
     spec["config"] = json!({ "listeners": "https://:8443" });
     apply(client, "KafkaConnect", "work", spec).await;
-    assert!(told(client, "KafkaConnect", "work", "InvalidSpec").await.starts_with("config listeners"));
+    assert!(
+        wait_for_reason(client, "KafkaConnect", "work", "InvalidSpec").await.starts_with("config listeners")
+    );
     put_secret(client, "taken-connect-secrets", json!({ "a": "b" })).await;
     apply(client, "KafkaConnect", "taken", json!({ "bootstrapServers": "kafka:9092", "image": "connect:1" }))
         .await;
     assert!(
-        told(client, "KafkaConnect", "taken", "Refused")
+        wait_for_reason(client, "KafkaConnect", "taken", "Refused")
             .await
             .contains("does not belong to this KafkaConnect")
     );
@@ -102,7 +108,7 @@ pub async fn workers_get_a_login_and_connectors_their_secrets(client: &Client) {
     }
 }
 
-async fn what_can_never_be_is_refused(client: &Client) {
+async fn invalid_specs_are_rejected(client: &Client) {
     let no_path = json!([{ "name": "a", "artifacts": [{ "type": "copy", "reference": "a" }] }]);
     for (name, spec, said) in [
         ("a.b", json!({ "cluster": "a" }), "at most 44 characters"),
@@ -115,9 +121,9 @@ async fn what_can_never_be_is_refused(client: &Client) {
             "apiVersion": format!("{GROUP}/{VERSION}"), "kind": "KafkaConnect", "metadata": { "name": name }, "spec": spec,
         });
         object["spec"]["image"] = json!("a");
-        let answer =
+        let response =
             api(client, "KafkaConnect").patch(name, &PatchParams::apply("test"), &Patch::Apply(object)).await;
-        let error = answer.unwrap_err().to_string();
+        let error = response.unwrap_err().to_string();
         assert!(error.contains(said), "{said}: {error}");
     }
 }

@@ -3,18 +3,18 @@
 #![allow(clippy::expect_used, clippy::indexing_slicing, clippy::panic, clippy::unwrap_used)]
 
 mod backup;
+mod cluster_setup;
 mod connect;
-mod definitions;
-mod hanging;
-mod installed;
-mod installing;
+mod crd_deletion;
+mod hanging_webhook;
+mod helm_install;
+mod legacy_rbac;
 mod mirrors;
+mod multiple_operators;
 mod namespaces;
 mod operator;
 mod paused;
 mod restore;
-mod rights;
-mod rivals;
 mod scale;
 mod schemas;
 mod users;
@@ -40,23 +40,23 @@ async fn listeners_and_users() {
     let Some(assets) = control_plane::assets() else { return };
     let plane = ControlPlane::start(&assets).await;
     plane.install().await;
-    let with_old_rights = rights::start(&plane).await;
-    rights::an_operator_with_the_roles_of_before_goes_on(&plane).await;
+    let legacy_operator = legacy_rbac::start(&plane).await;
+    legacy_rbac::operator_works_with_legacy_roles(&plane).await;
     // The next operator checks for shared nodes as soon as it starts.
     scale::put_brokers_on_one_node(&plane.client).await;
-    drop(with_old_rights);
+    drop(legacy_operator);
     let _operator = Operator::start(&plane.kubeconfig(), "all");
     scale::free_node_on_the_last_page_is_found(&plane.client).await;
     scale::topic_that_spans_several_objects_gets_all_partitions(&plane.client).await;
-    let world = World { plane: &plane };
-    world.certificates_are_made_and_replaced().await;
-    world.a_load_balancer_gives_addresses().await;
+    let fixture = Fixture { plane: &plane };
+    fixture.certificates_are_issued_and_replaced().await;
+    fixture.load_balancer_address_is_advertised().await;
     users::passwords_and_certificates(&plane).await;
-    world.tokens_are_reviewed_while_clients_are_service_accounts().await;
-    world.without_listeners_all_is_as_before().await;
-    paused::elections_go_on_and_moves_wait(&plane.client).await;
-    zones::brokers_are_told_the_ranges_of_nodes(&plane.client).await;
-    schemas::each_says_what_stands_in_its_way(&plane.client).await;
+    fixture.token_review_binding_follows_service_account_listeners().await;
+    fixture.removing_listeners_restores_defaults().await;
+    paused::pause_blocks_reassignments_but_not_elections(&plane.client).await;
+    zones::node_ranges_are_published(&plane.client).await;
+    schemas::rejections_are_reported(&plane.client).await;
 }
 
 /// Returns the Unix time in seconds.
@@ -64,7 +64,7 @@ fn now() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs().try_into().unwrap()
 }
 
-struct World<'a> {
+struct Fixture<'a> {
     plane: &'a ControlPlane,
 }
 
@@ -75,7 +75,7 @@ fn condition(cluster: &KafkaCluster, type_: &str) -> Option<(String, String)> {
     Some((found.reason.clone(), found.message.clone()))
 }
 
-impl World<'_> {
+impl Fixture<'_> {
     fn secrets(&self) -> Api<Secret> {
         Api::default_namespaced(self.plane.client.clone())
     }
@@ -84,7 +84,7 @@ impl World<'_> {
         Api::default_namespaced(self.plane.client.clone())
     }
 
-    async fn listen(&self, listeners: Value) {
+    async fn set_listeners(&self, listeners: Value) {
         operator::apply(
             &self.plane.client,
             "KafkaCluster",
@@ -95,16 +95,16 @@ impl World<'_> {
     }
 
     /// Waits until the published config of a listener matches the predicate, and returns it.
-    async fn served(&self, name: &str, is_so: impl Fn(&ServedListener) -> bool) -> ServedListener {
+    async fn served(&self, name: &str, predicate: impl Fn(&ServedListener) -> bool) -> ServedListener {
         until(&format!("the listener {name} has the expected config"), async || {
             let secret = self.secrets().get_opt("demo-listeners").await.unwrap()?;
             let all: ServedListeners = serde_json::from_str(&text(&secret, LISTENERS_KEY)?).unwrap();
-            all.listeners.into_iter().find(|one| one.name == name && is_so(one))
+            all.listeners.into_iter().find(|one| one.name == name && predicate(one))
         })
         .await
     }
 
-    async fn trouble(&self, reason: &str) -> String {
+    async fn wait_for_reason(&self, reason: &str) -> String {
         until(&format!("the Listeners condition has the reason {reason}"), async || {
             let (found, message) = condition(&self.clusters().get("demo").await.unwrap(), "Listeners")?;
             (found == reason).then_some(message)
@@ -112,9 +112,9 @@ impl World<'_> {
         .await
     }
 
-    async fn certificates_are_made_and_replaced(&self) {
+    async fn certificates_are_issued_and_replaced(&self) {
         let own = json!({ "brokerCertChainAndKey": { "secretName": "mine" } });
-        self.listen(json!([
+        self.set_listeners(json!([
             { "name": "pods", "port": 9093, "tls": true, "authentication": { "type": "tls" } },
             { "name": "mine", "port": 9094, "tls": true, "configuration": own },
         ]))
@@ -134,7 +134,7 @@ impl World<'_> {
         assert_eq!(pods.client_authorities.as_deref(), Some(trusted.as_str()));
 
         // The user-provided certificate is created, replaced, and finally made invalid.
-        assert!(self.trouble("CertificateRefused").await.contains("no Secret mine"));
+        assert!(self.wait_for_reason("CertificateRefused").await.contains("no Secret mine"));
         let company = Authority::generate("company", now()).unwrap();
         let one = company.sign_server(&["kafka.example".to_owned()], now()).unwrap();
         let two = company.sign_server(&["kafka.example".to_owned()], now()).unwrap();
@@ -147,7 +147,7 @@ impl World<'_> {
         })
         .await;
         self.put("mine", &one.certificate, &two.key).await;
-        let message = self.trouble("CertificateRefused").await;
+        let message = self.wait_for_reason("CertificateRefused").await;
         assert!(
             message.contains("does not match the certificate") && message.contains("stays in use"),
             "{message}"
@@ -169,13 +169,13 @@ impl World<'_> {
     }
 
     /// No cloud controller runs, so the test assigns the Service's address itself.
-    async fn a_load_balancer_gives_addresses(&self) {
-        self.listen(json!([
+    async fn load_balancer_address_is_advertised(&self) {
+        self.set_listeners(json!([
             { "name": "external", "port": 9094, "type": "loadbalancer", "tls": true },
             { "name": "nodes", "port": 9096, "type": "nodeport" },
         ]))
         .await;
-        assert!(self.trouble("AddressUnknown").await.contains("demo-external"));
+        assert!(self.wait_for_reason("AddressUnknown").await.contains("demo-external"));
         let services: Api<Service> = Api::default_namespaced(self.plane.client.clone());
         let ports = services.get("demo-external").await.unwrap().spec.unwrap().ports.unwrap();
         assert_eq!(ports.iter().map(|port| port.port).collect::<Vec<_>>(), [9094, 9095, 9096, 9097]);
@@ -198,22 +198,22 @@ impl World<'_> {
     }
 
     /// The ClusterRoleBinding is not garbage collected, so the operator must delete it.
-    async fn tokens_are_reviewed_while_clients_are_service_accounts(&self) {
+    async fn token_review_binding_follows_service_account_listeners(&self) {
         let bindings: Api<ClusterRoleBinding> = Api::all(self.plane.client.clone());
         let bound = async || bindings.get_opt("milena:default:demo").await.unwrap();
         let listeners = |way: &str| json!([{ "name": "pods", "port": 9093, "tls": true, "authentication": { "type": way } }]);
-        self.listen(listeners("serviceaccount")).await;
+        self.set_listeners(listeners("serviceaccount")).await;
         let binding = until("brokers may create TokenReviews", async || bound().await).await;
         let subject = &binding.subjects.unwrap()[0];
         assert_eq!(
             (binding.role_ref.name.as_str(), subject.name.as_str()),
             ("system:auth-delegator", "demo-broker")
         );
-        self.listen(listeners("scram-sha-512")).await;
+        self.set_listeners(listeners("scram-sha-512")).await;
         until("the ClusterRoleBinding is deleted", async || bound().await.is_none().then_some(())).await;
     }
 
-    async fn without_listeners_all_is_as_before(&self) {
+    async fn removing_listeners_restores_defaults(&self) {
         let remove = json!({ "spec": { "listeners": null } });
         self.clusters().patch("demo", &PatchParams::default(), &Patch::Merge(remove)).await.unwrap();
         let services: Api<Service> = Api::default_namespaced(self.plane.client.clone());

@@ -15,41 +15,43 @@ use milena_crds::{KafkaMirror, KafkaPartitions, KafkaTopic, KafkaUser, names};
 use milena_test_support::control_plane::{self, ControlPlane};
 use serde_json::{Value, json};
 
-use crate::installed::{has_programs, install_rights};
+use crate::cluster_setup::{has_programs, install_rbac};
 use crate::operator::{Operator, apply, text, until};
 
 const SOURCE_ID: &str = "11111111-2222-3333-4444-555555555555";
 
-struct World {
+struct Fixture {
     client: Client,
     /// The internal protocol version in the broker's Lease.
     version: u32,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_mirror_is_planned_followed_and_cut() {
+async fn mirror_is_planned_and_cut_over() {
     let Some(assets) = control_plane::assets().filter(|assets| has_programs(assets)) else { return };
     let plane = ControlPlane::start(&assets).await;
     plane.install().await;
-    let kubeconfig = install_rights(&assets, &plane).await;
+    let kubeconfig = install_rbac(&assets, &plane).await;
     let definitions: Api<CustomResourceDefinition> = Api::all(plane.client.clone());
-    let mut world = World { client: plane.client.clone(), version: 4 };
+    let mut fixture = Fixture { client: plane.client.clone(), version: 4 };
     let first = Operator::start(&kubeconfig, "one");
-    apply(&world.client, "KafkaCluster", "demo", json!({ "brokers": 1, "storage": { "size": "1Gi" } })).await;
+    apply(&fixture.client, "KafkaCluster", "demo", json!({ "brokers": 1, "storage": { "size": "1Gi" } }))
+        .await;
     let set =
-        until("the StatefulSet exists", async || world.api::<StatefulSet>().get_opt("demo").await.unwrap()).await;
-    world.what_cannot_begin_says_why().await;
-    world.secrets_reach_brokers_as_they_change().await;
-    world.topics_follow_and_outlast_their_mirror().await;
-    world.make_mirror("old", json!({ "secrets": ["login"] })).await;
-    world.ready("old", "WaitingForBrokers").await;
+        until("the StatefulSet exists", async || fixture.api::<StatefulSet>().get_opt("demo").await.unwrap())
+            .await;
+    fixture.invalid_mirrors_are_reported().await;
+    fixture.secret_changes_reach_brokers().await;
+    fixture.mirrored_topics_outlive_their_mirror().await;
+    fixture.apply_mirror("old", json!({ "secrets": ["login"] })).await;
+    fixture.ready("old", "WaitingForBrokers").await;
 
     drop(first);
-    let wish = json!({ "metadata": { "annotations": { names::CUT_WITHOUT_SOURCE: "true" } }, "spec": { "serving": "Here" } });
-    world.api::<KafkaMirror>().patch("old", &PatchParams::default(), &Patch::Merge(wish)).await.unwrap();
+    let cutover = json!({ "metadata": { "annotations": { names::CUT_WITHOUT_SOURCE: "true" } }, "spec": { "serving": "Here" } });
+    fixture.api::<KafkaMirror>().patch("old", &PatchParams::default(), &Patch::Merge(cutover)).await.unwrap();
     let second = Operator::start(&kubeconfig, "two");
-    world.the_cut_is_made_and_told().await;
-    assert_eq!(world.api::<StatefulSet>().get("demo").await.unwrap().spec, set.spec, "no broker restarts");
+    fixture.cutover_completes_and_is_reported().await;
+    assert_eq!(fixture.api::<StatefulSet>().get("demo").await.unwrap().spec, set.spec, "no broker restarts");
 
     // Without the KafkaMirror CRD, the rest of the operator keeps working.
     drop(second);
@@ -59,21 +61,21 @@ async fn a_mirror_is_planned_followed_and_cut() {
     })
     .await;
     let _third = Operator::start(&kubeconfig, "three");
-    apply(&world.client, "KafkaUser", "alice", json!({ "cluster": "demo" })).await;
-    until("users are reconciled", async || world.api::<KafkaUser>().get("alice").await.unwrap().status)
+    apply(&fixture.client, "KafkaUser", "alice", json!({ "cluster": "demo" })).await;
+    until("users are reconciled", async || fixture.api::<KafkaUser>().get("alice").await.unwrap().status)
         .await;
-    assert_eq!(world.records().await["old"].plan.phase, Phase::Here);
+    assert_eq!(fixture.records().await["old"].plan.phase, Phase::Here);
     // Reuse this API server, because starting another takes longer than the Connect tests do.
-    crate::connect::workers_get_a_login_and_connectors_their_secrets(&world.client).await;
+    crate::connect::workers_get_credentials_and_connector_secrets(&fixture.client).await;
 }
 
-impl World {
+impl Fixture {
     fn api<K: Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>>(&self) -> Api<K> {
         Api::default_namespaced(self.client.clone())
     }
 
     /// Polls until the closure returns a value, and renews the broker's Lease in the meantime.
-    async fn until<T>(&self, what: &str, ask: impl AsyncFn() -> Option<T>) -> T {
+    async fn until<T>(&self, what: &str, poll: impl AsyncFn() -> Option<T>) -> T {
         let annotations = json!({
             names::LOG_GENERATION: "0000000a-0",
             names::INTERNAL_VERSION: self.version.to_string(),
@@ -93,17 +95,17 @@ impl World {
                 .patch("demo-0", &PatchParams::apply("broker").force(), &Patch::Apply(lease))
                 .await
                 .unwrap();
-            ask().await
+            poll().await
         })
         .await
     }
 
-    async fn make_mirror(&self, name: &str, mut source: Value) {
+    async fn apply_mirror(&self, name: &str, mut source: Value) {
         source["bootstrapServers"] = json!("old-kafka:9093");
         apply(&self.client, "KafkaMirror", name, json!({ "cluster": "demo", "source": source })).await;
     }
 
-    async fn put_login(&self, password: &str) {
+    async fn put_credentials(&self, password: &str) {
         let data = json!({ "username": "mirror", "password": password });
         let secret = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "login" }, "stringData": data });
         self.api::<Secret>()
@@ -141,7 +143,7 @@ impl World {
         Some(spec.partitions.into_values().collect())
     }
 
-    async fn is_told(&self, kind: &str, reason: &str) {
+    async fn wait_for_event(&self, kind: &str, reason: &str) {
         let about = ListParams::default().fields(&format!("involvedObject.kind={kind},reason={reason}"));
         self.until(&format!("an Event has the reason {reason}"), async || {
             self.api::<Event>().list(&about).await.unwrap().items.pop()
@@ -149,29 +151,31 @@ impl World {
         .await;
     }
 
-    async fn what_cannot_begin_says_why(&mut self) {
-        let says = async |source: Value, words: &str| {
-            self.make_mirror("old", source).await;
+    async fn invalid_mirrors_are_reported(&mut self) {
+        let assert_invalid = async |source: Value, words: &str| {
+            self.apply_mirror("old", source).await;
             self.until(words, async || {
                 self.ready("old", "InvalidSource").await.contains(words).then_some(())
             })
             .await;
         };
-        says(json!({ "secrets": ["../../kube-system/secrets/other"] }), "not a valid Secret name").await;
-        says(json!({ "config": { "ssl.keystore.location": "/etc/key" } }), "refers to a file").await;
-        says(json!({ "secrets": ["login"] }), "Secret login does not exist").await;
-        self.is_told("KafkaMirror", "InvalidSource").await;
-        self.put_login("first").await;
+        assert_invalid(json!({ "secrets": ["../../kube-system/secrets/other"] }), "not a valid Secret name")
+            .await;
+        assert_invalid(json!({ "config": { "ssl.keystore.location": "/etc/key" } }), "refers to a file")
+            .await;
+        assert_invalid(json!({ "secrets": ["login"] }), "Secret login does not exist").await;
+        self.wait_for_event("KafkaMirror", "InvalidSource").await;
+        self.put_credentials("first").await;
         self.ready("old", "BrokersTooOld").await;
         assert!(self.records().await.is_empty());
         self.version = 5;
         self.has_password("first").await;
-        self.make_mirror("twice", json!({})).await;
+        self.apply_mirror("twice", json!({})).await;
         assert!(self.ready("twice", "TopicsClaimedTwice").await.contains("KafkaMirror old"));
         self.api::<KafkaMirror>().delete("twice", &DeleteParams::default()).await.unwrap();
     }
 
-    async fn secrets_reach_brokers_as_they_change(&self) {
+    async fn secret_changes_reach_brokers(&self) {
         self.until("brokers may read their plans", async || {
             let rules = self.api::<Role>().get("demo-broker").await.unwrap().rules?;
             let resources: Vec<String> =
@@ -187,12 +191,12 @@ impl World {
         self.ready("old", "WaitingForBrokers").await;
         let version = async || self.api::<KafkaMirror>().get("old").await.unwrap().resource_version();
         let before = version().await;
-        self.put_login("second").await;
+        self.put_credentials("second").await;
         self.has_password("second").await;
         assert_eq!(version().await, before, "an unchanged status must not be written");
     }
 
-    async fn topics_follow_and_outlast_their_mirror(&self) {
+    async fn mirrored_topics_outlive_their_mirror(&self) {
         let annotations = json!({ names::MIRROR: "old", names::TOPIC_ID: SOURCE_ID });
         let topic = json!({
             "apiVersion": "milena.dev/v1alpha1", "kind": "KafkaTopic",
@@ -218,11 +222,11 @@ impl World {
             (ready.reason == "MirrorMissing").then_some(())
         })
         .await;
-        self.is_told("KafkaCluster", "MirrorMissing").await;
+        self.wait_for_event("KafkaCluster", "MirrorMissing").await;
         assert!(self.records().await.is_empty() && self.states().await == Some(states));
     }
 
-    async fn the_cut_is_made_and_told(&self) {
+    async fn cutover_completes_and_is_reported(&self) {
         self.ready("old", "Here").await;
         let status = self.api::<KafkaMirror>().get("old").await.unwrap().status.unwrap();
         assert_eq!(
@@ -234,6 +238,6 @@ impl World {
             states.iter().all(|state| !state.contains("mirror=") && state.contains(" leaderEpoch=0 ")),
             "{states:?}"
         );
-        self.is_told("KafkaMirror", "CutWithoutSource").await;
+        self.wait_for_event("KafkaMirror", "CutWithoutSource").await;
     }
 }

@@ -50,19 +50,21 @@ impl Drop for Operator {
 }
 
 /// Polls until the closure returns a value. Panics with `what` after the timeout.
-pub async fn until<T>(what: &str, ask: impl AsyncFn() -> Option<T>) -> T {
+pub async fn until<T>(what: &str, poll: impl AsyncFn() -> Option<T>) -> T {
     let found = async {
         // Back off to limit the load on the API server.
         let mut pause = Duration::from_millis(50);
         loop {
-            if let Some(found) = ask().await {
+            if let Some(found) = poll().await {
                 return found;
             }
             tokio::time::sleep(pause).await;
             pause = (pause * 5 / 4).min(Duration::from_millis(500));
         }
     };
-    tokio::time::timeout(TEST_TIMEOUT, found).await.unwrap_or_else(|_| panic!("timed out waiting until: {what}"))
+    tokio::time::timeout(TEST_TIMEOUT, found)
+        .await
+        .unwrap_or_else(|_| panic!("timed out waiting until: {what}"))
 }
 
 pub async fn apply(client: &Client, kind: &str, name: &str, spec: Value) {

@@ -39,7 +39,7 @@ async fn partition(
     client: &Client,
     up: &[i32],
     what: &str,
-    is_so: impl Fn(&PartitionState) -> bool,
+    predicate: impl Fn(&PartitionState) -> bool,
 ) -> PartitionState {
     let objects: Api<KafkaPartitions> = Api::default_namespaced(client.clone());
     until(what, async || {
@@ -47,7 +47,7 @@ async fn partition(
             renew(client, *broker, true).await;
         }
         let object = objects.get_opt(&names::partitions_object(CLUSTER, 0)).await.unwrap()?;
-        object.spec.partitions.values().next()?.parse().ok().filter(&is_so)
+        object.spec.partitions.values().next()?.parse().ok().filter(&predicate)
     })
     .await
 }
@@ -56,7 +56,7 @@ fn annotation(name: &str, value: Option<&str>) -> Patch<Value> {
     Patch::Merge(json!({ "metadata": { "annotations": { name: value } } }))
 }
 
-pub async fn elections_go_on_and_moves_wait(client: &Client) {
+pub async fn pause_blocks_reassignments_but_not_elections(client: &Client) {
     let clusters: Api<KafkaCluster> = Api::default_namespaced(client.clone());
     let topics: Api<KafkaTopic> = Api::default_namespaced(client.clone());
     let parameters = PatchParams::default();
@@ -68,7 +68,7 @@ pub async fn elections_go_on_and_moves_wait(client: &Client) {
         json!({ "storage": { "size": "1Gi" }, "brokers": 2, "config": config }),
     )
     .await;
-    let says = async |reason: &str| {
+    let wait_for_reason = async |reason: &str| {
         until(&format!("the Balanced condition has the reason {reason}"), async || {
             renew(client, 0, true).await;
             renew(client, 1, true).await;
@@ -78,7 +78,7 @@ pub async fn elections_go_on_and_moves_wait(client: &Client) {
         .await;
     };
     // These Leases have no version, like the Leases of the first release.
-    says("OlderBrokers").await;
+    wait_for_reason("OlderBrokers").await;
     apply(client, "KafkaTopic", "calm", json!({ "cluster": CLUSTER, "replicas": 2 })).await;
     let first = partition(client, &[0, 1], "the partition is created", |state| state.isr.len() == 2).await;
     let (leader, follower) = (first.replicas[0], first.replicas[1]);
@@ -100,7 +100,8 @@ pub async fn elections_go_on_and_moves_wait(client: &Client) {
     waits_for("KafkaTopic").await;
     renew(client, leader, false).await;
     let elected =
-        partition(client, &[follower], "the follower is elected", |state| state.leader == Some(follower)).await;
+        partition(client, &[follower], "the follower is elected", |state| state.leader == Some(follower))
+            .await;
     assert_eq!(elected.replicas, first.replicas);
 
     topics.patch("calm", &parameters, &annotation(names::PAUSED, None)).await.unwrap();

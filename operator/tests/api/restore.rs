@@ -1,7 +1,7 @@
 //! Tests clusters that are restored, moved, or deleted by mistake. The scenarios run concurrently, each in
 //! its own namespace.
 
-mod space;
+mod namespace;
 
 use kube::Client;
 use kube::api::DeleteParams;
@@ -10,26 +10,26 @@ use milena_test_support::control_plane::{self, ControlPlane};
 use serde_json::{Value, json};
 
 use crate::backup::{self, Tool};
-use crate::installed::{Controllers, has_programs, install_rights};
+use crate::cluster_setup::{Controllers, has_programs, install_rbac};
 use crate::operator::Operator;
-use space::{Identity, PARTITION, PARTS, Space, annotation, cluster, owners};
+use namespace::{Identity, OWNED_OBJECTS, PARTITION, TestNamespace, annotation, cluster, owners};
 
-const LASTING: [(&str, &str); 2] = [("Secret", "demo-ca"), ("Secret", "demo-credentials")];
+const RETAINED_SECRETS: [(&str, &str); 2] = [("Secret", "demo-ca"), ("Secret", "demo-credentials")];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clusters_are_restored_and_made_anew() {
+async fn clusters_are_restored_and_recreated() {
     let Some(assets) = control_plane::assets().filter(|assets| has_programs(assets)) else { return };
     let plane = ControlPlane::start(&assets).await;
     plane.install().await;
     let _controllers = Controllers::start(&assets, &plane).await;
-    let kubeconfig = install_rights(&assets, &plane).await;
+    let kubeconfig = install_rbac(&assets, &plane).await;
     let operator = Operator::start(&kubeconfig, "one");
     let client = &plane.client;
     let ((first, identity), (again, before), (temporary, short_lived), (orphaned, kept)) = tokio::join!(
-        Space::with_cluster(client, "first", false),
-        Space::with_cluster(client, "again", false),
-        Space::with_cluster(client, "temporary", true),
-        Space::with_cluster(client, "orphaned", true),
+        TestNamespace::with_cluster(client, "first", false),
+        TestNamespace::with_cluster(client, "again", false),
+        TestNamespace::with_cluster(client, "temporary", true),
+        TestNamespace::with_cluster(client, "orphaned", true),
     );
     let objects = take_backup(&first).await;
     let (early, late) =
@@ -41,26 +41,26 @@ async fn clusters_are_restored_and_made_anew() {
     give_owners_of_earlier_releases(&again).await;
     again.delete("KafkaCluster", "demo", DeleteParams::background()).await;
     orphaned.delete("KafkaCluster", "demo", DeleteParams::orphan()).await;
-    let restored = Space::empty(client, "restored").await;
+    let restored = TestNamespace::empty(client, "restored").await;
     backup::restore(client, restored.name, early, Tool::Velero).await;
     let _operator = Operator::start(&kubeconfig, "two");
     tokio::join!(
-        Box::pin(a_cluster_that_is_made_anew_is_the_same(&again, &before)),
-        Box::pin(secrets_go_where_volumes_do(&temporary, &short_lived)),
+        Box::pin(recreated_cluster_keeps_its_identity(&again, &before)),
+        Box::pin(secrets_are_deleted_with_volumes(&temporary, &short_lived)),
         Box::pin(orphans_stay_and_are_adopted(&orphaned, &kept)),
-        Box::pin(an_upgrade_lets_secrets_last(&first)),
+        Box::pin(upgrade_removes_owners_from_retained_secrets(&first)),
     );
     tokio::join!(
-        Box::pin(velero_brings_a_cluster_back(&restored, late, &identity)),
-        Box::pin(git_brings_a_cluster_back(client, &objects, &identity)),
-        Box::pin(owners_that_are_gone_cost_no_authority(client, &objects, &identity)),
-        Box::pin(what_only_has_the_name_is_refused(client)),
+        Box::pin(cluster_is_restored_by_velero(&restored, late, &identity)),
+        Box::pin(cluster_is_restored_from_git(client, &objects, &identity)),
+        Box::pin(ca_survives_stale_owner_references(client, &objects, &identity)),
+        Box::pin(foreign_objects_are_not_adopted(client)),
     );
 }
 
 /// Returns a backup that appears to come from another Kubernetes cluster, with objects that its KafkaCluster
 /// does not need.
-async fn take_backup(space: &Space) -> Vec<Value> {
+async fn take_backup(space: &TestNamespace) -> Vec<Value> {
     space.found("Pod", "demo-0").await;
     let mut objects = backup::take(&space.client, space.name).await;
     let at = |objects: &[Value], kind: &str, name: &str| {
@@ -88,40 +88,46 @@ async fn take_backup(space: &Space) -> Vec<Value> {
 }
 
 /// Sets owners on the CA and credentials Secrets, as earlier releases did for every object.
-async fn give_owners_of_earlier_releases(space: &Space) {
+async fn give_owners_of_earlier_releases(space: &TestNamespace) {
     let owners = space.found("StatefulSet", "demo").await["metadata"]["ownerReferences"].take();
-    for (kind, name) in LASTING {
+    for (kind, name) in RETAINED_SECRETS {
         space.patch(kind, name, json!({ "metadata": { "ownerReferences": owners } })).await;
     }
 }
 
-async fn an_upgrade_lets_secrets_last(space: &Space) {
+async fn upgrade_removes_owners_from_retained_secrets(space: &TestNamespace) {
     give_owners_of_earlier_releases(space).await;
-    for (kind, name) in LASTING {
+    for (kind, name) in RETAINED_SECRETS {
         space.wait(kind, name, |secret| owners(secret).is_empty()).await;
     }
 }
 
-async fn a_cluster_that_is_made_anew_is_the_same(space: &Space, before: &Identity) {
-    for (kind, name) in PARTS.into_iter().chain([("RoleBinding", "demo-operator-secrets")]) {
+async fn recreated_cluster_keeps_its_identity(space: &TestNamespace, before: &Identity) {
+    for (kind, name) in OWNED_OBJECTS.into_iter().chain([("RoleBinding", "demo-operator-secrets")]) {
         space.wait_until_gone(kind, name).await;
     }
     assert_eq!(space.secret_names().await, ["alice", "carol", "demo-ca", "demo-credentials"]);
     space.apply("KafkaCluster", "demo", cluster(false)).await;
     assert_eq!(&space.identity().await, before);
     let partitions = space.found("KafkaPartitions", "demo-0").await;
-    assert_eq!(partitions["spec"]["held"], Value::Null, "the partitions are not restored copies, so they must not be held");
+    assert_eq!(
+        partitions["spec"]["held"],
+        Value::Null,
+        "the partitions are not restored copies, so they must not be held"
+    );
     // Objects that outlived one KafkaCluster are owned by the next if it sets `deleteWithCluster`.
     space.apply("KafkaCluster", "demo", cluster(true)).await;
-    space.wait_until_owned(&[LASTING[0], LASTING[1], ("KafkaPartitions", "demo-0")]).await;
+    space.wait_until_owned(&[RETAINED_SECRETS[0], RETAINED_SECRETS[1], ("KafkaPartitions", "demo-0")]).await;
 }
 
-async fn secrets_go_where_volumes_do(space: &Space, before: &Identity) {
-    space.wait_until_owned(&LASTING).await;
+async fn secrets_are_deleted_with_volumes(space: &TestNamespace, before: &Identity) {
+    space.wait_until_owned(&RETAINED_SECRETS).await;
     space.wait("PersistentVolumeClaim", "data-demo-0", |claim| !owners(claim).is_empty()).await;
     space.delete("KafkaCluster", "demo", DeleteParams::foreground()).await;
     let others = [("PersistentVolumeClaim", "data-demo-0"), ("KafkaPartitions", "demo-0")];
-    for (kind, name) in PARTS.into_iter().chain(others).chain([("RoleBinding", "demo-operator-secrets")]) {
+    for (kind, name) in
+        OWNED_OBJECTS.into_iter().chain(others).chain([("RoleBinding", "demo-operator-secrets")])
+    {
         space.wait_until_gone(kind, name).await;
     }
     assert_eq!(space.secret_names().await, [""; 0]);
@@ -131,24 +137,28 @@ async fn secrets_go_where_volumes_do(space: &Space, before: &Identity) {
     assert_eq!(new.dave, None);
 }
 
-async fn orphans_stay_and_are_adopted(space: &Space, before: &Identity) {
+async fn orphans_stay_and_are_adopted(space: &TestNamespace, before: &Identity) {
     let (set, pod) = (space.uid("StatefulSet", "demo").await, space.uid("Pod", "demo-0").await);
     space.wait_until_gone("Secret", "demo-copies").await;
-    for (kind, name) in PARTS.into_iter().chain(LASTING) {
+    for (kind, name) in OWNED_OBJECTS.into_iter().chain(RETAINED_SECRETS) {
         assert_eq!(space.get(kind, name).await.as_ref().map(owners), Some(Vec::new()), "{kind} {name}");
     }
     space.apply("KafkaCluster", "demo", cluster(true)).await;
-    space.wait_until_owned(&PARTS).await;
-    space.wait_until_owned(&[LASTING[0], LASTING[1], ("KafkaPartitions", "demo-0")]).await;
+    space.wait_until_owned(&OWNED_OBJECTS).await;
+    space.wait_until_owned(&[RETAINED_SECRETS[0], RETAINED_SECRETS[1], ("KafkaPartitions", "demo-0")]).await;
     assert_eq!(&space.identity().await, before);
     assert_eq!((space.uid("StatefulSet", "demo").await, space.uid("Pod", "demo-0").await), (set, pod));
 }
 
-async fn velero_brings_a_cluster_back(space: &Space, rest: &[Value], before: &Identity) {
-    assert_eq!(space.secret_names().await.len(), 6, "no Secret may be deleted before the KafkaCluster is restored");
+async fn cluster_is_restored_by_velero(space: &TestNamespace, rest: &[Value], before: &Identity) {
+    assert_eq!(
+        space.secret_names().await.len(),
+        6,
+        "no Secret may be deleted before the KafkaCluster is restored"
+    );
     let (pod, service) = (space.uid("Pod", "demo-0").await, space.uid("Service", "demo-bootstrap").await);
     backup::restore(&space.client, space.name, rest, Tool::Velero).await;
-    space.wait_until_owned(&PARTS).await;
+    space.wait_until_owned(&OWNED_OBJECTS).await;
     assert_eq!(&space.identity().await, before);
     let set = [space.uid("StatefulSet", "demo").await];
     assert_eq!(space.wait("Pod", "demo-0", |pod| owners(pod) == set).await["metadata"]["uid"], pod);
@@ -167,15 +177,25 @@ async fn velero_brings_a_cluster_back(space: &Space, rest: &[Value], before: &Id
     assert!(space.get("Secret", "demo-ca").await.is_some());
 }
 
-async fn partitions_wait_for_brokers(space: &Space) {
+async fn partitions_wait_for_brokers(space: &TestNamespace) {
     let is_noted = |one: &Value| annotation(one, names::OWN_UID) == &one["metadata"]["uid"];
     assert_eq!(space.wait("KafkaPartitions", "demo-0", is_noted).await["spec"]["held"][PARTITION], "copied");
-    assert!(space.told("KafkaCluster", "demo", "WaitingForBrokers").await.contains("waiting for broker 0"));
-    assert!(space.told("KafkaTopic", "sample", "Restoring").await.contains("KafkaPartitions were restored"));
+    assert!(
+        space
+            .wait_for_reason("KafkaCluster", "demo", "WaitingForBrokers")
+            .await
+            .contains("waiting for broker 0")
+    );
+    assert!(
+        space
+            .wait_for_reason("KafkaTopic", "sample", "Restoring")
+            .await
+            .contains("KafkaPartitions were restored")
+    );
 }
 
-async fn git_brings_a_cluster_back(client: &Client, objects: &[Value], before: &Identity) {
-    let space = Space::empty(client, "from-git").await;
+async fn cluster_is_restored_from_git(client: &Client, objects: &[Value], before: &Identity) {
+    let space = TestNamespace::empty(client, "from-git").await;
     // The operator had a different name in the original cluster. The custom resources are restored last.
     let mut objects = objects.to_vec();
     objects.sort_by_key(|one| one["apiVersion"] == "milena.dev/v1alpha1");
@@ -183,7 +203,7 @@ async fn git_brings_a_cluster_back(client: &Client, objects: &[Value], before: &
     binding["roleRef"]["name"] = json!("kafka-old-secrets");
     binding["subjects"] = json!([{ "kind": "ServiceAccount", "namespace": "kafka", "name": "old" }]);
     backup::restore(client, space.name, &objects, Tool::Git).await;
-    space.wait_until_owned(&PARTS).await;
+    space.wait_until_owned(&OWNED_OBJECTS).await;
     assert_eq!(&space.identity().await, before);
     partitions_wait_for_brokers(&space).await;
     space
@@ -201,8 +221,8 @@ async fn git_brings_a_cluster_back(client: &Client, objects: &[Value], before: &
 
 /// Kubernetes deletes objects whose owners do not exist. The CA and credentials Secrets survive because they
 /// have no owners.
-async fn owners_that_are_gone_cost_no_authority(client: &Client, objects: &[Value], before: &Identity) {
-    let space = Space::empty(client, "stale").await;
+async fn ca_survives_stale_owner_references(client: &Client, objects: &[Value], before: &Identity) {
+    let space = TestNamespace::empty(client, "stale").await;
     // Use unknown UIDs, because the garbage collector skips objects whose owners exist in another namespace.
     let mut objects = objects.to_vec();
     for one in
@@ -212,25 +232,25 @@ async fn owners_that_are_gone_cost_no_authority(client: &Client, objects: &[Valu
             .for_each(|owner| owner["uid"] = json!(format!("gone-{}", owner["kind"].as_str().unwrap())));
     }
     backup::restore(client, space.name, &objects, Tool::GitWithOwners).await;
-    let made_by_operator: Vec<_> = PARTS.into_iter().filter(|(kind, _)| *kind != "Lease").collect();
+    let made_by_operator: Vec<_> = OWNED_OBJECTS.into_iter().filter(|(kind, _)| *kind != "Lease").collect();
     space.wait_until_owned(&made_by_operator).await;
     let now = space.identity().await;
     assert_eq!((&now.id, &now.authority, &now.dave), (&before.id, &before.authority, &before.dave));
 }
 
-async fn what_only_has_the_name_is_refused(client: &Client) {
-    let space = Space::empty(client, "taken").await;
+async fn foreign_objects_are_not_adopted(client: &Client) {
+    let space = TestNamespace::empty(client, "taken").await;
     let labels = json!({ "labels": { names::CLUSTER: "demo", "velero.io/restore-name": "nightly-1" } });
     let service = json!({ "metadata": labels, "spec": { "ports": [{ "port": 80 }] } });
     space.apply("Service", "demo-bootstrap", service).await;
     space.apply("KafkaCluster", "demo", cluster(false)).await;
-    assert!(space.told("KafkaCluster", "demo", "NameTaken").await.contains("demo-bootstrap"));
+    assert!(space.wait_for_reason("KafkaCluster", "demo", "NameTaken").await.contains("demo-bootstrap"));
     assert!(owners(&space.found("Service", "demo-bootstrap").await).is_empty());
     // A KafkaUser must not adopt the CA Secret, even though it has no owner.
     let authority = space.found("Secret", "demo-ca").await;
     let spec = json!({ "cluster": "demo", "authentication": { "type": "scram-sha-512" } });
     space.apply("KafkaUser", "demo-ca", json!({ "spec": spec })).await;
-    space.told("KafkaUser", "demo-ca", "SecretNotMade").await;
+    space.wait_for_reason("KafkaUser", "demo-ca", "SecretNotMade").await;
     assert_eq!(space.found("Secret", "demo-ca").await, authority);
     // An invalid cluster id is replaced with the previous id.
     let id = annotation(&space.found("KafkaCluster", "demo").await, names::CLUSTER_ID).clone();

@@ -12,18 +12,18 @@ use crate::operator::{apply, until};
 
 const WAITING: &str = "WaitingForRegistry";
 
-pub async fn each_says_what_stands_in_its_way(client: &Client) {
+pub async fn rejections_are_reported(client: &Client) {
     let orders = json!({ "cluster": "typed", "topic": "orders", "schema": "\"string\"" });
     put(client, "default", "KafkaSchema", "orders", &orders).await;
-    says(client, "default", "orders", "ClusterNotFound").await;
+    wait_for_reason(client, "default", "orders", "ClusterNotFound").await;
     let mut cluster = json!({ "storage": { "size": "1Gi" } });
     apply(client, "KafkaCluster", "typed", cluster.clone()).await;
-    assert!(says(client, "default", "orders", "NoRegistry").await.contains("schemaRegistry: {}"));
+    assert!(wait_for_reason(client, "default", "orders", "NoRegistry").await.contains("schemaRegistry: {}"));
 
     cluster["schemaRegistry"] = json!({});
     cluster["namespaces"] = json!({ "selector": { "matchLabels": { "kafka": "typed" } } });
     apply(client, "KafkaCluster", "typed", cluster).await;
-    says(client, "default", "orders", WAITING).await;
+    wait_for_reason(client, "default", "orders", WAITING).await;
     let clusters: Api<KafkaCluster> = Api::default_namespaced(client.clone());
     let url = until("the status has the registry URL", async || {
         clusters.get("typed").await.unwrap().status?.schema_registry_url
@@ -31,13 +31,13 @@ pub async fn each_says_what_stands_in_its_way(client: &Client) {
     assert_eq!(url.await, "http://typed-bootstrap.default.svc:8081");
 
     put(client, "default", "KafkaSchema", "twice", &orders).await;
-    assert!(says(client, "default", "twice", "SubjectTaken").await.contains("default/orders"));
+    assert!(wait_for_reason(client, "default", "twice", "SubjectTaken").await.contains("default/orders"));
     let schemas: Api<KafkaSchema> = Api::default_namespaced(client.clone());
     schemas.delete("orders", &DeleteParams::default()).await.unwrap();
-    says(client, "default", "twice", WAITING).await;
+    wait_for_reason(client, "default", "twice", WAITING).await;
 
     another_namespace_has_its_own_subjects(client).await;
-    old_brokers_are_named(client).await;
+    old_brokers_are_reported(client).await;
 }
 
 async fn another_namespace_has_its_own_subjects(client: &Client) {
@@ -50,14 +50,14 @@ async fn another_namespace_has_its_own_subjects(client: &Client) {
     label("other").await;
     let spec = json!({ "cluster": "default/typed", "topic": "baskets", "schema": "\"string\"" });
     put(client, "team", "KafkaSchema", "baskets", &spec).await;
-    says(client, "team", "baskets", "NamespaceNotAllowed").await;
+    wait_for_reason(client, "team", "baskets", "NamespaceNotAllowed").await;
     label("typed").await;
-    says(client, "team", "baskets", "SubjectNotAllowed").await;
+    wait_for_reason(client, "team", "baskets", "SubjectNotAllowed").await;
     put(client, "team", "KafkaTopic", "baskets", &json!({ "cluster": "default/typed" })).await;
-    says(client, "team", "baskets", WAITING).await;
+    wait_for_reason(client, "team", "baskets", WAITING).await;
 }
 
-async fn old_brokers_are_named(client: &Client) {
+async fn old_brokers_are_reported(client: &Client) {
     let labels = json!({ names::CLUSTER: "typed", names::BROKER: "0" });
     let annotations = json!({ names::LOG_GENERATION: "0000000a-0" });
     let lease = json!({
@@ -67,7 +67,7 @@ async fn old_brokers_are_named(client: &Client) {
     });
     let leases: Api<Lease> = Api::default_namespaced(client.clone());
     leases.patch("typed-0", &PatchParams::apply("broker"), &Patch::Apply(lease)).await.unwrap();
-    says(client, "default", "twice", "BrokersTooOld").await;
+    wait_for_reason(client, "default", "twice", "BrokersTooOld").await;
 }
 
 async fn put(client: &Client, namespace: &str, kind: &str, name: &str, spec: &Value) {
@@ -78,7 +78,7 @@ async fn put(client: &Client, namespace: &str, kind: &str, name: &str, spec: &Va
 }
 
 /// Waits until the `Ready` condition is false with `reason`, and returns its message.
-async fn says(client: &Client, namespace: &str, name: &str, reason: &str) -> String {
+async fn wait_for_reason(client: &Client, namespace: &str, name: &str, reason: &str) -> String {
     let api: Api<KafkaSchema> = Api::namespaced(client.clone(), namespace);
     until(&format!("{name} has the reason {reason}"), async || {
         let ready = api.get(name).await.unwrap().status?.conditions.pop()?;

@@ -12,15 +12,15 @@ use serde_json::{Value, json};
 
 use super::operator::{apply, text, until};
 
-struct World {
+struct Fixture {
     users: Api<KafkaUser>,
     secrets: Api<Secret>,
 }
 
-impl World {
+impl Fixture {
     /// Waits until the `Ready` condition has `reason` for the current generation. Returns the user and the
     /// message.
-    async fn told(&self, name: &str, reason: &str) -> (KafkaUser, String) {
+    async fn wait_for_reason(&self, name: &str, reason: &str) -> (KafkaUser, String) {
         until(&format!("{name} has the reason {reason}"), async || {
             let user = self.users.get(name).await.unwrap();
             let condition = user.status.as_ref()?.conditions.first()?.clone();
@@ -36,7 +36,7 @@ impl World {
     }
 
     /// Waits until the credentials Secret accepts this password for the user.
-    async fn lets_in(&self, user: &str, password: &str) {
+    async fn wait_for_password(&self, user: &str, password: &str) {
         let decoys = Decoys::new(b"test");
         until(&format!("{user} can authenticate"), async || {
             let entry = self.entry(user).await;
@@ -54,15 +54,15 @@ impl World {
 
 pub async fn passwords_and_certificates(plane: &ControlPlane) {
     let client = &plane.client;
-    let world = World {
+    let fixture = Fixture {
         users: Api::default_namespaced(client.clone()),
         secrets: Api::default_namespaced(client.clone()),
     };
     let scram = json!({ "type": "scram-sha-512" });
     apply(client, "KafkaUser", "alice", json!({ "cluster": "demo", "authentication": scram })).await;
-    let (alice, _) = world.told("alice", "Ready").await;
+    let (alice, _) = fixture.wait_for_reason("alice", "Ready").await;
     assert_eq!(alice.status.unwrap().secret.as_deref(), Some("alice"));
-    let secret = world.secrets.get("alice").await.unwrap();
+    let secret = fixture.secrets.get("alice").await.unwrap();
     let password = text(&secret, "password").unwrap();
     assert!(
         text(&secret, "sasl.jaas.config")
@@ -70,11 +70,11 @@ pub async fn passwords_and_certificates(plane: &ControlPlane) {
             .contains(&format!("username=\"alice\" password=\"{password}\""))
     );
     assert_eq!(secret.owner_references()[0].uid, alice.metadata.uid.unwrap());
-    world.lets_in("alice", &password).await;
+    fixture.wait_for_password("alice", &password).await;
     // Editing the Secret changes the password.
     let changed = json!({ "stringData": { "password": "another" } });
-    world.secrets.patch("alice", &PatchParams::default(), &Patch::Merge(changed)).await.unwrap();
-    world.lets_in("alice", "another").await;
+    fixture.secrets.patch("alice", &PatchParams::default(), &Patch::Merge(changed)).await.unwrap();
+    fixture.wait_for_password("alice", "another").await;
 
     // A user-provided password is reported as missing, and applied once its Secret exists.
     let key = json!({ "secretKeyRef": { "name": "given", "key": "word" } });
@@ -86,18 +86,18 @@ pub async fn passwords_and_certificates(plane: &ControlPlane) {
         json!({ "cluster": "demo", "userName": "Bob B.", "authentication": given }),
     )
     .await;
-    let (_, message) = world.told("bob", "PasswordNotFound").await;
+    let (_, message) = fixture.wait_for_reason("bob", "PasswordNotFound").await;
     assert!(message.contains("no Secret given: create it"), "{message}");
-    world.put("given", json!({ "word": "open sesame\n" })).await;
-    world.lets_in("Bob B.", "open sesame").await;
+    fixture.put("given", json!({ "word": "open sesame\n" })).await;
+    fixture.wait_for_password("Bob B.", "open sesame").await;
 
     // A user's certificate is signed by the CA whose certificate is in the same Secret.
     apply(client, "KafkaUser", "carol", json!({ "cluster": "demo", "authentication": { "type": "tls" } }))
         .await;
-    let (carol, _) = world.told("carol", "Ready").await;
+    let (carol, _) = fixture.wait_for_reason("carol", "Ready").await;
     assert_eq!(carol.status.unwrap().username.as_deref(), Some("CN=carol"));
-    let secret = world.secrets.get("carol").await.unwrap();
-    let kept = world.secrets.get("demo-ca").await.unwrap();
+    let secret = fixture.secrets.get("carol").await.unwrap();
+    let kept = fixture.secrets.get("demo-ca").await.unwrap();
     let authority =
         Authority::read(&text(&secret, "ca.crt").unwrap(), &text(&kept, "ca.key").unwrap()).unwrap();
     let shown = milena_certificates::parse_ca_bundle(&text(&secret, "user.crt").unwrap()).unwrap();
@@ -107,19 +107,20 @@ pub async fn passwords_and_certificates(plane: &ControlPlane) {
     // overwritten.
     let account = json!({ "cluster": "demo", "userName": "system:serviceaccount:shop:orders" });
     apply(client, "KafkaUser", "orders", account).await;
-    world.told("orders", "Ready").await;
-    assert!(world.secrets.get_opt("orders").await.unwrap().is_none());
-    world.put("taken", json!({ "a": "b" })).await;
+    fixture.wait_for_reason("orders", "Ready").await;
+    assert!(fixture.secrets.get_opt("orders").await.unwrap().is_none());
+    fixture.put("taken", json!({ "a": "b" })).await;
     apply(client, "KafkaUser", "taken", json!({ "cluster": "demo", "authentication": scram })).await;
-    world.told("taken", "SecretNotMade").await;
-    assert_eq!(text(&world.secrets.get("taken").await.unwrap(), "a").as_deref(), Some("b"));
+    fixture.wait_for_reason("taken", "SecretNotMade").await;
+    assert_eq!(text(&fixture.secrets.get("taken").await.unwrap(), "a").as_deref(), Some("b"));
     apply(client, "KafkaUser", "lost", json!({ "cluster": "nowhere", "authentication": scram })).await;
-    world.told("lost", "ClusterNotFound").await;
+    fixture.wait_for_reason("lost", "ClusterNotFound").await;
 
     // An entry that a broker wrote for Kafka's tools is kept. A deleted KafkaUser's entry is removed.
     let tools = json!({ "stringData": { "dave": r#"{"user": "dave"}"# } });
-    world.secrets.patch("demo-credentials", &PatchParams::default(), &Patch::Merge(tools)).await.unwrap();
-    world.users.delete("alice", &DeleteParams::default()).await.unwrap();
-    until("alice can no longer authenticate", async || world.entry("alice").await.is_none().then_some(())).await;
-    assert!(world.entry("dave").await.is_some() && world.entry("Bob B.").await.is_some());
+    fixture.secrets.patch("demo-credentials", &PatchParams::default(), &Patch::Merge(tools)).await.unwrap();
+    fixture.users.delete("alice", &DeleteParams::default()).await.unwrap();
+    until("alice can no longer authenticate", async || fixture.entry("alice").await.is_none().then_some(()))
+        .await;
+    assert!(fixture.entry("dave").await.is_some() && fixture.entry("Bob B.").await.is_some());
 }

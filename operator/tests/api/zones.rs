@@ -10,10 +10,10 @@ use serde_json::json;
 use crate::operator::{apply, until};
 
 /// Adds and removes Nodes, then disables `spec.zones.fromNodes`.
-pub async fn brokers_are_told_the_ranges_of_nodes(client: &Client) {
+pub async fn node_ranges_are_published(client: &Client) {
     let nodes: Api<Node> = Api::all(client.clone());
     let objects: Api<KafkaPartitions> = Api::default_namespaced(client.clone());
-    let are_told = async |ranges: Option<&str>| {
+    let wait_for_ranges = async |ranges: Option<&str>| {
         until(&format!("the published ranges are {ranges:?}"), async || {
             let members = objects.get_opt("zoned-members").await.unwrap()?;
             (members.annotations().get(names::NODE_RANGES).map(String::as_str) == ranges).then_some(())
@@ -28,12 +28,12 @@ pub async fn brokers_are_told_the_ranges_of_nodes(client: &Client) {
         nodes.create(&PostParams::default(), &serde_json::from_value(node).unwrap()).await.unwrap();
     }
     apply(client, "KafkaCluster", "zoned", json!({ "storage": { "size": "1Gi" } })).await;
-    are_told(Some(r#"{"a":["10.244.0.0/24"],"b":["10.244.1.0/24","10.244.2.0/24"]}"#)).await;
+    wait_for_ranges(Some(r#"{"a":["10.244.0.0/24"],"b":["10.244.1.0/24","10.244.2.0/24"]}"#)).await;
     nodes.delete("zoned-1", &DeleteParams::default()).await.unwrap();
-    are_told(Some(r#"{"a":["10.244.0.0/24"],"b":["10.244.2.0/24"]}"#)).await;
+    wait_for_ranges(Some(r#"{"a":["10.244.0.0/24"],"b":["10.244.2.0/24"]}"#)).await;
     let without = json!({ "storage": { "size": "1Gi" }, "zones": { "fromNodes": false } });
     apply(client, "KafkaCluster", "zoned", without).await;
-    are_told(None).await;
+    wait_for_ranges(None).await;
     for name in ["zoned-0", "zoned-2"] {
         nodes.delete(name, &DeleteParams::default()).await.unwrap();
     }

@@ -9,7 +9,7 @@ use milena_crds::settings::{Config, Effect, Update, broker_setting};
 
 use super::metadata;
 use crate::cluster::rollout_record::RECORD;
-use crate::cluster::validate::Resolved;
+use crate::cluster::validate::ResolvedCluster;
 
 /// The ConfigMap key, which is also the file name in the pod.
 pub const FILE: &str = "broker.properties";
@@ -19,7 +19,7 @@ pub const FILE: &str = "broker.properties";
 ///
 /// # Errors
 /// Fails if the rollout record cannot be serialized.
-pub fn config_map(cluster: &Resolved) -> Result<ConfigMap, serde_json::Error> {
+pub fn config_map(cluster: &ResolvedCluster) -> Result<ConfigMap, serde_json::Error> {
     let mut metadata = metadata(cluster, names::config_map(&cluster.name));
     metadata
         .annotations
@@ -30,7 +30,7 @@ pub fn config_map(cluster: &Resolved) -> Result<ConfigMap, serde_json::Error> {
 }
 
 /// Builds the ConfigMap with the CA certificates that clients use to verify the brokers.
-pub fn authority(cluster: &Resolved, certificates: &str) -> ConfigMap {
+pub fn ca_config_map(cluster: &ResolvedCluster, certificates: &str) -> ConfigMap {
     ConfigMap {
         metadata: metadata(cluster, names::ca_config_map(&cluster.name)),
         data: Some(BTreeMap::from([("ca.crt".to_owned(), certificates.to_owned())])),
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_some_settings_need_a_restart() {
+    fn only_some_config_keys_need_a_restart() {
         let all = "log.retention.ms=1000\noffsets.topic.num.partitions=50\n";
         assert_eq!(restart_settings(all), "offsets.topic.num.partitions=50\n");
         assert!(needs_restart("no.such.setting"));
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn properties_are_read_back_as_they_were() {
+    fn properties_are_escaped() {
         let all = [("a", "C:\\x\n y"), ("log.retention.ms", "604800000"), ("b c", " leading")];
         let all = all.map(|(name, value)| (name.to_owned(), value.into())).into();
         assert_eq!(properties(&all), "a=C:\\\\x\\n y\nb\\ c=\\ leading\nlog.retention.ms=604800000\n");

@@ -11,8 +11,8 @@ use milena_crds::names;
 
 use super::{metadata, network};
 use crate::api::MANAGER;
-use crate::cluster::listeners::Place;
-use crate::cluster::validate::Resolved;
+use crate::cluster::listeners::PodLocation;
+use crate::cluster::validate::ResolvedCluster;
 
 /// Name of the port that routes to any broker.
 pub const BOOTSTRAP_PORT: &str = "tcp-bootstrap";
@@ -36,14 +36,14 @@ pub fn has_service_for_each_broker(listener: &Listener) -> bool {
 }
 
 /// Returns the name of the Service that has this broker's port.
-pub fn service_of_broker(cluster: &Resolved, listener: &Listener, broker: i32) -> String {
+pub fn service_of_broker(cluster: &ResolvedCluster, listener: &Listener, broker: i32) -> String {
     let shared = names::external_service(&cluster.name, &listener.name);
     if has_service_for_each_broker(listener) { format!("{shared}-{broker}") } else { shared }
 }
 
 /// Builds the Services of a listener. If possible, all brokers share one Service and therefore one load
 /// balancer. It has the listener's port, followed by one port per broker.
-pub fn services(cluster: &Resolved, listener: &Listener) -> Vec<Service> {
+pub fn services(cluster: &ResolvedCluster, listener: &Listener) -> Vec<Service> {
     let options = listener.configuration.clone().unwrap_or_default();
     let bootstrap = options.bootstrap.clone().unwrap_or_default();
     let port = |name: &str, after: i32, node_port: Option<u16>| ServicePort {
@@ -68,7 +68,7 @@ pub fn services(cluster: &Resolved, listener: &Listener) -> Vec<Service> {
                 .filter(|ranges| is_balanced && !ranges.is_empty()),
             load_balancer_class: options.load_balancer_class.clone().filter(|_| is_balanced),
             external_traffic_policy: options.external_traffic_policy.clone(),
-            ..network::with_families([listener].into_iter())
+            ..network::spec_with_ip_families([listener].into_iter())
         };
         Service { metadata, spec: Some(spec), status: None }
     };
@@ -83,18 +83,22 @@ pub fn services(cluster: &Resolved, listener: &Listener) -> Vec<Service> {
     }
     let each = cluster.pools.pods.iter().map(|(broker, pod)| {
         let name = service_of_broker(cluster, listener, *broker);
-        service(name, vec![of_broker(*broker)], Some(network::one_pod(cluster, pod)))
+        service(name, vec![of_broker(*broker)], Some(network::pod_selector(cluster, pod)))
     });
     [service(name, vec![first], None)].into_iter().chain(each).collect()
 }
 
 /// Builds the EndpointSlices of the Service without a selector. The bootstrap port routes to ready brokers. A
 /// broker's own port routes to that broker as soon as its pod has an address.
-pub fn endpoint_slices(cluster: &Resolved, listener: &Listener, places: &[Place]) -> Vec<EndpointSlice> {
-    let ready: Vec<&Place> = places.iter().filter(|place| place.is_ready).collect();
+pub fn endpoint_slices(
+    cluster: &ResolvedCluster,
+    listener: &Listener,
+    locations: &[PodLocation],
+) -> Vec<EndpointSlice> {
+    let ready: Vec<&PodLocation> = locations.iter().filter(|location| location.is_ready).collect();
     let mut all = slices(cluster, listener, "bootstrap", BOOTSTRAP_PORT, &ready);
     for broker in cluster.brokers().filter(|_| !has_service_for_each_broker(listener)) {
-        let own: Vec<&Place> = places.iter().filter(|place| place.broker == broker).collect();
+        let own: Vec<&PodLocation> = locations.iter().filter(|location| location.broker == broker).collect();
         all.extend(slices(cluster, listener, &broker.to_string(), &broker_port(broker), &own));
     }
     all
@@ -103,18 +107,21 @@ pub fn endpoint_slices(cluster: &Resolved, listener: &Listener, places: &[Place]
 /// Builds one EndpointSlice per IP family that both the Service and the pods have. Returns none if there are
 /// no endpoints.
 fn slices(
-    cluster: &Resolved,
+    cluster: &ResolvedCluster,
     listener: &Listener,
     name: &str,
     port: &str,
-    places: &[&Place],
+    locations: &[&PodLocation],
 ) -> Vec<EndpointSlice> {
     let service = names::external_service(&cluster.name, &listener.name);
-    let asked = network::with_families([listener].into_iter());
+    let asked = network::spec_with_ip_families([listener].into_iter());
     let is_dual = asked.ip_family_policy.is_some_and(|policy| policy != "SingleStack");
     // A pod's first address belongs to the cluster's primary IP family.
-    let families =
-        places.first().into_iter().flat_map(|place| place.addresses.iter().map(family_of)).enumerate();
+    let families = locations
+        .first()
+        .into_iter()
+        .flat_map(|location| location.addresses.iter().map(family_of))
+        .enumerate();
     let is_served = |(index, family): &(usize, &str)| {
         is_dual || asked.ip_families.as_ref().map_or(*index == 0, |all| all.iter().any(|one| one == family))
     };
@@ -128,7 +135,7 @@ fn slices(
         EndpointSlice {
             metadata,
             address_type: family.to_owned(),
-            endpoints: places.iter().filter_map(|place| endpoint(cluster, place, family)).collect(),
+            endpoints: locations.iter().filter_map(|location| endpoint(cluster, location, family)).collect(),
             ports: Some(vec![EndpointPort {
                 name: Some(port.to_owned()),
                 port: Some(i32::from(listener.port)),
@@ -144,8 +151,8 @@ fn family_of(address: &IpAddr) -> &'static str {
     if address.is_ipv6() { "IPv6" } else { "IPv4" }
 }
 
-fn endpoint(cluster: &Resolved, place: &Place, family: &str) -> Option<Endpoint> {
-    let address = place.addresses.iter().find(|address| family_of(address) == family)?;
+fn endpoint(cluster: &ResolvedCluster, location: &PodLocation, family: &str) -> Option<Endpoint> {
+    let address = location.addresses.iter().find(|address| family_of(address) == family)?;
     Some(Endpoint {
         addresses: vec![address.to_string()],
         conditions: Some(EndpointConditions {
@@ -153,14 +160,14 @@ fn endpoint(cluster: &Resolved, place: &Place, family: &str) -> Option<Endpoint>
             serving: Some(true),
             terminating: Some(false),
         }),
-        node_name: Some(place.node.clone()),
+        node_name: Some(location.node.clone()),
         // Load balancers that target pods directly, such as AWS's in IP mode, ignore endpoints without a
         // `targetRef`.
         target_ref: Some(ObjectReference {
             kind: Some("Pod".to_owned()),
             namespace: Some(cluster.namespace.clone()),
-            name: Some(place.pod.clone()),
-            uid: place.uid.clone(),
+            name: Some(location.pod.clone()),
+            uid: location.uid.clone(),
             ..ObjectReference::default()
         }),
         ..Endpoint::default()

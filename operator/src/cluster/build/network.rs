@@ -11,14 +11,14 @@ use milena_crds::listeners::Listener;
 use milena_crds::names;
 
 use super::{label_selector, metadata, selector};
-use crate::cluster::validate::Resolved;
+use crate::cluster::validate::ResolvedCluster;
 
 /// Label that the StatefulSet controller sets on each pod.
 const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 
 /// Builds the headless Service that gives each pod a DNS name. It includes unready pods, which brokers and
 /// clients must still reach.
-pub fn headless_service(cluster: &Resolved) -> Service {
+pub fn headless_service(cluster: &ResolvedCluster) -> Service {
     Service {
         metadata: metadata(cluster, names::headless_service(&cluster.name)),
         spec: Some(ServiceSpec {
@@ -27,21 +27,21 @@ pub fn headless_service(cluster: &Resolved) -> Service {
             ports: Some(client_ports(cluster).chain([port("http", names::HTTP_PORT)]).collect()),
             selector: Some(selector(&cluster.name)),
             type_: Some("ClusterIP".to_owned()),
-            ..with_families(cluster.internal_listeners())
+            ..spec_with_ip_families(cluster.internal_listeners())
         }),
         status: None,
     }
 }
 
 /// Builds the Service for bootstrapping clients and for the web console. It routes to any ready broker.
-pub fn bootstrap_service(cluster: &Resolved) -> Service {
+pub fn bootstrap_service(cluster: &ResolvedCluster) -> Service {
     Service {
         metadata: metadata(cluster, names::bootstrap_service(&cluster.name)),
         spec: Some(ServiceSpec {
             ports: Some(client_ports(cluster).chain([port("http", names::HTTP_PORT)]).collect()),
-            selector: Some(reachable(&cluster.name)),
+            selector: Some(reachable_selector(&cluster.name)),
             type_: Some("ClusterIP".to_owned()),
-            ..with_families(cluster.internal_listeners())
+            ..spec_with_ip_families(cluster.internal_listeners())
         }),
         status: None,
     }
@@ -50,15 +50,15 @@ pub fn bootstrap_service(cluster: &Resolved) -> Service {
 /// Builds the Service that gives one broker a stable address. A re-created pod gets a new IP address, and a
 /// client that still uses the old address waits for minutes. The Service also routes to an unready pod, so
 /// that connections are refused immediately until the broker listens, and accepted as soon as it does.
-pub fn broker_service(cluster: &Resolved, broker: i32, pod: &str) -> Service {
+pub fn broker_service(cluster: &ResolvedCluster, broker: i32, pod: &str) -> Service {
     Service {
         metadata: metadata(cluster, names::broker_service(&cluster.name, broker)),
         spec: Some(ServiceSpec {
             publish_not_ready_addresses: Some(true),
             ports: Some(client_ports(cluster).collect()),
-            selector: Some(one_pod(cluster, pod)),
+            selector: Some(pod_selector(cluster, pod)),
             type_: Some("ClusterIP".to_owned()),
-            ..with_families(cluster.internal_listeners())
+            ..spec_with_ip_families(cluster.internal_listeners())
         }),
         status: None,
     }
@@ -66,7 +66,7 @@ pub fn broker_service(cluster: &Resolved, broker: i32, pod: &str) -> Service {
 
 /// Builds the Service for legacy tools that need ZooKeeper. It routes only to the first broker, because the
 /// nodes that clients create live in one broker's memory.
-pub fn zookeeper_service(cluster: &Resolved, asked: &ZooKeeper) -> Service {
+pub fn zookeeper_service(cluster: &ResolvedCluster, asked: &ZooKeeper) -> Service {
     let first = cluster.pools.pods.values().next().cloned().unwrap_or_else(|| names::pod(&cluster.name, 0));
     Service {
         metadata: metadata(cluster, names::zookeeper_service(&cluster.name)),
@@ -75,9 +75,9 @@ pub fn zookeeper_service(cluster: &Resolved, asked: &ZooKeeper) -> Service {
                 port: i32::from(asked.port),
                 ..port("zookeeper", names::ZOOKEEPER_PORT)
             }]),
-            selector: Some(one_pod(cluster, &first)),
+            selector: Some(pod_selector(cluster, &first)),
             type_: Some("ClusterIP".to_owned()),
-            ..with_families(cluster.internal_listeners())
+            ..spec_with_ip_families(cluster.internal_listeners())
         }),
         status: None,
     }
@@ -86,7 +86,7 @@ pub fn zookeeper_service(cluster: &Resolved, asked: &ZooKeeper) -> Service {
 /// Builds the PodDisruptionBudget. It allows one eviction at a time, and none while the partitions need every
 /// ready broker. An unready broker only blocks a node drain if the partitions need it too, which is the case
 /// while it is catching up.
-pub fn disruption_budget(cluster: &Resolved, evictable: Evictable) -> PodDisruptionBudget {
+pub fn disruption_budget(cluster: &ResolvedCluster, evictable: Evictable) -> PodDisruptionBudget {
     let (at_once, unready) = match evictable {
         Evictable::Any => (1, "AlwaysAllow"),
         Evictable::Unready => (0, "AlwaysAllow"),
@@ -106,22 +106,22 @@ pub fn disruption_budget(cluster: &Resolved, evictable: Evictable) -> PodDisrupt
 
 /// Returns a selector for pods that are not terminating. A pod must leave its Services before it disappears,
 /// because a client that connects in between never gets a response.
-fn reachable(cluster: &str) -> BTreeMap<String, String> {
+fn reachable_selector(cluster: &str) -> BTreeMap<String, String> {
     let mut pods = selector(cluster);
     pods.insert(names::REACHABLE.to_owned(), true.to_string());
     pods
 }
 
 /// Returns a selector for one pod, as long as it is not terminating.
-pub fn one_pod(cluster: &Resolved, name: &str) -> BTreeMap<String, String> {
-    let mut pod = reachable(&cluster.name);
+pub fn pod_selector(cluster: &ResolvedCluster, name: &str) -> BTreeMap<String, String> {
+    let mut pod = reachable_selector(&cluster.name);
     pod.insert(POD_NAME.to_owned(), name.to_owned());
     pod
 }
 
 /// Returns a Service spec with the IP families of the first listener that sets them. The default is the
 /// cluster's primary family.
-pub fn with_families<'a>(listeners: impl Iterator<Item = &'a Listener>) -> ServiceSpec {
+pub fn spec_with_ip_families<'a>(listeners: impl Iterator<Item = &'a Listener>) -> ServiceSpec {
     let mut all = listeners.filter_map(|listener| listener.configuration.as_ref());
     let options = all.find(|options| options.ip_family_policy.is_some() || !options.ip_families.is_empty());
     ServiceSpec {
@@ -134,7 +134,7 @@ pub fn with_families<'a>(listeners: impl Iterator<Item = &'a Listener>) -> Servi
 /// Returns the client ports: the default port, or one per listener. Listener ports have numeric targets,
 /// because pods do not declare them. The schema registry's target is a name, so that during a rolling update
 /// it only routes to pods that serve it.
-fn client_ports(cluster: &Resolved) -> impl Iterator<Item = ServicePort> + use<> {
+fn client_ports(cluster: &ResolvedCluster) -> impl Iterator<Item = ServicePort> + use<> {
     let ports = match &cluster.spec.listeners {
         None => vec![port("kafka", names::KAFKA_PORT)],
         Some(listeners) => listeners.iter().map(|one| listener_port(&one.name, one.port, one.port)).collect(),

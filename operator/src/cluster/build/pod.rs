@@ -18,8 +18,8 @@ use super::{config, label_selector, labels, pod_extensions, pool_label, rbac};
 use crate::brokers::CONTAINER;
 use crate::cluster::object_storage;
 use crate::cluster::pools::Pool;
-use crate::cluster::template_revisions::{Basis, OVER_NODES, WITH_REQUESTS};
-use crate::cluster::validate::Resolved;
+use crate::cluster::template_revisions::{OVER_NODES, TemplateInputs, WITH_REQUESTS};
+use crate::cluster::validate::ResolvedCluster;
 
 /// Pod annotation that records the image the pod was created with.
 pub const IMAGE: &str = "milena.dev/image";
@@ -34,7 +34,7 @@ const CONFIG_DIR: &str = "/etc/milena";
 /// User id of the broker, chosen not to collide with other users.
 const USER: i64 = 65532;
 /// Termination grace period in seconds, for handing over leadership and syncing the logs.
-const GRACE: i64 = 120;
+const TERMINATION_GRACE_SECONDS: i64 = 120;
 
 /// A volume that holds a log directory.
 pub struct LogVolume {
@@ -64,42 +64,46 @@ pub fn is_log_volume(name: &str) -> bool {
 ///
 /// # Errors
 /// Fails if the template cannot be serialized.
-pub fn template(cluster: &Resolved, pool: &Pool, basis: &Basis) -> Result<Value, serde_json::Error> {
+pub fn template(
+    cluster: &ResolvedCluster,
+    pool: &Pool,
+    basis: &TemplateInputs,
+) -> Result<Value, serde_json::Error> {
     let mut pod_labels = pool.pod.labels.clone();
     pod_labels.extend(labels(&cluster.name).into_iter().chain(pool_label(pool)));
     pod_labels.insert(names::REACHABLE.to_owned(), true.to_string());
     let mut annotations = pool.pod.annotations.clone();
     annotations.insert(names::RESTART_SETTINGS.to_owned(), basis.restart_settings.clone());
-    if basis.edition >= WITH_REQUESTS {
+    if basis.revision >= WITH_REQUESTS {
         annotations.insert(IMAGE.to_owned(), cluster.image().to_owned());
     }
-    object_storage::mark_pods(&cluster.spec, &mut pod_labels, &mut annotations);
+    object_storage::add_workload_identity(&cluster.spec, &mut pod_labels, &mut annotations);
     let mut template = serde_json::to_value(PodTemplateSpec {
         metadata: Some(ObjectMeta {
             labels: Some(pod_labels),
             annotations: Some(annotations),
             ..ObjectMeta::default()
         }),
-        spec: Some(pod_spec(cluster, pool, basis.edition)),
+        spec: Some(pod_spec(cluster, pool, basis.revision)),
     })?;
     pod_extensions::add(&mut template, &pool.pod);
     Ok(template)
 }
 
-fn pod_spec(cluster: &Resolved, pool: &Pool, edition: u8) -> PodSpec {
+fn pod_spec(cluster: &ResolvedCluster, pool: &Pool, revision: u8) -> PodSpec {
     let options = &pool.pod;
-    let places: &[&str] = if edition >= OVER_NODES { &[ZONE, NODE] } else { &[ZONE] };
-    let spread = || places.iter().map(|places| over(places, &cluster.name)).collect();
+    let locations: &[&str] = if revision >= OVER_NODES { &[ZONE, NODE] } else { &[ZONE] };
+    let spread = || locations.iter().map(|locations| spread_constraint(locations, &cluster.name)).collect();
     let mut pull_secrets = options.image_pull_secrets.clone();
     for name in
-        cluster.defaults.pull_secrets.iter().map(|name| name.trim()).filter(|_| edition >= WITH_REQUESTS)
+        cluster.defaults.pull_secrets.iter().map(|name| name.trim()).filter(|_| revision >= WITH_REQUESTS)
     {
         if !name.is_empty() && pull_secrets.iter().all(|own| own.name != name) {
             pull_secrets.push(LocalObjectReference { name: name.to_owned() });
         }
     }
-    let is_user_open =
-        pod_extensions::leaves_user_open(options) || cluster.assigns_users && edition >= WITH_REQUESTS;
+    let is_user_open = pod_extensions::leaves_user_to_platform(options)
+        || cluster.assigns_users && revision >= WITH_REQUESTS;
     let settings = Volume {
         name: CONFIG.to_owned(),
         config_map: Some(ConfigMapVolumeSource {
@@ -113,13 +117,13 @@ fn pod_spec(cluster: &Resolved, pool: &Pool, edition: u8) -> PodSpec {
         service_account_name: Some(rbac::account_name(&cluster.name)),
         // Service link variables would only slow down startup.
         enable_service_links: Some(false),
-        termination_grace_period_seconds: Some(GRACE),
+        termination_grace_period_seconds: Some(TERMINATION_GRACE_SECONDS),
         security_context: Some(pod_security((!is_user_open).then_some(USER))),
-        containers: vec![container(cluster, pool, edition)],
+        containers: vec![container(cluster, pool, revision)],
         volumes: Some([settings].into_iter().chain(credentials).collect()),
-        affinity: Some(options.affinity.clone().unwrap_or_else(|| apart(&cluster.name))),
+        affinity: Some(options.affinity.clone().unwrap_or_else(|| anti_affinity(&cluster.name))),
         topology_spread_constraints: Some(options.topology_spread_constraints.clone().unwrap_or_else(spread)),
-        node_selector: some(options.node_selector.clone()),
+        node_selector: non_empty(options.node_selector.clone()),
         tolerations: Some(options.tolerations.clone()).filter(|all| !all.is_empty()),
         image_pull_secrets: Some(pull_secrets).filter(|all| !all.is_empty()),
         priority_class_name: options.priority_class_name.clone(),
@@ -127,7 +131,7 @@ fn pod_spec(cluster: &Resolved, pool: &Pool, edition: u8) -> PodSpec {
     }
 }
 
-fn container(cluster: &Resolved, pool: &Pool, edition: u8) -> Container {
+fn container(cluster: &ResolvedCluster, pool: &Pool, revision: u8) -> Container {
     let mount = |name: &str, path: &str, read_only: bool| VolumeMount {
         name: name.to_owned(),
         mount_path: path.to_owned(),
@@ -148,7 +152,7 @@ fn container(cluster: &Resolved, pool: &Pool, edition: u8) -> Container {
         startup_probe: Some(probe("/livez", 1, 120)),
         liveness_probe: Some(probe("/livez", 10, 6)),
         readiness_probe: Some(probe("/readyz", 1, 3)),
-        resources: pool.resources.clone().or_else(|| (edition >= WITH_REQUESTS).then(default_resources)),
+        resources: pool.resources.clone().or_else(|| (revision >= WITH_REQUESTS).then(default_resources)),
         security_context: Some(SecurityContext {
             allow_privilege_escalation: Some(false),
             read_only_root_filesystem: Some(true),
@@ -166,7 +170,7 @@ fn default_resources() -> ResourceRequirements {
 }
 
 /// Returns the broker's environment variables.
-fn environment(cluster: &Resolved, pool: &Pool) -> Vec<EnvVar> {
+fn environment(cluster: &ResolvedCluster, pool: &Pool) -> Vec<EnvVar> {
     let fixed =
         |name: &str, value: String| EnvVar { name: name.to_owned(), value: Some(value), value_from: None };
     let field = |name: &str, path: &str| EnvVar {
@@ -207,7 +211,7 @@ fn environment(cluster: &Resolved, pool: &Pool) -> Vec<EnvVar> {
     all
 }
 
-fn ports(cluster: &Resolved) -> Vec<ContainerPort> {
+fn ports(cluster: &ResolvedCluster) -> Vec<ContainerPort> {
     let zookeeper = cluster.spec.zookeeper.as_ref().map(|_| port("zookeeper", names::ZOOKEEPER_PORT));
     let schemas = cluster.spec.schema_registry.as_ref().map(|registry| port("schemas", registry.port));
     let always = [port("kafka", names::KAFKA_PORT), port("http", names::HTTP_PORT)];
@@ -252,7 +256,7 @@ fn pod_security(user: Option<i64>) -> PodSecurityContext {
 }
 
 /// Returns a preferred anti-affinity that spreads brokers across nodes.
-fn apart(cluster: &str) -> Affinity {
+fn anti_affinity(cluster: &str) -> Affinity {
     let term = PodAffinityTerm {
         label_selector: Some(label_selector(cluster)),
         topology_key: NODE.to_owned(),
@@ -275,16 +279,16 @@ const ZONE: &str = "topology.kubernetes.io/zone";
 pub const NODE: &str = "kubernetes.io/hostname";
 
 /// Returns a best-effort spread constraint for a topology key.
-fn over(places: &str, cluster: &str) -> TopologySpreadConstraint {
+fn spread_constraint(locations: &str, cluster: &str) -> TopologySpreadConstraint {
     TopologySpreadConstraint {
         max_skew: 1,
-        topology_key: places.to_owned(),
+        topology_key: locations.to_owned(),
         when_unsatisfiable: "ScheduleAnyway".to_owned(),
         label_selector: Some(label_selector(cluster)),
         ..TopologySpreadConstraint::default()
     }
 }
 
-fn some(map: BTreeMap<String, String>) -> Option<BTreeMap<String, String>> {
+fn non_empty(map: BTreeMap<String, String>) -> Option<BTreeMap<String, String>> {
     Some(map).filter(|map| !map.is_empty())
 }

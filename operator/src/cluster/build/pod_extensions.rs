@@ -66,12 +66,12 @@ pub fn add(template: &mut Value, options: &PodOptions) {
             list.extend(parts.iter().map(|part| part.0.clone()));
         }
     }
-    for (place, given) in [
+    for (location, given) in [
         ("/spec/securityContext", &options.security_context),
         ("/spec/containers/0/securityContext", &options.container_security_context),
     ] {
         if let (Some(Value::Object(own)), Some(PodPart(Value::Object(given)))) =
-            (template.pointer_mut(place), given)
+            (template.pointer_mut(location), given)
         {
             own.extend(given.clone());
         }
@@ -79,7 +79,7 @@ pub fn add(template: &mut Value, options: &PodOptions) {
 }
 
 /// Returns whether `securityContext: {}` leaves the pod's user and groups to the platform.
-pub fn leaves_user_open(options: &PodOptions) -> bool {
+pub fn leaves_user_to_platform(options: &PodOptions) -> bool {
     options.security_context.as_ref().is_some_and(|given| given.0 == json!({}))
 }
 

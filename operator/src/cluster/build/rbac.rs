@@ -6,11 +6,11 @@ use milena_crds::{GROUP, names};
 
 use super::metadata;
 use crate::cluster::object_storage;
-use crate::cluster::validate::Resolved;
+use crate::cluster::validate::ResolvedCluster;
 
 pub use crate::api::account_name;
 
-pub fn service_account(cluster: &Resolved) -> ServiceAccount {
+pub fn service_account(cluster: &ResolvedCluster) -> ServiceAccount {
     let mut metadata = metadata(cluster, account_name(&cluster.name));
     metadata.annotations = Some(object_storage::identity(&cluster.spec)).filter(|all| !all.is_empty());
     ServiceAccount { metadata, ..ServiceAccount::default() }
@@ -22,7 +22,7 @@ pub fn service_account(cluster: &Resolved) -> ServiceAccount {
 /// state and their own Lease. With authentication or authorization, they also read the listeners Secret,
 /// write users for Kafka's tools, and create access reviews. Mirrors need the same permissions for their
 /// plans and the source's ACLs, and must patch KafkaMirrors for a cutover requested through Kafka's tools.
-pub fn role(cluster: &Resolved) -> Role {
+pub fn role(cluster: &ResolvedCluster) -> Role {
     let mut role = role_without_users(cluster);
     if cluster.has_mirrors {
         role.rules.get_or_insert_default().push(rule(GROUP, &["kafkamirrors"], &["list", "patch"]));
@@ -46,7 +46,7 @@ pub fn role(cluster: &Resolved) -> Role {
 
 /// Builds the Role for a cluster with only anonymous clients. It is also the fallback for an operator that
 /// lacks the other permissions and therefore cannot grant them.
-pub fn role_without_users(cluster: &Resolved) -> Role {
+pub fn role_without_users(cluster: &ResolvedCluster) -> Role {
     let own_leases = cluster.brokers().map(|broker| names::lease(&cluster.name, broker)).collect();
     let leases = "coordination.k8s.io";
     let its_cluster = |verbs: &[&str]| PolicyRule {
@@ -64,7 +64,7 @@ pub fn role_without_users(cluster: &Resolved) -> Role {
     Role { metadata: metadata(cluster, account_name(&cluster.name)), rules: Some(rules) }
 }
 
-pub fn role_binding(cluster: &Resolved) -> RoleBinding {
+pub fn role_binding(cluster: &ResolvedCluster) -> RoleBinding {
     let name = account_name(&cluster.name);
     RoleBinding {
         metadata: metadata(cluster, name.clone()),

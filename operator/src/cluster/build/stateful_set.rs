@@ -14,18 +14,18 @@ use milena_crds::names;
 
 use super::{metadata, pod, pool_label, selector};
 use crate::cluster::pools::Pool;
-use crate::cluster::validate::Resolved;
+use crate::cluster::validate::ResolvedCluster;
 
 /// `minReadySeconds`: how long a broker must be ready before the next one restarts. By then every node knows
 /// the new endpoint of its Service, so clients that are redirected to it by the next restart can connect.
-const SETTLED: i32 = 3;
+const MIN_READY_SECONDS: i32 = 3;
 
 /// Builds a StatefulSet. Brokers start in parallel, because they do not depend on each other. The operator
 /// decides which broker to restart after a change (`cluster/roll.rs`), because only it knows what the
 /// partitions can tolerate.
 ///
 /// The pod template is left empty, because parts of it are untyped JSON.
-pub fn stateful_set(cluster: &Resolved, pool: &Pool) -> StatefulSet {
+pub fn stateful_set(cluster: &ResolvedCluster, pool: &Pool) -> StatefulSet {
     let mut metadata = metadata(cluster, pool.set.clone());
     metadata.labels.get_or_insert_default().extend(pool_label(pool));
     StatefulSet {
@@ -40,7 +40,7 @@ pub fn stateful_set(cluster: &Resolved, pool: &Pool) -> StatefulSet {
                 match_labels: Some(pool_selector(cluster, pool)),
                 match_expressions: None,
             },
-            min_ready_seconds: Some(SETTLED),
+            min_ready_seconds: Some(MIN_READY_SECONDS),
             pod_management_policy: Some("Parallel".to_owned()),
             update_strategy: Some(StatefulSetUpdateStrategy {
                 type_: Some("OnDelete".to_owned()),
@@ -56,7 +56,7 @@ pub fn stateful_set(cluster: &Resolved, pool: &Pool) -> StatefulSet {
     }
 }
 
-fn pool_selector(cluster: &Resolved, pool: &Pool) -> BTreeMap<String, String> {
+fn pool_selector(cluster: &ResolvedCluster, pool: &Pool) -> BTreeMap<String, String> {
     selector(&cluster.name).into_iter().chain(pool_label(pool)).collect()
 }
 
@@ -69,7 +69,7 @@ fn retention(pool: &Pool) -> StatefulSetPersistentVolumeClaimRetentionPolicy {
     }
 }
 
-fn claim(cluster: &Resolved, pool: &Pool, name: String) -> PersistentVolumeClaim {
+fn claim(cluster: &ResolvedCluster, pool: &Pool, name: String) -> PersistentVolumeClaim {
     let storage = &pool.storage;
     let requests = BTreeMap::from([("storage".to_owned(), storage.size.clone())]);
     PersistentVolumeClaim {

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::{Node, Service};
 
 use crate::cluster::build::{BOOTSTRAP_PORT, broker_port};
-use crate::cluster::validate::Resolved;
+use crate::cluster::validate::ResolvedCluster;
 
 /// Node address types, from most to least widely reachable.
-const BY_REACH: [&str; 5] = ["ExternalDNS", "ExternalIP", "InternalDNS", "InternalIP", "Hostname"];
+const NODE_ADDRESS_TYPES: [&str; 5] = ["ExternalDNS", "ExternalIP", "InternalDNS", "InternalIP", "Hostname"];
 
 /// An address whose parts may not be known yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Found {
+pub struct PartialAddress {
     /// Host name or IP address.
     pub host: Option<String>,
     /// Port.
@@ -21,29 +21,29 @@ pub struct Found {
 
 /// The external addresses of a listener.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Outside {
+pub struct ExternalAddresses {
     /// Bootstrap addresses.
-    pub bootstrap: Vec<Found>,
+    pub bootstrap: Vec<PartialAddress>,
     /// Address of each broker.
-    pub brokers: BTreeMap<i32, Found>,
+    pub brokers: BTreeMap<i32, PartialAddress>,
 }
 
 /// Returns the addresses of a load balancer listener. The `bootstrap` Service also has the brokers' ports,
 /// unless `of_broker` returns a separate Service.
 pub fn of_load_balancer(
-    cluster: &Resolved,
+    cluster: &ResolvedCluster,
     bootstrap: Option<&Service>,
     of_broker: impl Fn(i32) -> Option<Service>,
-) -> Outside {
+) -> ExternalAddresses {
     let found = |service: Option<&Service>, port: &str| {
         let ingress = service
             .and_then(|service| service.status.as_ref()?.load_balancer.as_ref()?.ingress.as_ref()?.first());
         let host = ingress.and_then(|ingress| ingress.ip.clone().or_else(|| ingress.hostname.clone()));
-        Found { host, port: port_of(service, port, false) }
+        PartialAddress { host, port: port_of(service, port, false) }
     };
     let broker =
         |broker: i32| (broker, found(of_broker(broker).as_ref().or(bootstrap), &broker_port(broker)));
-    Outside {
+    ExternalAddresses {
         bootstrap: vec![found(bootstrap, BOOTSTRAP_PORT)],
         brokers: cluster.brokers().map(broker).collect(),
     }
@@ -52,16 +52,18 @@ pub fn of_load_balancer(
 /// Returns the addresses of a NodePort listener. Clients are sent to each broker's own node, whose address is
 /// in `hosts`.
 pub fn of_node_ports(
-    cluster: &Resolved,
+    cluster: &ResolvedCluster,
     service: Option<&Service>,
     hosts: &BTreeMap<i32, String>,
-) -> Outside {
-    let found =
-        |host: Option<&String>, port: &str| Found { host: host.cloned(), port: port_of(service, port, true) };
+) -> ExternalAddresses {
+    let found = |host: Option<&String>, port: &str| PartialAddress {
+        host: host.cloned(),
+        port: port_of(service, port, true),
+    };
     let mut all: Vec<&String> = hosts.values().collect();
     all.sort();
     all.dedup();
-    Outside {
+    ExternalAddresses {
         bootstrap: all.into_iter().map(|host| found(Some(host), BOOTSTRAP_PORT)).collect(),
         brokers: cluster
             .brokers()
@@ -82,5 +84,5 @@ pub fn of_node(node: &Node) -> Option<String> {
     let addresses: Vec<_> = node.status.iter().flat_map(|status| status.addresses.iter().flatten()).collect();
     let of_kind =
         |kind: &&str| addresses.iter().find(|address| address.type_ == **kind && !address.address.is_empty());
-    BY_REACH.iter().find_map(of_kind).map(|address| address.address.clone())
+    NODE_ADDRESS_TYPES.iter().find_map(of_kind).map(|address| address.address.clone())
 }

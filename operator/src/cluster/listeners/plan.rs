@@ -11,28 +11,28 @@ use milena_crds::listeners::{
 };
 use milena_crds::names;
 
-use super::addresses::{Found, Outside};
-use crate::cluster::validate::Resolved;
+use super::addresses::{ExternalAddresses, PartialAddress};
+use crate::cluster::validate::ResolvedCluster;
 use crate::secrets::text;
 
 /// Maximum number of brokers that a certificate lists by name. Larger clusters get a wildcard for the
 /// namespace, because clients limit the certificate size.
-const NAMED: usize = 200;
+const MAX_NAMED_BROKERS: usize = 200;
 /// Seconds before a user-provided certificate expires at which the operator starts to warn.
-const WARNING: i64 = 10 * 24 * 3600;
+const EXPIRY_WARNING_SECONDS: i64 = 10 * 24 * 3600;
 
 /// The inputs for planning listeners.
-pub struct Material<'a> {
+pub struct PlanInputs<'a> {
     /// The cluster CA.
     pub authority: Option<&'a Authority>,
     /// Why there is no usable CA.
-    pub broken: Option<&'a str>,
+    pub ca_error: Option<&'a str>,
     /// The Secrets that listeners refer to. None if a Secret does not exist.
     pub secrets: &'a BTreeMap<String, Option<Secret>>,
     /// The listener config that brokers currently serve.
     pub before: Option<&'a ServedListeners>,
     /// External addresses, by listener name.
-    pub outside: &'a BTreeMap<String, Outside>,
+    pub external: &'a BTreeMap<String, ExternalAddresses>,
     /// Unix time in seconds.
     pub now: i64,
 }
@@ -45,14 +45,14 @@ pub struct Plan {
     /// The entries of `status.listeners`.
     pub statuses: Vec<ListenerStatus>,
     /// Problems to report.
-    pub troubles: Vec<Trouble>,
+    pub problems: Vec<ListenerProblem>,
     /// Unix time in seconds at which a certificate must be renewed.
     pub renewal: i64,
 }
 
 /// A problem with a listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Trouble {
+pub struct ListenerProblem {
     /// Condition reason.
     pub reason: &'static str,
     /// What is wrong and how to fix it.
@@ -62,7 +62,7 @@ pub struct Trouble {
 }
 
 /// A server certificate and its private key.
-struct Shown {
+struct CertificateChain {
     certificate: String,
     key: String,
     /// The CA certificates that clients need to verify it, if known.
@@ -71,39 +71,41 @@ struct Shown {
 
 /// Returns the names of the Secrets that a listener reads certificates from.
 pub fn secrets_of(listener: &Listener) -> Vec<&str> {
-    let own = own_secret(listener).map(|own| own.secret_name.as_str());
+    let own = user_certificate(listener).map(|own| own.secret_name.as_str());
     let trusted = listener.authentication.iter().flat_map(|how| &how.tls_trusted_certificates);
     own.into_iter().chain(trusted.map(|one| one.secret_name.as_str())).collect()
 }
 
-fn own_secret(listener: &Listener) -> Option<&CertificateAndKeySecret> {
+fn user_certificate(listener: &Listener) -> Option<&CertificateAndKeySecret> {
     listener.configuration.as_ref()?.broker_cert_chain_and_key.as_ref()
 }
 
 /// Plans all listeners. If part of a listener's new config is invalid, the previous value of that part is
 /// kept.
-pub fn plan(cluster: &Resolved, material: &Material<'_>) -> Plan {
+pub fn plan(cluster: &ResolvedCluster, inputs: &PlanInputs<'_>) -> Plan {
     let mut plan = Plan { renewal: i64::MAX, ..Plan::default() };
     if let Some(message) = cluster.without_zookeeper.clone() {
-        plan.troubles.push(Trouble { reason: "ZooKeeperNotServed", message, is_unserved: false });
+        plan.problems.push(ListenerProblem { reason: "ZooKeeperNotServed", message, is_unserved: false });
     }
     let listeners = cluster.spec.listeners.as_deref().unwrap_or_default();
-    let is_signed_here = |one: &&Listener| one.tls && own_secret(one).is_none();
-    let signed_here =
-        listeners.iter().any(|one| is_signed_here(&one)).then(|| signed_here(cluster, material, &mut plan));
+    let is_signed_here = |one: &&Listener| one.tls && user_certificate(one).is_none();
+    let signed_here = listeners
+        .iter()
+        .any(|one| is_signed_here(&one))
+        .then(|| ca_signed_certificate(cluster, inputs, &mut plan));
     for listener in listeners {
-        let before = material.before.into_iter().flat_map(|before| &before.listeners);
+        let before = inputs.before.into_iter().flat_map(|before| &before.listeners);
         let before = before.into_iter().find(|one| one.name == listener.name);
         let Some(authentication) = authentication(listener, before, &mut plan) else { continue };
         let tls = if listener.tls {
-            let shown = match own_secret(listener) {
-                Some(own) => from_secret(own, material, &mut plan),
+            let chain = match user_certificate(listener) {
+                Some(own) => from_secret(own, inputs, &mut plan),
                 None => signed_here.as_ref().map_or_else(
                     || Err(String::new()),
-                    |shown| shown.as_ref().map(Shown::again).map_err(String::clone),
+                    |chain| chain.as_ref().map(CertificateChain::duplicate).map_err(String::clone),
                 ),
             };
-            let tls = tls(listener, shown, before, material, &mut plan);
+            let tls = tls(listener, chain, before, inputs, &mut plan);
             if tls.is_none() {
                 continue;
             }
@@ -111,10 +113,10 @@ pub fn plan(cluster: &Resolved, material: &Material<'_>) -> Plan {
         } else {
             None
         };
-        let addresses = addresses(cluster, listener, material, &mut plan);
+        let addresses = addresses(cluster, listener, inputs, &mut plan);
         let is_oauth = authentication.as_ref().is_some_and(|how| how.kind == AuthenticationType::OAuth);
         let issuer_authorities = if is_oauth {
-            trusted(listener, material, &mut plan)
+            trusted_certificates(listener, inputs, &mut plan)
                 .unwrap_or_else(|()| before.and_then(|before| before.issuer_authorities.clone()))
         } else {
             None
@@ -123,7 +125,7 @@ pub fn plan(cluster: &Resolved, material: &Material<'_>) -> Plan {
             cluster,
             listener,
             &addresses,
-            material,
+            inputs,
             tls.as_ref().map(|(_, trust)| trust),
         ));
         plan.served.listeners.push(ServedListener {
@@ -150,12 +152,16 @@ fn authentication(
     let Err(error) = milena_auth::listener::check(way, listener.tls) else { return Some(Some(way.clone())) };
     let kept = before.and_then(|before| before.authentication.clone());
     let message = format!("listener {}: {error}", listener.name);
-    plan.troubles.push(Trouble { reason: "AuthenticationRefused", message, is_unserved: kept.is_none() });
+    plan.problems.push(ListenerProblem {
+        reason: "AuthenticationRefused",
+        message,
+        is_unserved: kept.is_none(),
+    });
     kept.map(Some)
 }
 
-impl Shown {
-    fn again(&self) -> Self {
+impl CertificateChain {
+    fn duplicate(&self) -> Self {
         Self {
             certificate: self.certificate.clone(),
             key: self.key.clone(),
@@ -166,32 +172,40 @@ impl Shown {
 
 /// Returns the certificate signed by the cluster CA, which all brokers and listeners share. The current
 /// certificate is reused until it is due for renewal or lacks a name.
-fn signed_here(cluster: &Resolved, material: &Material<'_>, plan: &mut Plan) -> Result<Shown, String> {
-    let broken = || material.broken.unwrap_or("the cluster has no CA").to_owned();
-    let authority = material.authority.ok_or_else(broken)?;
-    let names = host_names(cluster, material);
+fn ca_signed_certificate(
+    cluster: &ResolvedCluster,
+    inputs: &PlanInputs<'_>,
+    plan: &mut Plan,
+) -> Result<CertificateChain, String> {
+    let ca_error = || inputs.ca_error.unwrap_or("the cluster has no CA").to_owned();
+    let authority = inputs.authority.ok_or_else(ca_error)?;
+    let names = host_names(cluster, inputs);
     let authorities = Some(authority.certificates().to_owned());
     let in_use =
-        material.before.into_iter().flat_map(|before| &before.listeners).filter_map(|one| one.tls.as_ref());
+        inputs.before.into_iter().flat_map(|before| &before.listeners).filter_map(|one| one.tls.as_ref());
     for tls in in_use {
-        let Ok(given) = validate_server_certificate(&tls.certificate, &tls.key, material.now) else {
+        let Ok(given) = validate_server_certificate(&tls.certificate, &tls.key, inputs.now) else {
             continue;
         };
         let has_names = names.iter().all(|name| given.names.contains(name));
         let renewal = given.validity.renewal();
-        if authority.has_signed(&given) && has_names && renewal > material.now {
+        if authority.has_signed(&given) && has_names && renewal > inputs.now {
             plan.renewal = plan.renewal.min(renewal);
-            return Ok(Shown { certificate: tls.certificate.clone(), key: tls.key.clone(), authorities });
+            return Ok(CertificateChain {
+                certificate: tls.certificate.clone(),
+                key: tls.key.clone(),
+                authorities,
+            });
         }
     }
     let names: Vec<String> = names.into_iter().collect();
-    let made = authority.sign_server(&names, material.now).map_err(|error| error.to_string())?;
+    let made = authority.sign_server(&names, inputs.now).map_err(|error| error.to_string())?;
     plan.renewal = plan.renewal.min(made.validity.renewal());
-    Ok(Shown { certificate: made.certificate, key: made.key, authorities })
+    Ok(CertificateChain { certificate: made.certificate, key: made.key, authorities })
 }
 
 /// Returns every host name that clients may connect to.
-fn host_names(cluster: &Resolved, material: &Material<'_>) -> BTreeSet<String> {
+fn host_names(cluster: &ResolvedCluster, inputs: &PlanInputs<'_>) -> BTreeSet<String> {
     let (name, namespace) = (&cluster.name, &cluster.namespace);
     let bootstrap = names::bootstrap_service(name);
     let headless = names::headless_service(name);
@@ -205,18 +219,19 @@ fn host_names(cluster: &Resolved, material: &Material<'_>) -> BTreeSet<String> {
         format!("*.{headless}.{namespace}.svc"),
         format!("*.{headless}.{namespace}.svc.cluster.local"),
     ]);
-    if cluster.pools.pods.len() > NAMED {
+    if cluster.pools.pods.len() > MAX_NAMED_BROKERS {
         all.insert(format!("*.{namespace}.svc"));
     } else {
         all.extend(cluster.brokers().map(|broker| names::broker_host(name, namespace, broker)));
     }
-    for listener in cluster.spec.listeners.iter().flatten().filter(|one| one.tls && own_secret(one).is_none())
+    for listener in
+        cluster.spec.listeners.iter().flatten().filter(|one| one.tls && user_certificate(one).is_none())
     {
         let options = listener.configuration.clone().unwrap_or_default();
         all.extend(options.bootstrap.unwrap_or_default().alternative_names);
         all.extend(options.brokers.into_iter().filter_map(|broker| broker.advertised_host));
-        let outside = material.outside.get(&listener.name).into_iter();
-        let found = outside.flat_map(|outside| outside.bootstrap.iter().chain(outside.brokers.values()));
+        let external = inputs.external.get(&listener.name).into_iter();
+        let found = external.flat_map(|external| external.bootstrap.iter().chain(external.brokers.values()));
         all.extend(found.filter_map(|found| found.host.clone()));
     }
     // Normalize addresses as a certificate does. A different spelling of an IPv6 address would cause a new
@@ -227,40 +242,44 @@ fn host_names(cluster: &Resolved, material: &Material<'_>) -> BTreeSet<String> {
 /// Reads a user-provided certificate.
 fn from_secret(
     own: &CertificateAndKeySecret,
-    material: &Material<'_>,
+    inputs: &PlanInputs<'_>,
     plan: &mut Plan,
-) -> Result<Shown, String> {
+) -> Result<CertificateChain, String> {
     let name = &own.secret_name;
-    let secret = material.secrets.get(name).and_then(Option::as_ref);
+    let secret = inputs.secrets.get(name).and_then(Option::as_ref);
     let secret = secret
         .ok_or_else(|| format!("there is no Secret {name}: create it with a certificate and its key"))?;
     let entry = |key: &str| text(secret, key).ok_or_else(|| format!("the Secret {name} has no key {key}"));
     let (certificate, key) = (entry(&own.certificate)?, entry(&own.key)?);
-    let given = validate_server_certificate(&certificate, &key, material.now)
+    let given = validate_server_certificate(&certificate, &key, inputs.now)
         .map_err(|why| format!("invalid certificate in the Secret {name}: {why}"))?;
-    if given.validity.end - material.now < WARNING {
+    if given.validity.end - inputs.now < EXPIRY_WARNING_SECONDS {
         let message = format!(
             "the certificate in the Secret {name} expires on {}, after which clients will reject it: renew \
              it",
             given.validity.last_day()
         );
-        plan.troubles.push(Trouble { reason: "CertificateEnds", message, is_unserved: false });
+        plan.problems.push(ListenerProblem { reason: "CertificateEnds", message, is_unserved: false });
     }
-    Ok(Shown { certificate, key, authorities: text(secret, "ca.crt").filter(|text| !text.is_empty()) })
+    Ok(CertificateChain {
+        certificate,
+        key,
+        authorities: text(secret, "ca.crt").filter(|text| !text.is_empty()),
+    })
 }
 
 /// Returns a listener's TLS config and the CA certificates for its clients. An invalid certificate is
 /// reported and the previous one is kept. Returns None if there is no previous certificate.
 fn tls(
     listener: &Listener,
-    shown: Result<Shown, String>,
+    chain: Result<CertificateChain, String>,
     before: Option<&ServedListener>,
-    material: &Material<'_>,
+    inputs: &PlanInputs<'_>,
     plan: &mut Plan,
 ) -> Option<(ServerCertificate, Option<String>)> {
     let before = before.and_then(|before| before.tls.as_ref());
-    let (certificate, key, authorities) = match shown {
-        Ok(shown) => (shown.certificate, shown.key, shown.authorities),
+    let (certificate, key, authorities) = match chain {
+        Ok(chain) => (chain.certificate, chain.key, chain.authorities),
         Err(why) => {
             let (name, is_unserved) = (&listener.name, before.is_none());
             let so = if is_unserved {
@@ -269,15 +288,15 @@ fn tls(
                 "the previous certificate stays in use"
             };
             let message = format!("listener {name}: {why}; until this is fixed, {so}");
-            plan.troubles.push(Trouble { reason: "CertificateRefused", message, is_unserved });
+            plan.problems.push(ListenerProblem { reason: "CertificateRefused", message, is_unserved });
             let before = before?;
             (before.certificate.clone(), before.key.clone(), None)
         }
     };
     let asks = listener.authentication.as_ref().is_some_and(|how| how.kind == AuthenticationType::Tls);
     let client_authorities = if asks {
-        let own = material.authority.map(Authority::anchors).unwrap_or_default();
-        match trusted(listener, material, plan) {
+        let own = inputs.authority.map(Authority::anchors).unwrap_or_default();
+        match trusted_certificates(listener, inputs, plan) {
             Ok(others) => Some(own.to_owned() + &others.unwrap_or_default()),
             Err(()) => {
                 before.and_then(|before| before.client_authorities.clone()).or_else(|| Some(own.to_owned()))
@@ -291,11 +310,15 @@ fn tls(
 
 /// Returns the certificates of `tlsTrustedCertificates`. If one is invalid, adds a problem to `plan` and
 /// returns `Err`.
-fn trusted(listener: &Listener, material: &Material<'_>, plan: &mut Plan) -> Result<Option<String>, ()> {
+fn trusted_certificates(
+    listener: &Listener,
+    inputs: &PlanInputs<'_>,
+    plan: &mut Plan,
+) -> Result<Option<String>, ()> {
     let named = listener.authentication.iter().flat_map(|how| &how.tls_trusted_certificates);
     let mut all = String::new();
     for CertificateSecret { secret_name, certificate } in named {
-        let secret = material.secrets.get(secret_name).and_then(Option::as_ref);
+        let secret = inputs.secrets.get(secret_name).and_then(Option::as_ref);
         let found = match secret.map(|secret| text(secret, certificate)) {
             None => Err(format!("there is no Secret {secret_name}")),
             Some(None) => Err(format!("the Secret {secret_name} has no key {certificate}")),
@@ -313,7 +336,11 @@ fn trusted(listener: &Listener, material: &Material<'_>, plan: &mut Plan) -> Res
             }
             Err(why) => {
                 let message = format!("listener {}: tlsTrustedCertificates: {why}", listener.name);
-                plan.troubles.push(Trouble { reason: "CertificateRefused", message, is_unserved: false });
+                plan.problems.push(ListenerProblem {
+                    reason: "CertificateRefused",
+                    message,
+                    is_unserved: false,
+                });
                 return Err(());
             }
         }
@@ -323,21 +350,21 @@ fn trusted(listener: &Listener, material: &Material<'_>, plan: &mut Plan) -> Res
 
 /// Returns the advertised address of each broker: the configured address, or else the discovered one.
 fn addresses(
-    cluster: &Resolved,
+    cluster: &ResolvedCluster,
     listener: &Listener,
-    material: &Material<'_>,
+    inputs: &PlanInputs<'_>,
     plan: &mut Plan,
 ) -> BTreeMap<i32, HostPort> {
     let given = listener.configuration.iter().flat_map(|options| &options.brokers);
     let given: BTreeMap<i32, _> = given.map(|given| (given.broker, given)).collect();
     let found = |broker: i32| match listener.kind {
-        ListenerType::Internal => Found {
+        ListenerType::Internal => PartialAddress {
             host: Some(names::broker_host(&cluster.name, &cluster.namespace, broker)),
             port: Some(listener.port),
         },
         _ => {
-            let outside = material.outside.get(&listener.name);
-            outside.and_then(|outside| outside.brokers.get(&broker)).cloned().unwrap_or_default()
+            let external = inputs.external.get(&listener.name);
+            external.and_then(|external| external.brokers.get(&broker)).cloned().unwrap_or_default()
         }
     };
     let address = |broker: i32| {
@@ -363,17 +390,17 @@ fn addresses(
              advertisedHost in configuration.brokers",
             listener.name
         );
-        plan.troubles.push(Trouble { reason: "AddressUnknown", message, is_unserved: false });
+        plan.problems.push(ListenerProblem { reason: "AddressUnknown", message, is_unserved: false });
     }
     all
 }
 
 /// Returns a listener's status, or None while it has no bootstrap address.
 fn status(
-    cluster: &Resolved,
+    cluster: &ResolvedCluster,
     listener: &Listener,
     addresses: &BTreeMap<i32, HostPort>,
-    material: &Material<'_>,
+    inputs: &PlanInputs<'_>,
     authorities: Option<&Option<String>>,
 ) -> Option<ListenerStatus> {
     let begin: Vec<HostPort> = match listener.kind {
@@ -383,7 +410,7 @@ fn status(
         }
         _ => {
             let found =
-                material.outside.get(&listener.name).into_iter().flat_map(|outside| &outside.bootstrap);
+                inputs.external.get(&listener.name).into_iter().flat_map(|external| &external.bootstrap);
             let found =
                 found.filter_map(|found| Some(HostPort { host: found.host.clone()?, port: found.port? }));
             let found: Vec<HostPort> = found.collect();

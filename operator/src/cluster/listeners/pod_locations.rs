@@ -9,18 +9,18 @@ use kube::{Api, ResourceExt as _};
 use milena_crds::names;
 
 use super::addresses;
-use crate::api::within;
+use crate::api::with_timeout;
 use crate::cluster::stateful_sets;
-use crate::cluster::validate::Resolved;
+use crate::cluster::validate::ResolvedCluster;
 use crate::context::Context;
 use crate::error::Error;
 
 /// How long a node's address is cached.
-const FRESH: Duration = Duration::from_secs(600);
+const NODE_ADDRESS_TTL: Duration = Duration::from_secs(600);
 
 /// A broker pod that clients can be routed to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct PodLocation {
     /// Broker id.
     pub broker: i32,
     /// Name of the pod.
@@ -36,15 +36,15 @@ pub struct Place {
 }
 
 /// Lists the brokers' pods, bypassing the cache because clients are routed by the result.
-pub async fn find(context: &Context, cluster: &Resolved) -> Result<Vec<Place>, Error> {
+pub async fn find(context: &Context, cluster: &ResolvedCluster) -> Result<Vec<PodLocation>, Error> {
     let pods = stateful_sets::list_pods(context, &cluster.namespace, &cluster.name).await?;
-    let mut places: Vec<Place> = pods.iter().filter_map(|pod| read(&cluster.name, pod)).collect();
-    places.sort_by_key(|place| place.broker);
-    Ok(places)
+    let mut locations: Vec<PodLocation> = pods.iter().filter_map(|pod| read(&cluster.name, pod)).collect();
+    locations.sort_by_key(|location| location.broker);
+    Ok(locations)
 }
 
 /// Returns None for terminating pods, which might never respond to a new connection.
-fn read(cluster: &str, pod: &Pod) -> Option<Place> {
+fn read(cluster: &str, pod: &Pod) -> Option<PodLocation> {
     let (spec, status) = (pod.spec.as_ref()?, pod.status.as_ref()?);
     if pod.metadata.deletion_timestamp.is_some()
         || matches!(status.phase.as_deref(), Some("Failed" | "Succeeded"))
@@ -53,7 +53,7 @@ fn read(cluster: &str, pod: &Pod) -> Option<Place> {
     }
     let mut addresses = vec![status.pod_ip.as_ref()?.parse().ok()?];
     addresses.extend(status.pod_ips.iter().flatten().skip(1).filter_map(|one| one.ip.parse::<IpAddr>().ok()));
-    Some(Place {
+    Some(PodLocation {
         broker: names::broker_of_pod(cluster, &pod.name_any())?,
         pod: pod.name_any(),
         uid: pod.uid(),
@@ -65,29 +65,29 @@ fn read(cluster: &str, pod: &Pod) -> Option<Place> {
 
 /// A cache of node addresses.
 #[derive(Default)]
-pub struct Nodes(BTreeMap<String, (Instant, Option<String>)>);
+pub struct NodeAddressCache(BTreeMap<String, (Instant, Option<String>)>);
 
-impl Nodes {
+impl NodeAddressCache {
     /// Returns the address of each broker's node, if known.
-    pub async fn hosts(&mut self, context: &Context, places: &[Place]) -> BTreeMap<i32, String> {
+    pub async fn hosts(&mut self, context: &Context, locations: &[PodLocation]) -> BTreeMap<i32, String> {
         let api: Api<Node> = Api::all(context.client.clone());
         self.0.retain(|name, (read, _)| {
-            read.elapsed() < FRESH && places.iter().any(|place| place.node == *name)
+            read.elapsed() < NODE_ADDRESS_TTL && locations.iter().any(|location| location.node == *name)
         });
-        for place in places {
-            if self.0.contains_key(&place.node) {
+        for location in locations {
+            if self.0.contains_key(&location.node) {
                 continue;
             }
-            match within(api.get(&place.node)).await {
+            match with_timeout(api.get(&location.node)).await {
                 Ok(node) => {
-                    self.0.insert(place.node.clone(), (Instant::now(), addresses::of_node(&node)));
+                    self.0.insert(location.node.clone(), (Instant::now(), addresses::of_node(&node)));
                 }
                 Err(error) => {
-                    tracing::warn!(node = place.node, %error, "cannot read a node's address");
+                    tracing::warn!(node = location.node, %error, "cannot read a node's address");
                 }
             }
         }
-        let host = |place: &Place| Some((place.broker, self.0.get(&place.node)?.1.clone()?));
-        places.iter().filter_map(host).collect()
+        let host = |location: &PodLocation| Some((location.broker, self.0.get(&location.node)?.1.clone()?));
+        locations.iter().filter_map(host).collect()
     }
 }

@@ -9,9 +9,9 @@ use milena_crds::listeners::AuthenticationType;
 use milena_crds::{KafkaCluster, names};
 use serde_json::json;
 
-use crate::api::{MANAGER, within};
+use crate::api::{MANAGER, with_timeout};
 use crate::cluster::build::account_name;
-use crate::cluster::validate::Resolved;
+use crate::cluster::validate::ResolvedCluster;
 use crate::context::Context;
 use crate::error::Error;
 
@@ -22,7 +22,7 @@ const PREFIX: &str = "milena:";
 
 /// The state of the binding, as far as this process knows.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub enum Memory {
+pub enum BindingState {
     /// Not checked yet.
     #[default]
     Unknown,
@@ -38,21 +38,25 @@ fn name_of(namespace: &str, cluster: &str) -> String {
 }
 
 /// Grants the permission if the brokers need it, and revokes it otherwise.
-pub async fn bind(context: &Context, cluster: &Resolved, memory: &mut Memory) -> Result<(), Error> {
+pub async fn bind(
+    context: &Context,
+    cluster: &ResolvedCluster,
+    saved: &mut BindingState,
+) -> Result<(), Error> {
     let mut ways =
         cluster.spec.listeners.iter().flatten().filter_map(|listener| listener.authentication.as_ref());
     if !ways.any(|way| way.kind == AuthenticationType::ServiceAccount) {
-        unbind(context, &cluster.namespace, &cluster.name, memory).await;
+        unbind(context, &cluster.namespace, &cluster.name, saved).await;
         return Ok(());
     }
-    if *memory == Memory::Settled {
+    if *saved == BindingState::Settled {
         return Ok(());
     }
     context.may_write()?;
     let binding = binding(cluster);
     let api: Api<ClusterRoleBinding> = Api::all(context.client.clone());
     let parameters = PatchParams::apply(MANAGER).force();
-    match within(api.patch(&binding.name_any(), &parameters, &Patch::Apply(&binding))).await {
+    match with_timeout(api.patch(&binding.name_any(), &parameters, &Patch::Apply(&binding))).await {
         Ok(_) => {}
         Err(Error::Refused(reason)) => {
             tracing::warn!(
@@ -65,11 +69,11 @@ pub async fn bind(context: &Context, cluster: &Resolved, memory: &mut Memory) ->
         }
         Err(error) => return Err(error),
     }
-    *memory = Memory::Settled;
+    *saved = BindingState::Settled;
     Ok(())
 }
 
-fn binding(cluster: &Resolved) -> ClusterRoleBinding {
+fn binding(cluster: &ResolvedCluster) -> ClusterRoleBinding {
     let mut metadata = crate::cluster::build::metadata(cluster, name_of(&cluster.namespace, &cluster.name));
     // A cluster-scoped object cannot have a namespaced owner.
     (metadata.namespace, metadata.owner_references) = (None, None);
@@ -92,21 +96,21 @@ fn binding(cluster: &Resolved) -> ClusterRoleBinding {
 }
 
 /// Revokes the permission. Failures are retried in the next reconcile.
-pub async fn unbind(context: &Context, namespace: &str, cluster: &str, memory: &mut Memory) {
-    if *memory == Memory::Absent || context.may_write().is_err() {
+pub async fn unbind(context: &Context, namespace: &str, cluster: &str, saved: &mut BindingState) {
+    if *saved == BindingState::Absent || context.may_write().is_err() {
         return;
     }
     let api: Api<ClusterRoleBinding> = Api::all(context.client.clone());
     let name = name_of(namespace, cluster);
     // Read first, so that a cluster without listeners causes no writes.
-    let result = match within(api.get_opt(&name)).await {
-        Ok(Some(binding)) => empty(&api, &binding).await,
+    let result = match with_timeout(api.get_opt(&name)).await {
+        Ok(Some(binding)) => revoke(&api, &binding).await,
         Ok(None) => Ok(()),
         Err(error) => Err(error),
     };
     match result {
         // An operator that may not read bindings cannot have created one.
-        Ok(()) | Err(Error::NotFound | Error::Refused(_)) => *memory = Memory::Absent,
+        Ok(()) | Err(Error::NotFound | Error::Refused(_)) => *saved = BindingState::Absent,
         Err(error) => {
             tracing::debug!(name, %error, "failed to revoke a ClusterRoleBinding; retrying")
         }
@@ -115,7 +119,7 @@ pub async fn unbind(context: &Context, namespace: &str, cluster: &str, memory: &
 
 /// Removes all subjects from a binding, and deletes it if permitted. The chart does not permit that, because
 /// it would allow deleting any ClusterRoleBinding.
-async fn empty(api: &Api<ClusterRoleBinding>, binding: &ClusterRoleBinding) -> Result<(), Error> {
+async fn revoke(api: &Api<ClusterRoleBinding>, binding: &ClusterRoleBinding) -> Result<(), Error> {
     if binding.subjects.iter().flatten().next().is_none() {
         return Ok(());
     }
@@ -123,8 +127,8 @@ async fn empty(api: &Api<ClusterRoleBinding>, binding: &ClusterRoleBinding) -> R
         binding.name_any(),
         PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() },
     );
-    within(api.patch(&name, &parameters, &Patch::Merge(json!({ "subjects": null })))).await?;
-    match within(api.delete(&name, &DeleteParams::default())).await {
+    with_timeout(api.patch(&name, &parameters, &Patch::Merge(json!({ "subjects": null })))).await?;
+    match with_timeout(api.delete(&name, &DeleteParams::default())).await {
         Ok(_) | Err(Error::NotFound | Error::Refused(_)) => Ok(()),
         Err(error) => Err(error),
     }
@@ -132,14 +136,14 @@ async fn empty(api: &Api<ClusterRoleBinding>, binding: &ClusterRoleBinding) -> R
 
 /// Revokes the bindings of KafkaClusters that were deleted while no operator was running. Cluster-scoped
 /// objects are not garbage collected with them.
-pub async fn sweep(context: Context) {
-    if !context.working().await {
+pub async fn revoke_orphaned_bindings(context: Context) {
+    if !context.wait_until_active().await {
         return;
     }
     let api: Api<ClusterRoleBinding> = Api::all(context.client.clone());
     let ours = ListParams::default().labels(&format!("{}={MANAGER}", names::MANAGED_BY));
     // An operator that may not read bindings cannot have created one.
-    let Ok(found) = within(api.list(&ours)).await else { return };
+    let Ok(found) = with_timeout(api.list(&ours)).await else { return };
     for binding in found {
         let name = binding.name_any();
         let Some((namespace, cluster)) = name.strip_prefix(PREFIX).and_then(|rest| rest.split_once(':'))
@@ -147,9 +151,9 @@ pub async fn sweep(context: Context) {
             continue;
         };
         let clusters: Api<KafkaCluster> = Api::namespaced(context.client.clone(), namespace);
-        if matches!(within(clusters.get_metadata_opt(cluster)).await, Ok(None))
+        if matches!(with_timeout(clusters.get_metadata_opt(cluster)).await, Ok(None))
             && context.may_write().is_ok()
-            && let Err(error) = empty(&api, &binding).await
+            && let Err(error) = revoke(&api, &binding).await
         {
             tracing::warn!(name, %error, "failed to revoke the ClusterRoleBinding of a deleted KafkaCluster");
         }

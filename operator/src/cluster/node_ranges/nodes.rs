@@ -44,7 +44,7 @@ impl ZonedNode {
 
 /// Returns whether `pods` got their addresses from their nodes' pod CIDRs, or None if that cannot be
 /// determined. Calico and Cilium may assign addresses that ignore the pod CIDRs.
-pub fn are_pod_ranges_true(nodes: &Nodes, pods: &[(String, IpAddr)]) -> Option<bool> {
+pub fn pods_use_node_cidrs(nodes: &Nodes, pods: &[(String, IpAddr)]) -> Option<bool> {
     let verdicts = pods.iter().filter_map(|(node, address)| {
         let node = nodes.get(node).filter(|node| !node.pod_ranges.is_empty())?;
         let is_among = |ranges: &BTreeSet<AddressRange>| ranges.iter().any(|range| range.contains(*address));
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_outside_its_nodes_range_shows_that_ranges_say_nothing() {
+    fn pod_outside_node_cidr_invalidates_pod_ranges() {
         let nodes = [node(1, "a"), node(2, "b")].into();
         for (pods, verdict) in [
             (&[("n1", "10.0.1.5"), ("n2", "fd00:2::5")][..], Some(true)),
@@ -118,7 +118,7 @@ mod tests {
         ] {
             let pods: Vec<_> =
                 pods.iter().map(|(node, at)| (node.to_string(), at.parse().unwrap())).collect();
-            assert_eq!(are_pod_ranges_true(&nodes, &pods), verdict, "{pods:?}");
+            assert_eq!(pods_use_node_cidrs(&nodes, &pods), verdict, "{pods:?}");
         }
     }
 }

@@ -11,7 +11,7 @@ fn pod_with(options: Value) -> Value {
 }
 
 #[test]
-fn pods_fit_the_restricted_level() {
+fn pods_meet_restricted_security_standard() {
     let set = stateful_set(small());
     let pod = &set.data["spec"]["template"]["spec"];
     assert_eq!(pod["securityContext"]["runAsNonRoot"], json!(true));
@@ -23,7 +23,7 @@ fn pods_fit_the_restricted_level() {
 }
 
 #[test]
-fn users_add_to_pods_and_replace_nothing() {
+fn pod_options_do_not_override_operator_labels() {
     let set = stateful_set(json!({
         "brokers": 1, "storage": { "size": "1Gi", "deleteWithCluster": true },
         "pod": { "labels": { "team": "a", (names::CLUSTER): "other" }, "nodeSelector": { "disk": "fast" } },
@@ -37,7 +37,7 @@ fn users_add_to_pods_and_replace_nothing() {
 }
 
 #[test]
-fn brokers_request_cpu_and_memory_unless_the_cluster_says_how_much() {
+fn brokers_have_default_resource_requests() {
     let resources = |spec: Value| {
         stateful_set(spec).data["spec"]["template"]["spec"]["containers"][0]["resources"].clone()
     };
@@ -47,7 +47,7 @@ fn brokers_request_cpu_and_memory_unless_the_cluster_says_how_much() {
 }
 
 #[test]
-fn pods_are_told_their_bucket_and_others_stay_as_they_are() {
+fn object_storage_config_reaches_pods_only_if_set() {
     let identity = json!({ "azure.workload.identity/client-id": "client" });
     let set = stateful_set(json!({
         "storage": { "size": "1Gi" },
@@ -90,7 +90,7 @@ fn sidecars_volumes_and_variables_are_added() {
 }
 
 #[test]
-fn names_that_the_operator_needs_are_refused() {
+fn reserved_names_are_rejected() {
     for (field, name) in
         [("env", "MILENA_DATA_DIR"), ("volumes", "data"), ("volumes", "data-1"), ("sidecars", "broker")]
     {
@@ -102,7 +102,7 @@ fn names_that_the_operator_needs_are_refused() {
 }
 
 #[test]
-fn a_security_context_is_laid_over_the_operators() {
+fn security_context_is_merged() {
     let pod = pod_with(json!({
         "securityContext": { "runAsUser": 1000 }, "containerSecurityContext": { "readOnlyRootFilesystem": false },
     }));
@@ -117,7 +117,7 @@ fn a_security_context_is_laid_over_the_operators() {
 }
 
 #[test]
-fn the_operators_pull_secrets_follow_the_clusters_own() {
+fn default_pull_secrets_are_appended() {
     let mut cluster =
         resolved(json!({ "storage": { "size": "1Gi" }, "pod": { "imagePullSecrets": [{ "name": "own" }] } }));
     cluster.defaults.pull_secrets = ["chart", "", "own"].map(str::to_owned).into();
@@ -139,7 +139,7 @@ fn rolling(updated: i32, available: i32) -> DynamicObject {
 }
 
 #[test]
-fn pods_are_seen_as_they_are() {
+fn pod_stage_and_revision_are_read() {
     let now = "2026-01-01T00:10:00Z";
     let pod = |broker: i32, revision: &str, ready: &str, deleted: Option<&str>| -> Pod {
         let metadata = json!({
@@ -168,7 +168,7 @@ fn pods_are_seen_as_they_are() {
 }
 
 #[test]
-fn a_roll_is_due_while_pods_are_of_an_earlier_revision() {
+fn outdated_pods_require_a_roll() {
     let is_due = |set| live([set]).have_old_pods();
     assert!(is_due(rolling(0, 3)) && is_due(rolling(2, 3)));
     // With `OnDelete`, the StatefulSet's `currentRevision` is never updated.

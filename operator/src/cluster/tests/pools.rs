@@ -11,13 +11,13 @@ fn large(first: i32, brokers: i32) -> Value {
 }
 
 /// Validates the spec `after` for a cluster that runs the spec `before` and has partitions on `in_use`.
-fn changed(before: Value, in_use: &[i32], after: Value) -> Result<Resolved, Invalid> {
+fn changed(before: Value, in_use: &[i32], after: Value) -> Result<ResolvedCluster, Invalid> {
     let sets = objects(before).into_iter().filter(|one| one.resource.kind == "StatefulSet");
     let in_use = in_use.iter().copied().collect();
     validate(&cluster(after), &defaults(), &live(sets.map(|one| one.object)), &in_use)
 }
 
-fn ids(cluster: &Resolved) -> Vec<i32> {
+fn ids(cluster: &ResolvedCluster) -> Vec<i32> {
     cluster.brokers().collect()
 }
 
@@ -44,7 +44,7 @@ fn a_pool_has_its_own_stateful_set_and_shares_the_rest() {
 }
 
 #[test]
-fn brokers_that_hold_partitions_stay() {
+fn brokers_with_partitions_are_kept() {
     let with = |in_use: &[i32]| changed(spec(3, large(100, 3)), in_use, spec(1, large(100, 1))).unwrap();
     let blocked = with(&[0, 2, 101]);
     assert_eq!((ids(&blocked), blocked.scale_down_blocked()), (vec![0, 1, 2, 100, 101], true));
@@ -52,12 +52,12 @@ fn brokers_that_hold_partitions_stay() {
     assert_eq!((ids(&free), free.scale_down_blocked()), (vec![0, 100], false));
     let in_use = [0, 1, 2, 100].into();
     let without_sets =
-        validate(&cluster(spec(1, json!([]))), &defaults(), &Sets::default(), &in_use).unwrap();
+        validate(&cluster(spec(1, json!([]))), &defaults(), &StatefulSets::default(), &in_use).unwrap();
     assert_eq!(ids(&without_sets), [0, 1, 2]);
 }
 
 #[test]
-fn a_pool_that_is_taken_out_goes_after_its_partitions() {
+fn removed_pool_is_kept_until_drained() {
     let with = |in_use: &[i32]| changed(spec(1, large(100, 2)), in_use, spec(1, json!([]))).unwrap();
     let leaving = with(&[0, 101]);
     assert_eq!((ids(&leaving), leaving.pools.retiring), (vec![0, 100, 101], vec!["demo-large".to_owned()]));
@@ -66,7 +66,7 @@ fn a_pool_that_is_taken_out_goes_after_its_partitions() {
 }
 
 #[test]
-fn no_id_runs_twice() {
+fn duplicate_broker_ids_are_rejected() {
     let renamed = json!([{ "name": "huge", "firstId": 100, "brokers": 2 }]);
     for (after, says) in [
         (spec(3, renamed), "broker 100 belongs to the StatefulSet demo-large"),
@@ -82,7 +82,7 @@ fn no_id_runs_twice() {
 }
 
 #[test]
-fn volumes_that_are_there_stay() {
+fn existing_volumes_are_kept() {
     let with = |volumes: i32| json!({ "storage": { "size": "1Gi", "volumes": volumes } });
     for (has, stays) in [(1, 2), (2, 2), (3, 3)] {
         assert_eq!(changed(with(has), &[], with(2)).unwrap().pools.wanted[0].storage.volumes, stays, "{has}");

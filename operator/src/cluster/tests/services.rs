@@ -1,11 +1,11 @@
 //! Tests of external Services and their endpoints.
 
 use super::*;
-use crate::cluster::listeners::{Place, Prepared};
+use crate::cluster::listeners::{PodLocation, ResolvedListeners};
 
 /// Builds the objects of a dual-stack cluster whose broker 0 is ready and whose broker 1 is starting.
-fn served(spec: Value) -> Vec<Desired> {
-    let place = |broker: i32, is_ready| Place {
+fn served(spec: Value) -> Vec<DesiredObject> {
+    let location = |broker: i32, is_ready| PodLocation {
         broker,
         pod: format!("demo-{broker}"),
         uid: None,
@@ -15,22 +15,25 @@ fn served(spec: Value) -> Vec<Desired> {
         node: "node".to_owned(),
         is_ready,
     };
-    let served = Prepared { places: vec![place(0, true), place(1, false)], ..Prepared::default() };
+    let served = ResolvedListeners {
+        locations: vec![location(0, true), location(1, false)],
+        ..ResolvedListeners::default()
+    };
     build(&resolved(spec), Evictable::Any, Some(&served)).unwrap()
 }
 
-fn with_listener(kind: &str, configuration: Value) -> Vec<Desired> {
+fn with_listener(kind: &str, configuration: Value) -> Vec<DesiredObject> {
     let listener = json!({ "name": "external", "port": 9094, "type": kind, "configuration": configuration });
     served(json!({ "brokers": 2, "storage": { "size": "1Gi" }, "listeners": [listener] }))
 }
 
-fn slices(all: &[Desired]) -> Vec<String> {
+fn slices(all: &[DesiredObject]) -> Vec<String> {
     let slices = all.iter().filter(|one| one.resource.kind == "EndpointSlice");
     slices.map(|one| one.object.name_any().replace("demo-external-", "")).collect()
 }
 
 #[test]
-fn clients_from_outside_are_led_to_each_broker_by_a_port_of_its_own() {
+fn external_service_has_one_port_per_broker() {
     let spec = json!({ "brokers": 2, "storage": { "size": "1Gi" }, "listeners": [{
         "name": "external", "port": 9094, "type": "loadbalancer",
         "configuration": { "bootstrap": { "annotations": { "cloud": "internal" } }, "loadBalancerSourceRanges": ["10.0.0.0/8"] },
@@ -67,7 +70,7 @@ fn clients_from_outside_are_led_to_each_broker_by_a_port_of_its_own() {
 }
 
 #[test]
-fn traffic_that_stays_on_its_node_takes_a_load_balancer_for_each_broker() {
+fn local_traffic_policy_needs_one_load_balancer_per_broker() {
     let local = json!({ "externalTrafficPolicy": "Local", "loadBalancerClass": "cloud/nlb" });
     let all = with_listener("loadbalancer", local.clone());
     for (name, port, pod) in
@@ -88,7 +91,7 @@ fn traffic_that_stays_on_its_node_takes_a_load_balancer_for_each_broker() {
 }
 
 #[test]
-fn services_have_endpoints_of_their_families() {
+fn endpoint_slices_match_ip_families() {
     assert_eq!(slices(&with_listener("nodeport", json!({}))), ["bootstrap", "0", "1"]);
     let only = with_listener("nodeport", json!({ "ipFamilies": ["IPv6"] }));
     assert_eq!(slices(&only), ["bootstrap-ipv6", "0-ipv6", "1-ipv6"]);

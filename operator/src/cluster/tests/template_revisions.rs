@@ -15,19 +15,19 @@ const RELEASES: [(&str, &str); 3] = [
 /// A cluster's spec and the two objects that define its pods.
 #[derive(Clone, serde::Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Made {
+struct ClusterObjects {
     spec: Value,
     config_map: DynamicObject,
     stateful_set: DynamicObject,
 }
 
-impl Made {
+impl ClusterObjects {
     fn by(release: &str) -> Self {
         serde_json::from_str(release).unwrap()
     }
 
     /// Returns the objects that this operator applies after `change`.
-    fn after(&self, change: impl FnOnce(&mut Resolved)) -> Self {
+    fn after(&self, change: impl FnOnce(&mut ResolvedCluster)) -> Self {
         let sets = live([self.stateful_set.clone()]);
         let mut cluster =
             validate(&cluster(self.spec.clone()), &defaults(), &sets, &BTreeSet::new()).unwrap();
@@ -80,9 +80,9 @@ fn without_defaults(value: &mut Value) {
 }
 
 #[test]
-fn the_template_of_each_release_stays_as_it_is() {
+fn released_templates_are_unchanged() {
     for (name, release) in RELEASES {
-        let released = Made::by(release);
+        let released = ClusterObjects::by(release);
         let mut template = released.template().clone();
         without_defaults(&mut template);
         let once = released.after(|_| ());
@@ -95,8 +95,8 @@ fn the_template_of_each_release_stays_as_it_is() {
 }
 
 #[test]
-fn new_pods_are_those_of_the_last_release_or_of_a_new_edition() {
-    let last = Made::by(RELEASES[RELEASES.len() - 1].1);
+fn new_template_matches_latest_release() {
+    let last = ClusterObjects::by(RELEASES[RELEASES.len() - 1].1);
     let mut cluster = resolved(last.spec.clone());
     cluster.defaults.pull_secrets = vec!["registry".to_owned()];
     let new = find(&build(&cluster, Evictable::Any, None).unwrap(), "StatefulSet", "demo");
@@ -107,10 +107,10 @@ fn new_pods_are_those_of_the_last_release_or_of_a_new_edition() {
 }
 
 #[test]
-fn what_can_wait_comes_with_the_next_restart() {
-    let released = Made::by(RELEASES[0].1).after(|_| ());
+fn newest_revision_is_adopted_on_next_restart() {
+    let released = ClusterObjects::by(RELEASES[0].1).after(|_| ());
     assert!(!released.is_newest());
-    let changes: [fn(&mut Resolved); 4] = [
+    let changes: [fn(&mut ResolvedCluster); 4] = [
         |cluster| cluster.record.images.current = "broker:2".to_owned(),
         |cluster| cluster.pools.wanted[0].pod.node_selector.clear(),
         |cluster| drop(cluster.spec.config.insert("offsets.topic.num.partitions".to_owned(), "7".into())),
@@ -122,9 +122,9 @@ fn what_can_wait_comes_with_the_next_restart() {
 }
 
 #[test]
-fn an_upgrade_that_goes_back_restarts_no_other_broker() {
-    let released =
-        Made::by(RELEASES[0].1).after(|cluster| cluster.record.images.good = Some("broker:1".to_owned()));
+fn rollback_restarts_no_other_broker() {
+    let released = ClusterObjects::by(RELEASES[0].1)
+        .after(|cluster| cluster.record.images.good = Some("broker:1".to_owned()));
     let upgrading =
         released.after(|cluster| cluster.record.images.current = "broker:2".to_owned()).after(|_| ());
     let back = upgrading.after(|cluster| cluster.record.images.current = "broker:1".to_owned());
@@ -132,9 +132,9 @@ fn an_upgrade_that_goes_back_restarts_no_other_broker() {
 }
 
 #[test]
-fn pods_that_openshift_has_refused_lose_their_fixed_user() {
+fn pods_rejected_by_openshift_lose_fixed_user() {
     let has_user = |pods: i32| {
-        let mut released = Made::by(RELEASES[0].1);
+        let mut released = ClusterObjects::by(RELEASES[0].1);
         released.stateful_set.data["status"] = json!({ "observedGeneration": 1, "replicas": pods });
         released.after(|cluster| cluster.assigns_users = true).template().to_string().contains("65532")
     };

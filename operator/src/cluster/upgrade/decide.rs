@@ -12,12 +12,12 @@ pub struct Images {
     pub good: Option<String>,
     /// The image that was rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    failed: Option<Failed>,
+    failed: Option<FailedUpgrade>,
 }
 
 /// A failed upgrade attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Failed {
+struct FailedUpgrade {
     image: String,
     /// The value of the annotation `milena.dev/retry-upgrade` at the time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -38,7 +38,7 @@ impl Images {
 
 /// The desired image and the state of the brokers.
 #[derive(Clone, Copy, Debug)]
-pub struct Asked<'a> {
+pub struct UpgradeTarget<'a> {
     /// The desired image.
     pub image: &'a str,
     /// The annotation `milena.dev/retry-upgrade`.
@@ -51,7 +51,7 @@ pub struct Asked<'a> {
 
 /// Broker counts. `taken` and `in_sync` are only set during an upgrade.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Brokers {
+pub struct BrokerCounts {
     /// The desired number of brokers.
     pub wanted: usize,
     /// Brokers that have the current image.
@@ -81,37 +81,38 @@ pub enum Progress {
 /// Returns the new images and the phase. `must_wait` is only called if brokers have to restart for an image.
 pub fn decide(
     before: &Images,
-    asked: &Asked<'_>,
-    brokers: Brokers,
+    target: &UpgradeTarget<'_>,
+    brokers: BrokerCounts,
     must_wait: impl FnOnce() -> Option<Wait>,
 ) -> (Images, Progress) {
-    let attempt = Failed { image: asked.image.to_owned(), retry: asked.retry.map(str::to_owned) };
+    let attempt = FailedUpgrade { image: target.image.to_owned(), retry: target.retry.map(str::to_owned) };
     // Removing the annotation does not request a retry.
-    let has_failed =
-        |failed: &Failed| failed.image == asked.image && (asked.retry.is_none() || *failed == attempt);
+    let has_failed = |failed: &FailedUpgrade| {
+        failed.image == target.image && (target.retry.is_none() || *failed == attempt)
+    };
     if before.failed.as_ref().is_some_and(has_failed) {
         return (before.clone(), Progress::RolledBack);
     }
-    let is_current = before.current == asked.image;
+    let is_current = before.current == target.image;
     // Nothing is at risk if no broker has ever been ready or none should run. A rollback is allowed at any
     // time.
     let Some(good) = before.good.as_deref().filter(|_| brokers.wanted > 0) else {
-        return (Images::running(asked.image, is_current && asked.has_served), Progress::Done);
+        return (Images::running(target.image, is_current && target.has_served), Progress::Done);
     };
     let is_through = brokers.taken == brokers.wanted
-        && (brokers.in_sync == brokers.wanted || asked.is_overdue && brokers.in_sync > 0);
-    if good == asked.image || is_current && is_through {
-        return (Images::running(asked.image, true), Progress::Done);
+        && (brokers.in_sync == brokers.wanted || target.is_overdue && brokers.in_sync > 0);
+    if good == target.image || is_current && is_through {
+        return (Images::running(target.image, true), Progress::Done);
     }
-    if is_current && asked.is_overdue && brokers.in_sync == 0 {
+    if is_current && target.is_overdue && brokers.in_sync == 0 {
         return (Images { failed: Some(attempt), ..Images::running(good, true) }, Progress::RolledBack);
     }
     let images =
         |current: &str| Images { current: current.to_owned(), good: Some(good.to_owned()), failed: None };
     match must_wait() {
         Some(wait) => (images(&before.current), Progress::Waiting(wait)),
-        None if is_current && brokers.in_sync > 0 => (images(asked.image), Progress::Rolling),
-        None => (images(asked.image), Progress::FirstBroker),
+        None if is_current && brokers.in_sync > 0 => (images(target.image), Progress::Rolling),
+        None => (images(target.image), Progress::FirstBroker),
     }
 }
 
@@ -119,15 +120,16 @@ pub fn decide(
 mod tests {
     use super::*;
 
-    const NEW: Asked<'_> = Asked { image: "new", retry: None, is_overdue: false, has_served: true };
-    const OVERDUE: Asked<'_> = Asked { is_overdue: true, ..NEW };
+    const NEW: UpgradeTarget<'_> =
+        UpgradeTarget { image: "new", retry: None, is_overdue: false, has_served: true };
+    const OVERDUE: UpgradeTarget<'_> = UpgradeTarget { is_overdue: true, ..NEW };
 
     fn closed() -> Option<Wait> {
         Some(("Closed", String::new()))
     }
 
-    fn of_three(taken: usize, in_sync: usize) -> Brokers {
-        Brokers { wanted: 3, taken, in_sync }
+    fn of_three(taken: usize, in_sync: usize) -> BrokerCounts {
+        BrokerCounts { wanted: 3, taken, in_sync }
     }
 
     fn begun() -> Images {
@@ -135,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn one_broker_goes_first_and_the_others_follow() {
+    fn first_broker_upgrades_before_the_others() {
         let begun = begun();
         assert_eq!((begun.current.as_str(), begun.good.as_deref()), ("new", Some("old")));
         for (brokers, progress) in [
@@ -155,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_begins_or_goes_on_while_it_has_to_wait() {
+    fn waiting_upgrade_neither_starts_nor_continues() {
         for (images, brokers) in [(Images::running("old", true), of_three(0, 0)), (begun(), of_three(1, 1))] {
             let (after, progress) = decide(&images, &NEW, brokers, closed);
             assert_eq!((after, progress), (images, Progress::Waiting(closed().unwrap())));
@@ -163,34 +165,38 @@ mod tests {
     }
 
     #[test]
-    fn the_first_broker_goes_back_at_any_hour_and_stays_until_it_is_asked_anew() {
+    fn rollback_ignores_windows_and_holds_until_retry() {
         let (back, progress) = decide(&begun(), &OVERDUE, of_three(1, 0), closed);
         assert_eq!(
             (back.current.as_str(), back.is_upgrading(), progress),
             ("old", false, Progress::RolledBack)
         );
         assert_eq!(decide(&back, &NEW, of_three(0, 0), || None), (back.clone(), Progress::RolledBack));
-        let again = Asked { retry: Some("1"), ..NEW };
+        let again = UpgradeTarget { retry: Some("1"), ..NEW };
         assert_eq!(decide(&back, &again, of_three(0, 0), || None), (begun(), Progress::FirstBroker));
-        let (back, _) = decide(&begun(), &Asked { is_overdue: true, ..again }, of_three(1, 0), || None);
-        for asked in [again, NEW] {
-            assert_eq!(decide(&back, &asked, of_three(0, 0), || None).1, Progress::RolledBack);
+        let (back, _) =
+            decide(&begun(), &UpgradeTarget { is_overdue: true, ..again }, of_three(1, 0), || None);
+        for target in [again, NEW] {
+            assert_eq!(decide(&back, &target, of_three(0, 0), || None).1, Progress::RolledBack);
         }
         assert_eq!(
-            decide(&back, &Asked { image: "newer", ..again }, of_three(0, 0), || None).0.current,
+            decide(&back, &UpgradeTarget { image: "newer", ..again }, of_three(0, 0), || None).0.current,
             "newer"
         );
-        assert_eq!(decide(&back, &Asked { image: "old", ..NEW }, of_three(0, 0), closed).1, Progress::Done);
+        assert_eq!(
+            decide(&back, &UpgradeTarget { image: "old", ..NEW }, of_three(0, 0), closed).1,
+            Progress::Done
+        );
     }
 
     #[test]
-    fn a_later_broker_that_fails_takes_none_back() {
+    fn later_broker_failure_does_not_roll_back() {
         assert_eq!(decide(&begun(), &OVERDUE, of_three(2, 1), || None), (begun(), Progress::Rolling));
     }
 
     #[test]
-    fn the_way_back_and_a_cluster_that_never_served_do_not_wait() {
-        let back = decide(&begun(), &Asked { image: "old", ..NEW }, of_three(1, 1), closed);
+    fn downgrade_and_never_ready_cluster_do_not_wait() {
+        let back = decide(&begun(), &UpgradeTarget { image: "old", ..NEW }, of_three(1, 1), closed);
         assert_eq!(back, (Images::running("old", true), Progress::Done));
         let mistyped = Images::running("nwe", false);
         assert_eq!(

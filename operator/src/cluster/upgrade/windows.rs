@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn hours_are_those_of_the_time_zone_and_reach_over_midnight() {
+    fn windows_use_time_zone_and_span_midnight() {
         let nights = json!([{ "days": ["Sat", "sunday"], "from": "22:00", "to": "2:00" }]);
         let nights = windows(json!({ "windows": nights, "timeZone": "europe/berlin" })).unwrap();
         for (now, opens) in [
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn invalid_windows_are_rejected() {
         for (upgrade, says) in [
             (json!({ "timeZone": "CEST" }), "unknown time zone \"CEST\""),
             (

@@ -15,18 +15,18 @@ use crate::cluster::quantity;
 const ONLINE_RESIZE_TIMEOUT: SignedDuration = SignedDuration::from_secs(120);
 /// Smallest expansion in bytes. Kubernetes only allows lowering a PVC's request to a value above its current
 /// capacity.
-const LEAST_GROWTH: u128 = 1024 * 1024;
+const MIN_GROWTH_BYTES: u128 = 1024 * 1024;
 
 /// The size and class of a claim template.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Like {
+pub struct ClaimTemplate {
     /// Size as a Kubernetes quantity.
     pub size: String,
     /// StorageClass, or None for the default class.
     pub class: Option<String>,
 }
 
-impl Like {
+impl ClaimTemplate {
     /// Returns the size in bytes.
     pub fn bytes(&self) -> Option<u128> {
         quantity::bytes(&self.size)
@@ -46,7 +46,7 @@ pub struct Resize {
 
 /// The state of one pool's PVCs.
 #[derive(Debug, Default)]
-pub struct Survey {
+pub struct PoolClaims {
     /// PVCs whose requested size must change.
     pub resize: Vec<Resize>,
     /// Whether every broker's volumes are at least as large as the live template.
@@ -59,10 +59,16 @@ pub struct Survey {
     pub of_other_class: Option<String>,
 }
 
-impl Survey {
+impl PoolClaims {
     /// Inspects the pool's PVCs among `all`. `template` is the claim template of the live StatefulSet.
-    pub fn of(pool: &Pool, template: Option<&Like>, all: &[PersistentVolumeClaim], now: Timestamp) -> Self {
-        let (wanted, in_template) = (quantity::bytes(&pool.storage.size.0), template.and_then(Like::bytes));
+    pub fn of(
+        pool: &Pool,
+        template: Option<&ClaimTemplate>,
+        all: &[PersistentVolumeClaim],
+        now: Timestamp,
+    ) -> Self {
+        let (wanted, in_template) =
+            (quantity::bytes(&pool.storage.size.0), template.and_then(ClaimTemplate::bytes));
         let mut survey = Self { have_template_size: true, ..Self::default() };
         let (mut small, mut other_class) = (Vec::new(), BTreeSet::new());
         for id in pool.ids.clone() {
@@ -80,7 +86,7 @@ impl Survey {
                     survey.resize.push(resize(pool.storage.size.0.clone(), true));
                 } else if has < asks && wanted < asks && asks == in_template {
                     // The request equals the template, so it was not raised by another controller.
-                    let least = wanted.unwrap_or(0).max(bytes.saturating_add(LEAST_GROWTH));
+                    let least = wanted.unwrap_or(0).max(bytes.saturating_add(MIN_GROWTH_BYTES));
                     survey.resize.extend((Some(least) < asks).then(|| resize(least.to_string(), false)));
                 } else if has < wanted {
                     small.push(claim);
@@ -140,7 +146,7 @@ fn restart_awaited_since(claim: &PersistentVolumeClaim) -> Option<Timestamp> {
 }
 
 /// Returns whether a PVC matches the template, is unbound, and asks for no particular volume or data source.
-pub fn is_unbound_copy(claim: &PersistentVolumeClaim, template: &Like) -> bool {
+pub fn is_unbound_copy(claim: &PersistentVolumeClaim, template: &ClaimTemplate) -> bool {
     claim.spec.as_ref().is_some_and(|spec| {
         spec.volume_name.as_deref().is_none_or(str::is_empty)
             && (spec.selector.is_none() && spec.data_source.is_none() && spec.data_source_ref.is_none())
@@ -179,17 +185,17 @@ mod tests {
         .unwrap()
     }
 
-    fn like(size: &str) -> Like {
-        Like { size: size.to_owned(), class: Some("fast".to_owned()) }
+    fn like(size: &str) -> ClaimTemplate {
+        ClaimTemplate { size: size.to_owned(), class: Some("fast".to_owned()) }
     }
 
-    fn survey(storage: Value, template: &str, claim: PersistentVolumeClaim) -> Survey {
+    fn survey(storage: Value, template: &str, claim: PersistentVolumeClaim) -> PoolClaims {
         let cluster = resolved(json!({ "brokers": 1, "storage": storage }));
-        Survey::of(&cluster.pools.wanted[0], Some(&like(template)), &[claim], NOW.parse().unwrap())
+        PoolClaims::of(&cluster.pools.wanted[0], Some(&like(template)), &[claim], NOW.parse().unwrap())
     }
 
     #[test]
-    fn claims_grow_and_take_back_what_was_not_reached() {
+    fn claims_expand_and_pending_expansion_can_shrink() {
         for (wanted, template, asks, has, resize, is_reached, why) in [
             ("2Gi", "1Gi", "1Gi", Some("1Gi"), Some(("2Gi", true)), true, "it grows"),
             ("2Gi", "1Gi", "1Gi", Some("5Gi"), None, true, "its volume is larger than requested"),
@@ -214,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_system_that_does_not_grow_while_it_is_mounted_asks_for_a_restart() {
+    fn offline_resize_requires_restart() {
         let with = |type_: &str, since: &str| {
             let condition = json!([{ "type": type_, "status": "True", "lastTransitionTime": since, "message": "too large" }]);
             survey(json!({ "size": "2Gi" }), "2Gi", claim("2Gi", Some("1Gi"), condition))
@@ -235,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn volumes_of_another_class_are_named() {
+    fn volumes_of_another_class_are_reported() {
         let with = |class: Value| {
             survey(
                 json!({ "size": "1Gi", "storageClassName": class }),
@@ -248,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_claim_that_cannot_hold_anything_may_go() {
+    fn only_unbound_template_claims_may_be_deleted() {
         let unbound = claim("1Gi", None, json!([]));
         assert!(is_unbound_copy(&unbound, &like("1024Mi")));
         assert!(!is_unbound_copy(&unbound, &like("2Gi")), "a user created it");

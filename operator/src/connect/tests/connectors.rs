@@ -8,8 +8,10 @@ use serde_json::json;
 
 use super::object;
 use crate::api::MANAGER;
-use crate::connect::decide::{self, Action, Part, Request, Restarts, Scene, Seen, Step};
-use crate::connect::references::{Found, Reference, Settings, Values, hide};
+use crate::connect::decide::{
+    self, Action, ConnectorStatus, InstanceStatus, Request, Restarts, Step, StepInputs,
+};
+use crate::connect::references::{Reference, SecretValue, Settings, Values, redact};
 use crate::connect::{Workers, diagnostics, lag, status, worker_secrets};
 
 fn connector(config: &str) -> KafkaConnector {
@@ -18,17 +20,19 @@ fn connector(config: &str) -> KafkaConnector {
 
 fn values(password: &str) -> Values {
     let reference = Reference { secret: "db".to_owned(), key: "password".to_owned() };
-    [(reference, Ok(Found::new("uid", password.as_bytes())))].into()
+    [(reference, Ok(SecretValue::new("uid", password.as_bytes())))].into()
 }
 
 /// Builds a status from space-separated states: first the connector's, then its tasks'.
-fn seen(states: &str) -> Seen {
-    let mut parts = states.split(' ').map(|state| Part { state: state.to_owned(), ..Part::default() });
-    Seen { connector: parts.next().unwrap(), tasks: parts.collect(), kind: None }
+fn seen(states: &str) -> ConnectorStatus {
+    let mut parts = states
+        .split(' ')
+        .map(|state| InstanceStatus { state: state.to_owned(), ..InstanceStatus::default() });
+    ConnectorStatus { connector: parts.next().unwrap(), tasks: parts.collect(), kind: None }
 }
 
 #[test]
-fn settings_name_secrets_and_change_with_them() {
+fn config_references_secrets_and_changes_with_them() {
     let connector = connector(
         "{topics: [a, b], port: 5432, url: 'x://u:${secrets:shop/db:password}@h', other: '${env:A}'}",
     );
@@ -46,7 +50,7 @@ fn settings_name_secrets_and_change_with_them() {
 }
 
 #[test]
-fn a_reference_that_cannot_be_followed_says_why() {
+fn unresolvable_reference_is_explained() {
     for (text, said) in [
         ("${secrets:db}", "${secrets:NAME:KEY}"),
         ("${secrets:db:password", "${secrets:NAME:KEY}"),
@@ -54,14 +58,14 @@ fn a_reference_that_cannot_be_followed_says_why() {
         ("${secrets:bank/db:password}", "in another namespace"),
         ("${secrets:db:user}", "being read"),
     ] {
-        let trouble =
+        let not_ready =
             decide::settings(&connector(&format!("{{a: '{text}'}}")), Some(&values("p"))).err().unwrap();
-        assert!(trouble.message.contains(said), "{text}: {trouble:?}");
+        assert!(not_ready.message.contains(said), "{text}: {not_ready:?}");
     }
 }
 
 #[test]
-fn of_the_operators_secrets_workers_get_those_of_users_alone() {
+fn only_user_secrets_of_the_operator_reach_workers() {
     let reference = Reference { secret: "s".to_owned(), key: "key".to_owned() };
     for (component, is_given) in [
         ("user", true),
@@ -80,19 +84,19 @@ fn of_the_operators_secrets_workers_get_those_of_users_alone() {
 }
 
 #[test]
-fn a_key_stays_while_something_runs_with_it() {
+fn secret_key_is_kept_while_in_use() {
     let before = object("s", "data: {old_key: YQ==, unused_key: YQ==, _marker: YQ==}");
     let content = worker_secrets::content(&values("p"), Some(&before), |file| file != "unused_key");
-    let marker = Found::new("uid", b"p").marker();
+    let marker = SecretValue::new("uid", b"p").marker();
     assert_eq!(content.keys().collect::<Vec<_>>(), [&marker, "db_password", "old_key"]);
 }
 
 #[test]
-fn a_connector_is_halted_before_it_changes_and_goes_on_after() {
+fn connector_stops_before_changes_and_resumes_after() {
     let (old, new) = (Settings::new(), Settings::from([("a".to_owned(), "b".to_owned())]));
     let asking = |action| Request { annotation: RESTART, text: String::new(), action };
     let (reset, restart) = (asking(Action::ResetOffsets), asking(Action::Restart));
-    let (old, new, reset_step) = (Some(&old), Some(&new), Some(Step::CarryOut(reset.clone())));
+    let (old, new, reset_step) = (Some(&old), Some(&new), Some(Step::Execute(reset.clone())));
     for (state, request, running, wanted, states, step) in [
         (Running, None, None, new, None, Some(Step::Create(Running))),
         (Paused, None, None, new, None, Some(Step::Create(Paused))),
@@ -114,25 +118,32 @@ fn a_connector_is_halted_before_it_changes_and_goes_on_after() {
         (Running, Some(&reset), new, new, Some("STOPPED RUNNING"), None),
         (Running, Some(&reset), old, None, Some("STOPPED"), None),
         (Running, Some(&reset), new, new, Some("STOPPED"), reset_step),
-        (Running, Some(&restart), new, new, Some("RUNNING"), Some(Step::CarryOut(restart.clone()))),
+        (Running, Some(&restart), new, new, Some("RUNNING"), Some(Step::Execute(restart.clone()))),
     ] {
         let seen = states.map(seen);
-        let mut scene =
-            Scene { state, request, running, wanted, seen: seen.as_ref(), asked: None, is_restart_due: true };
-        assert_eq!(decide::next_step(&scene), step, "{state:?} {states:?} {request:?}");
-        if let Some(Step::SetState(asked)) = step {
-            scene.asked = Some(asked);
+        let mut inputs = StepInputs {
+            state,
+            request,
+            running,
+            wanted,
+            seen: seen.as_ref(),
+            requested: None,
+            is_restart_due: true,
+        };
+        assert_eq!(decide::next_step(&inputs), step, "{state:?} {states:?} {request:?}");
+        if let Some(Step::SetState(requested)) = step {
+            inputs.requested = Some(requested);
         }
-        scene.is_restart_due = false;
+        inputs.is_restart_due = false;
         assert!(
-            !matches!(decide::next_step(&scene), Some(Step::SetState(_) | Step::RestartFailed)),
+            !matches!(decide::next_step(&inputs), Some(Step::SetState(_) | Step::RestartFailed)),
             "{states:?}"
         );
     }
 }
 
 #[test]
-fn pauses_between_restarts_grow_and_are_forgotten() {
+fn restart_backoff_grows_and_resets() {
     let last = Timestamp::from_second(1_800_000_000).unwrap();
     let after = |count| Restarts { count, last: Some(last) };
     let pause = |count| after(count).next(None).unwrap().duration_since(last).as_secs();
@@ -142,13 +153,13 @@ fn pauses_between_restarts_grow_and_are_forgotten() {
         |enabled, max_restarts| after(3).next(Some(&AutoRestart { enabled, max_restarts })).is_some();
     assert_eq!([policy(false, None), policy(true, Some(3)), policy(true, Some(4))], [false, false, true]);
     assert_eq!(
-        [159, 160].map(|seconds| after(3).are_over(last + SignedDuration::from_secs(seconds))),
+        [159, 160].map(|seconds| after(3).can_reset(last + SignedDuration::from_secs(seconds))),
         [false, true]
     );
 }
 
 #[test]
-fn a_request_counts_once_and_one_that_cannot_be_read_stops_nothing() {
+fn request_runs_once_and_invalid_request_is_ignored() {
     let entry = json!({ "partition": { "file": "a#1" }, "offset": null });
     let altered = Some(Action::AlterOffsets(json!({ "offsets": [entry] })));
     for (annotation, text, action, said) in [
@@ -167,14 +178,14 @@ fn a_request_counts_once_and_one_that_cannot_be_read_stops_nothing() {
             "spec: {connect: a, class: A}, status: {carriedOut: {milena.dev/reset-offsets: [done]}}",
         );
         connector.annotations_mut().insert(annotation.to_owned(), text.clone());
-        let (request, passed_over) = decide::request(&connector);
+        let (request, ignored) = decide::request(&connector);
         assert_eq!(request.map(|request| request.action), action, "{text}");
-        assert!(passed_over.concat().contains(said) && passed_over.is_empty() == said.is_empty(), "{text}");
+        assert!(ignored.concat().contains(said) && ignored.is_empty() == said.is_empty(), "{text}");
     }
 }
 
 #[test]
-fn a_failure_is_told_in_a_sentence_without_secrets() {
+fn failure_message_is_short_and_redacted() {
     let mut failed = seen("RUNNING RUNNING FAILED");
     failed.tasks[1].id = 1;
     failed.tasks[1].trace = Some(
@@ -184,12 +195,12 @@ fn a_failure_is_told_in_a_sentence_without_secrets() {
     );
     let workers = Workers { secrets: Some(values("sesame")), ..Workers::default() };
     assert_eq!(
-        status::judge(&failed, Running, &workers).unwrap_err().message,
+        status::readiness(&failed, Running, &workers).unwrap_err().message,
         "task 1 has failed: ConnectException: Cannot log in to a.b; caused by SQLException: wrong password [hidden]"
     );
-    assert_eq!(hide("port 1", Some(&values("1"))), "port 1");
-    assert_eq!(status::judge(&seen("RUNNING"), Running, &workers).unwrap_err().reason, "NoTasks");
-    assert_eq!(status::judge(&seen("PAUSED RUNNING"), Paused, &workers).unwrap_err().reason, "Starting");
+    assert_eq!(redact("port 1", Some(&values("1"))), "port 1");
+    assert_eq!(status::readiness(&seen("RUNNING"), Running, &workers).unwrap_err().reason, "NoTasks");
+    assert_eq!(status::readiness(&seen("PAUSED RUNNING"), Paused, &workers).unwrap_err().reason, "Starting");
     assert!(diagnostics::explain_trace(&"é".repeat(5000)).chars().count() < 700);
 }
 
@@ -201,8 +212,9 @@ fn lag_is_summed_over_topics() {
 }
 
 #[test]
-fn offsets_are_as_the_api_server_keeps_them() {
-    let told = json!({ "partition": { "server": "shop" }, "offset": { "lsn": 7, "transaction_id": null } });
-    let offsets = status::offsets(&json!({ "offsets": [told] }), &Workers::default());
+fn offsets_have_no_null_fields() {
+    let reported =
+        json!({ "partition": { "server": "shop" }, "offset": { "lsn": 7, "transaction_id": null } });
+    let offsets = status::offsets(&json!({ "offsets": [reported] }), &Workers::default());
     assert_eq!(json!(offsets), json!([{ "partition": { "server": "shop" }, "offset": { "lsn": 7 } }]));
 }

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::object;
 use crate::connect::access::{self, Access};
-use crate::connect::pod::{self, Basis};
+use crate::connect::pod::{self, TemplateInputs};
 use crate::connect::{diagnostics, objects, properties, workers};
 
 fn connect(more: &str) -> KafkaConnect {
@@ -16,21 +16,23 @@ fn connect(more: &str) -> KafkaConnect {
 /// Returns a cluster with one listener per authentication type, named after the type.
 fn cluster(ways: &[&str]) -> KafkaCluster {
     let listener = |way: &&str| {
-        let login = (*way != "open").then(|| json!({ "type": way }));
-        json!({ "name": way, "port": 9093, "tls": login.is_some(), "authentication": login })
+        let authentication = (*way != "open").then(|| json!({ "type": way }));
+        json!({ "name": way, "port": 9093, "tls": authentication.is_some(), "authentication": authentication })
     };
-    let told = |way: &&str| json!({ "name": way, "bootstrapServers": format!("{way}:9093"), "certificates": ["PEM"] });
-    let (listeners, told): (Vec<_>, Vec<_>) =
-        (ways.iter().map(listener).collect(), ways.iter().map(told).collect());
-    let (listeners, told) = (json!(listeners), json!(told));
+    let reported = |way: &&str| json!({ "name": way, "bootstrapServers": format!("{way}:9093"), "certificates": ["PEM"] });
+    let (listeners, reported): (Vec<_>, Vec<_>) =
+        (ways.iter().map(listener).collect(), ways.iter().map(reported).collect());
+    let (listeners, reported) = (json!(listeners), json!(reported));
     object(
         "demo",
-        &format!("spec: {{storage: {{size: 1Gi}}, listeners: {listeners}}}, status: {{listeners: {told}}}"),
+        &format!(
+            "spec: {{storage: {{size: 1Gi}}, listeners: {listeners}}}, status: {{listeners: {reported}}}"
+        ),
     )
 }
 
 #[test]
-fn workers_take_the_listener_whose_login_can_be_made() {
+fn workers_choose_listener_with_supported_authentication() {
     let with_certificate: KafkaUser = object("own", "spec: {cluster: demo, authentication: {type: tls}}");
     for (more, user, ways, chosen, protocol, makes_user) in [
         ("", None, &["open", "tls", "scram-sha-512"][..], "scram-sha-512", "SASL_SSL", true),
@@ -55,7 +57,7 @@ fn workers_take_the_listener_whose_login_can_be_made() {
 }
 
 #[test]
-fn rights_of_the_users_own_replace_those_to_all_topics() {
+fn custom_acls_replace_wildcard_acls() {
     let rights = |more| {
         access::choose(&connect(more), &cluster(&["tls"]), None).unwrap().own_user.unwrap().to_string()
     };
@@ -68,7 +70,7 @@ fn rights_of_the_users_own_replace_those_to_all_topics() {
 }
 
 #[test]
-fn settings_reach_every_client_as_java_reads_them() {
+fn config_reaches_all_clients_with_java_escaping() {
     let connect = connect(
         r#"groupId: g, config: {offset.storage.topic: o, config.providers: env, 'a b': " ü\\\n", consumer.sasl.mechanism: X}"#,
     );
@@ -93,7 +95,7 @@ fn settings_reach_every_client_as_java_reads_them() {
 fn a_mounted_plugin_needs_image_volumes() {
     let connect =
         connect("replicas: 0, plugins: [{name: files, artifacts: [{reference: 'files:1', path: /jars/}]}]");
-    let basis = Basis { access: &Access::default(), settings_version: "1", assigns_users: false };
+    let basis = TemplateInputs { access: &Access::default(), settings_version: "1", assigns_users: false };
     let mut set = objects::stateful_set(&connect, &pod::template(&connect, &basis)).object;
     let template: PodTemplateSpec = serde_json::from_value(set.data["spec"]["template"].clone()).unwrap();
     let mount = template.spec.unwrap().containers.remove(0).volume_mounts.unwrap().pop().unwrap();
@@ -101,14 +103,14 @@ fn a_mounted_plugin_needs_image_volumes() {
         (mount.mount_path.as_str(), mount.sub_path.as_deref()),
         ("/mnt/milena/plugins/files/0", Some("jars"))
     );
-    assert!(workers::judge(&connect, &set, &[], false).is_ok());
+    assert!(workers::readiness(&connect, &set, &[], false).is_ok());
     set.data["spec"]["template"]["spec"]["volumes"][3] = json!({ "name": mount.name, "emptyDir": {} });
-    assert_eq!(workers::judge(&connect, &set, &[], false).unwrap_err().reason, "NoImageVolumes");
+    assert_eq!(workers::readiness(&connect, &set, &[], false).unwrap_err().reason, "NoImageVolumes");
 }
 
 #[test]
 fn the_default_heap_does_not_contradict_the_users_options() {
-    let basis = Basis { access: &Access::default(), settings_version: "1", assigns_users: false };
+    let basis = TemplateInputs { access: &Access::default(), settings_version: "1", assigns_users: false };
     for (more, heap) in [
         ("", "-Xmx1g"),
         ("jvmOptions: [-Xms2g]", ""),
@@ -124,7 +126,7 @@ fn the_default_heap_does_not_contradict_the_users_options() {
 }
 
 #[test]
-fn a_worker_that_does_not_start_says_why() {
+fn worker_start_failure_is_explained() {
     let log = "ERROR Stopping\njava.lang.Exception: a\n\tat b\nCaused by: a.ConfigException: no such topic\n\t... 3 more\n";
     for (state, said) in [
         (json!({ "waiting": { "reason": "ContainerCreating" } }), None),
@@ -139,17 +141,17 @@ fn a_worker_that_does_not_start_says_why() {
         ),
     ] {
         let container = json!({ "name": "connect", "ready": false, "restartCount": 0, "image": "", "imageID": "", "state": state });
-        let told = diagnostics::explain_pod(&object::<Pod>(
+        let reported = diagnostics::explain_pod(&object::<Pod>(
             "a",
             &format!("status: {{containerStatuses: [{container}]}}"),
         ));
-        assert_eq!(told.is_some(), said.is_some(), "{told:?}");
-        assert!(told.as_deref().unwrap_or_default().ends_with(said.unwrap_or_default()), "{told:?}");
+        assert_eq!(reported.is_some(), said.is_some(), "{reported:?}");
+        assert!(reported.as_deref().unwrap_or_default().ends_with(said.unwrap_or_default()), "{reported:?}");
     }
 }
 
 #[test]
-fn the_script_finds_kafka_and_plugins_where_the_image_says() {
+fn start_script_finds_kafka_and_plugins() {
     let image = tempfile::tempdir().unwrap();
     let path = |name: &str| image.path().join(name).display().to_string();
     for (name, text) in [

@@ -3,7 +3,7 @@
 use milena_controller::TopicIdUse;
 use milena_crds::names;
 
-use super::super::plan::Refusal;
+use super::super::plan::Rejection;
 use super::super::topics::{dispose, plan};
 use super::*;
 use crate::delegates::delegate_name;
@@ -16,17 +16,17 @@ fn naming_id() -> String {
 }
 
 /// Returns the delegate of the topic `a`, which has partitions.
-fn served(of: &str, fields: &str, edit: impl FnOnce(&mut Record)) -> Arc<Delegate<KafkaTopic>> {
+fn served(of: &str, fields: &str, edit: impl FnOnce(&mut DelegateRecord)) -> Arc<Delegate<KafkaTopic>> {
     let status = format!("{{cluster: demo, topicName: a, partitions: 1, topicId: {ID}}}");
     delegate(of, &format!("{{spec: {{cluster: demo, topicName: a, {fields}}}, status: {status}}}"), edit)
 }
 
 fn decide(originals: Vec<KafkaTopic>, delegates: Vec<Arc<Delegate<KafkaTopic>>>) -> Vec<Job<KafkaTopic>> {
-    in_scene(SELECTOR, |scene| plan(scene, &shelf(originals, delegates), &|_| TopicIdUse::Unknown))
+    with_inputs(SELECTOR, |inputs| plan(inputs, &kind_cache(originals, delegates), &|_| TopicIdUse::Unknown))
 }
 
 #[test]
-fn one_original_gets_a_name() {
+fn only_one_original_gets_a_topic_name() {
     let at = |time: &str| format!("{{metadata: {{creationTimestamp: '2026-01-{time}T00:00:00Z'}}, {NEW}}}");
     let jobs = decide(vec![object("billing/a", &at("02")), object("shop/a", &at("01"))], Vec::new());
     assert_eq!(words(&jobs), ["create", "NameTaken"]);
@@ -45,7 +45,7 @@ fn one_original_gets_a_name() {
 }
 
 #[test]
-fn an_id_is_passed_on_where_it_was_the_originals_own() {
+fn topic_id_is_reused_only_by_its_owner() {
     let deleted = |namespace: &str| TopicIdUse::Restorable {
         object: delegate_name("demo", &(namespace.to_owned(), "a".to_owned()), "a"),
         topic: "a".to_owned(),
@@ -63,8 +63,8 @@ fn an_id_is_passed_on_where_it_was_the_originals_own() {
         (had_it.clone(), TopicIdUse::Going, &["create"], false),
         (had_it, deleted("shop"), &["create"], false),
     ] {
-        let shelf = shelf(vec![object("shop/a", &rest)], Vec::new());
-        let jobs = in_scene(SELECTOR, |scene| plan(scene, &shelf, &|_| use_of.clone()));
+        let cache = kind_cache(vec![object("shop/a", &rest)], Vec::new());
+        let jobs = with_inputs(SELECTOR, |inputs| plan(inputs, &cache, &|_| use_of.clone()));
         assert_eq!(words(&jobs), said, "{rest} {use_of:?}");
         let passed = said == ["create"] && written(&jobs)["metadata"]["annotations"][names::TOPIC_ID] == ID;
         assert_eq!(passed, is_passed, "{rest} {use_of:?}");
@@ -72,8 +72,8 @@ fn an_id_is_passed_on_where_it_was_the_originals_own() {
 }
 
 #[test]
-fn only_a_delegate_that_has_seen_its_original_goes_with_it() {
-    let alone = |edit: fn(&mut Record)| decide(Vec::new(), vec![served("shop/a", "", edit)]);
+fn only_bound_delegate_is_deleted_with_its_original() {
+    let alone = |edit: fn(&mut DelegateRecord)| decide(Vec::new(), vec![served("shop/a", "", edit)]);
     assert_eq!(words(&alone(|_| {})), ["dispose"]);
     assert!(alone(|record| record.delegate_uid = None).is_empty(), "its namespace was not allowed");
     assert!(
@@ -93,8 +93,8 @@ fn only_a_delegate_that_has_seen_its_original_goes_with_it() {
 }
 
 #[test]
-fn records_go_only_where_that_was_wished() {
-    let why = || Refusal::new("Why", String::new());
+fn data_is_deleted_only_on_request() {
+    let why = || Rejection::new("Why", String::new());
     let anew = |rest: &str| {
         let mut topic: KafkaTopic = object("shop/a", rest);
         topic.metadata.uid = Some("another".to_owned());
@@ -147,7 +147,7 @@ fn requests_move_one_at_a_time_and_not_while_paused() {
 }
 
 #[test]
-fn a_new_delegate_is_not_asked_for_what_was_carried_out() {
+fn new_delegate_does_not_repeat_handled_requests() {
     let asked = "metadata: {annotations: {milena.dev/elect-leaders: 'unclean:0,unclean:1'}}";
     let done = "status: {carriedOut: {milena.dev/elect-leaders: ['unclean:0']}}";
     let jobs = decide(vec![object("shop/a", &format!("{{{asked}, {NEW}, {done}}}"))], Vec::new());

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use milena_crds::KafkaUser;
 use milena_crds::user::AclPatternType;
 
-use super::super::acls::narrow;
-use super::super::users::{Known, plan};
+use super::super::acls::restrict;
+use super::super::users::{UserInputs, plan};
 use super::*;
 
 const SCRAM: &str = "authentication: {type: scram-sha-512}";
@@ -16,7 +16,7 @@ fn original(at: &str, fields: &str) -> KafkaUser {
     object(at, &format!("spec: {{cluster: kafka/demo, {fields}}}"))
 }
 
-fn alice(of: &str, edit: impl FnOnce(&mut Record)) -> Arc<Delegate<KafkaUser>> {
+fn alice(of: &str, edit: impl FnOnce(&mut DelegateRecord)) -> Arc<Delegate<KafkaUser>> {
     delegate(of, &format!("spec: {{cluster: demo, userName: alice, {SCRAM}}}"), edit)
 }
 
@@ -33,14 +33,14 @@ fn decide(
     let fields = format!("{SELECTOR}, authorization: {{superUsers: [admin]}}, listeners: [{listener}]");
     let own =
         own.iter().map(|fields| Arc::new(object("kafka/own", &format!("spec: {{cluster: demo, {fields}}}"))));
-    let known = Known {
-        topics: &Shelf::default(),
+    let known = UserInputs {
+        topics: &KindCache::default(),
         all: &own.collect::<Vec<_>>(),
         passwords: &["dave".to_owned()].into(),
         secrets: &BTreeMap::new(),
         given: &HashMap::new(),
     };
-    in_scene(&fields, |scene| plan(scene, &shelf(originals, delegates), &known))
+    with_inputs(&fields, |inputs| plan(inputs, &kind_cache(originals, delegates), &known))
 }
 
 fn is_stripped(jobs: &[Job<KafkaUser>]) -> bool {
@@ -48,7 +48,7 @@ fn is_stripped(jobs: &[Job<KafkaUser>]) -> bool {
 }
 
 #[test]
-fn no_name_of_another_can_be_had() {
+fn taken_and_reserved_names_are_rejected() {
     for (name, how, said) in [
         ("bob", SCRAM, "create"),
         ("alice", SCRAM, "NameTaken"),
@@ -78,7 +78,7 @@ fn no_name_of_another_can_be_had() {
 }
 
 #[test]
-fn a_later_user_of_the_cluster_adds_rights_or_takes_the_login() {
+fn later_cluster_user_adds_acls_or_takes_the_name() {
     let beside =
         |own: &str| decide(vec![original("shop/alice", SCRAM)], vec![alice("shop/alice", |_| {})], &[own]);
     assert!(beside("userName: alice").is_empty());
@@ -87,11 +87,11 @@ fn a_later_user_of_the_cluster_adds_rights_or_takes_the_login() {
 }
 
 #[test]
-fn logins_end_with_the_original_or_its_permit() {
-    let alone = |of: &str, edit: fn(&mut Record)| decide(Vec::new(), vec![alice(of, edit)], &[]);
+fn credentials_are_revoked_with_original_or_namespace() {
+    let alone = |of: &str, edit: fn(&mut DelegateRecord)| decide(Vec::new(), vec![alice(of, edit)], &[]);
     assert_eq!(words(&alone("shop/alice", |_| {})), ["delete"]);
     assert!(is_stripped(&alone("shop/alice", |record| record.has_certificate = true)));
-    let restored: fn(&mut Record) = |record| record.delegate_uid = Some("before".to_owned());
+    let restored: fn(&mut DelegateRecord) = |record| record.delegate_uid = Some("before".to_owned());
     assert!(alone("shop/alice", restored).is_empty());
     assert!(is_stripped(&alone("other/alice", restored)) && is_stripped(&alone("gone/alice", restored)));
 
@@ -101,7 +101,7 @@ fn logins_end_with_the_original_or_its_permit() {
 }
 
 #[test]
-fn a_delegate_names_no_secret() {
+fn delegate_has_no_password_reference() {
     let brought = "authentication: {type: scram-sha-512, password: {valueFrom: {secretKeyRef: {name: demo-ca, key: ca.key}}}}";
     let jobs = decide(vec![original("shop/a", brought)], Vec::new(), &[]);
     assert_eq!(written(&jobs)["spec"], yaml(&format!("{{cluster: demo, userName: a, {SCRAM}}}")));
@@ -110,12 +110,12 @@ fn a_delegate_names_no_secret() {
 /// Returns the restricted spec of a user in `shop`, and whether the restriction is reported.
 fn narrowed(cluster: &str, fields: &str, topics: &[&str]) -> (milena_crds::KafkaUserSpec, bool) {
     let (mut spec, cluster) = (original("shop/a", fields).spec, policy(cluster, Scope::All).cluster.unwrap());
-    let told = narrow(&mut spec, &cluster.spec, "shop", &topics.iter().copied().collect::<BTreeSet<_>>());
+    let told = restrict(&mut spec, &cluster.spec, "shop", &topics.iter().copied().collect::<BTreeSet<_>>());
     (spec, told.is_some())
 }
 
 #[test]
-fn rights_are_to_what_is_the_namespaces_own() {
+fn acls_are_restricted_to_own_resources() {
     for (resource, left) in [
         ("type: topic, name: orders", "orders"),
         ("type: topic, name: order", ""),
@@ -145,7 +145,7 @@ fn rights_are_to_what_is_the_namespaces_own() {
 }
 
 #[test]
-fn a_namespace_raises_no_quota_and_fills_no_object() {
+fn quotas_and_acl_size_are_limited() {
     let quotas = "quotas: {producerByteRate: 1000000}";
     assert!(narrowed(SELECTOR, quotas, &[]).0.quotas.is_some());
     let (spec, is_told) = narrowed("quotas: {users: {producerByteRate: 1}}", quotas, &[]);

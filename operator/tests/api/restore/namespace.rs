@@ -17,7 +17,7 @@ use crate::operator::{text, until};
 pub const PARTITION: &str = "11111111-2222-3333-4444-555555555555/0";
 
 /// The objects that are always deleted with the KafkaCluster.
-pub const PARTS: [(&str, &str); 14] = [
+pub const OWNED_OBJECTS: [(&str, &str); 14] = [
     ("ServiceAccount", "demo-broker"),
     ("Role", "demo-broker"),
     ("RoleBinding", "demo-broker"),
@@ -47,7 +47,7 @@ pub struct Identity {
     pub dave: Option<String>,
 }
 
-pub struct Space {
+pub struct TestNamespace {
     pub client: Client,
     pub name: &'static str,
 }
@@ -62,7 +62,7 @@ pub fn cluster(delete_with_cluster: bool) -> Value {
     } })
 }
 
-impl Space {
+impl TestNamespace {
     pub async fn empty(client: &Client, name: &'static str) -> Self {
         let namespace: Namespace = serde_json::from_value(json!({ "metadata": { "name": name } })).unwrap();
         Api::all(client.clone()).create(&PostParams::default(), &namespace).await.unwrap();
@@ -93,7 +93,7 @@ impl Space {
         space
             .patch("Secret", "demo-credentials", json!({ "stringData": { "dave": r#"{"user": "dave"}"# } }))
             .await;
-        space.wait_until_owned(&PARTS).await;
+        space.wait_until_owned(&OWNED_OBJECTS).await;
         let identity = space.identity().await;
         space
             .wait("KafkaPartitions", "demo-0", |one| {
@@ -138,10 +138,14 @@ impl Space {
         &self,
         kind: &str,
         name: &str,
-        is_so: impl Fn(&Value) -> bool,
+        predicate: impl Fn(&Value) -> bool,
     ) -> impl Future<Output = Value> {
-        let what = format!("{kind} {}/{name} matches the predicate at {}", self.name, std::panic::Location::caller());
-        async move { until(&what, async || self.get(kind, name).await.filter(&is_so)).await }
+        let what = format!(
+            "{kind} {}/{name} matches the predicate at {}",
+            self.name,
+            std::panic::Location::caller()
+        );
+        async move { until(&what, async || self.get(kind, name).await.filter(&predicate)).await }
     }
 
     pub async fn wait_until_gone(&self, kind: &str, name: &str) {
@@ -159,7 +163,7 @@ impl Space {
     }
 
     /// Waits until a condition has `reason`, and returns its message.
-    pub async fn told(&self, kind: &str, name: &str, reason: &str) -> String {
+    pub async fn wait_for_reason(&self, kind: &str, name: &str, reason: &str) -> String {
         let find = |object: &Value| {
             let found =
                 object["status"]["conditions"].as_array()?.iter().find(|one| one["reason"] == reason)?;
@@ -174,7 +178,7 @@ impl Space {
         for name in ["alice", "carol"] {
             let wanted = [self.uid("KafkaUser", name).await, copies.clone()];
             self.wait("Secret", name, |secret| owners(secret) == wanted).await;
-            self.told("KafkaUser", name, "Ready").await;
+            self.wait_for_reason("KafkaUser", name, "Ready").await;
         }
         let secrets: Api<Secret> = Api::namespaced(self.client.clone(), self.name);
         let read = async |name: &str, key: &str| text(&secrets.get_opt(name).await.unwrap()?, key);

@@ -14,9 +14,9 @@ use crate::operator::{Operator, until};
 /// Name of the Lease that claims a namespace.
 const CLAIM: &str = "milena.operator";
 
-struct World(ControlPlane);
+struct Fixture(ControlPlane);
 
-impl World {
+impl Fixture {
     /// Starts an operator that uses `name` as both its Lease name and its broker image.
     fn install(&self, name: &str, namespaces: &str) -> Operator {
         let variables = [
@@ -28,7 +28,7 @@ impl World {
     }
 
     /// Creates a namespace with the KafkaCluster `demo`.
-    async fn make_cluster(&self, namespace: &str) {
+    async fn create_cluster(&self, namespace: &str) {
         let (client, create) = (self.0.client.clone(), PostParams::default());
         let made = serde_json::from_value(json!({ "metadata": { "name": namespace } })).unwrap();
         Api::<Namespace>::all(client.clone()).create(&create, &made).await.unwrap();
@@ -56,50 +56,56 @@ impl World {
         .await;
     }
 
-    async fn await_event(&self, namespace: &str, says: &str) {
+    async fn await_event(&self, namespace: &str, text: &str) {
         let api: Api<Event> = Api::namespaced(self.0.client.clone(), namespace);
-        let told = ListParams::default().fields("reason=OtherOperator,involvedObject.name=demo,type=Warning");
-        until(&format!("an Event contains {says}"), async || {
-            let mut messages = api.list(&told).await.unwrap().into_iter().filter_map(|event| event.message);
-            messages.find(|message| message.contains(says))
+        let selector =
+            ListParams::default().fields("reason=OtherOperator,involvedObject.name=demo,type=Warning");
+        until(&format!("an Event contains {text}"), async || {
+            let mut messages =
+                api.list(&selector).await.unwrap().into_iter().filter_map(|event| event.message);
+            messages.find(|message| message.contains(text))
         })
         .await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_second_operator_stands_back_until_the_first_is_gone() {
+async fn second_operator_is_on_standby_until_the_first_is_gone() {
     let Some(assets) = control_plane::assets() else { return };
-    let world = World(ControlPlane::start(&assets).await);
-    world.0.install().await;
-    world.make_cluster("both").await;
-    world.make_cluster("other").await;
-    let first = world.install("first", "both");
-    world.await_image("both", "first").await;
-    let _second = world.install("second", "");
-    world.await_event("both", "default/second is on standby: another operator (default/first)").await;
-    world.await_image("other", "second").await;
-    assert_eq!(world.await_image("both", "first").await, 1, "the second operator must not change the StatefulSet");
+    let fixture = Fixture(ControlPlane::start(&assets).await);
+    fixture.0.install().await;
+    fixture.create_cluster("both").await;
+    fixture.create_cluster("other").await;
+    let first = fixture.install("first", "both");
+    fixture.await_image("both", "first").await;
+    let _second = fixture.install("second", "");
+    fixture.await_event("both", "default/second is on standby: another operator (default/first)").await;
+    fixture.await_image("other", "second").await;
+    assert_eq!(
+        fixture.await_image("both", "first").await,
+        1,
+        "the second operator must not change the StatefulSet"
+    );
 
     drop(first);
     // Shorten the Lease, which is otherwise long enough to outlast a restart.
     let shorter = Patch::Merge(json!({ "spec": { "leaseDurationSeconds": 1 } }));
-    let leases: Api<Lease> = Api::namespaced(world.0.client.clone(), "both");
+    let leases: Api<Lease> = Api::namespaced(fixture.0.client.clone(), "both");
     leases.patch(CLAIM, &PatchParams::default(), &shorter).await.unwrap();
-    world.await_claim("both", Some("default/second")).await;
-    let clusters: Api<KafkaCluster> = Api::namespaced(world.0.client.clone(), "both");
+    fixture.await_claim("both", Some("default/second")).await;
+    let clusters: Api<KafkaCluster> = Api::namespaced(fixture.0.client.clone(), "both");
     let image = Patch::Merge(json!({ "spec": { "image": "asked-for" } }));
     clusters.patch("demo", &PatchParams::default(), &image).await.unwrap();
-    world.await_image("both", "asked-for").await;
+    fixture.await_image("both", "asked-for").await;
 
     // Simulate an operator of version 0.1.0, which never yields.
-    let stands_back = async {
-        world.await_event("other", "(version 0.1.0)").await;
-        world.await_claim("other", None).await;
+    let yields = async {
+        fixture.await_event("other", "(version 0.1.0)").await;
+        fixture.await_claim("other", None).await;
     };
     tokio::select! {
-        () = stands_back => {}
-        () = keep_own_conditions(world.0.client.clone(), "other") => {}
+        () = yields => {}
+        () = keep_own_conditions(fixture.0.client.clone(), "other") => {}
     }
 }
 

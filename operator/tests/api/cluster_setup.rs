@@ -68,7 +68,7 @@ impl Drop for Controllers {
 
 /// Installs the chart's ServiceAccount and RBAC roles in the namespace `default`, and returns a kubeconfig
 /// for that account.
-pub async fn install_rights(assets: &Path, plane: &ControlPlane) -> String {
+pub async fn install_rbac(assets: &Path, plane: &ControlPlane) -> String {
     let rendered = Command::new(assets.join("helm"))
         .args(["template", "milena", concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/milena")])
         .args(["--namespace=default", "--kube-version=1.31.0"])
@@ -92,8 +92,8 @@ pub async fn install_rights(assets: &Path, plane: &ControlPlane) -> String {
     let request: TokenRequest =
         serde_json::from_value(json!({ "metadata": {}, "spec": { "audiences": [] } })).unwrap();
     let accounts: Api<ServiceAccount> = Api::default_namespaced(client.clone());
-    let answer = accounts.create_token_request("milena", &create, &request).await.unwrap();
+    let response = accounts.create_token_request("milena", &create, &request).await.unwrap();
     let mut kubeconfig: Value = serde_json::from_str(&plane.kubeconfig()).unwrap();
-    kubeconfig["users"][0]["user"]["token"] = json!(answer.status.unwrap().token);
+    kubeconfig["users"][0]["user"]["token"] = json!(response.status.unwrap().token);
     kubeconfig.to_string()
 }

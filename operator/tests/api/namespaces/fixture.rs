@@ -25,11 +25,11 @@ pub const USER: &str = "KafkaUser";
 
 /// A client that addresses objects as `NAMESPACE/NAME`.
 #[derive(Clone)]
-pub struct World {
+pub struct Fixture {
     pub client: Client,
 }
 
-impl World {
+impl Fixture {
     pub fn api<'a>(&self, kind: &str, at: &'a str) -> (Api<DynamicObject>, &'a str) {
         let (group, version) = match kind {
             "Namespace" | "Secret" | "ServiceAccount" => ("", "v1"),
@@ -48,7 +48,7 @@ impl World {
     }
 
     /// Creates an object. `body` has everything except its API version, kind and name.
-    pub async fn make(&self, kind: &str, at: &str, mut body: Value) {
+    pub async fn create(&self, kind: &str, at: &str, mut body: Value) {
         let (api, name) = self.api(kind, at);
         let path = api.resource_url();
         let version = path.trim_start_matches("/apis/").trim_start_matches("/api/");
@@ -76,13 +76,20 @@ impl World {
     }
 
     /// Waits until the object matches the predicate, and returns it.
-    pub async fn once(&self, kind: &str, at: &str, what: &str, is_so: impl Fn(&Value) -> bool) -> Value {
-        until(&format!("{kind} {at}: {what}"), async || Some(self.get(kind, at).await).filter(&is_so)).await
+    pub async fn wait_for(
+        &self,
+        kind: &str,
+        at: &str,
+        what: &str,
+        predicate: impl Fn(&Value) -> bool,
+    ) -> Value {
+        until(&format!("{kind} {at}: {what}"), async || Some(self.get(kind, at).await).filter(&predicate))
+            .await
     }
 
     /// Waits until a condition has `reason` for the current generation, and returns the object.
-    pub async fn told(&self, kind: &str, at: &str, reason: &str) -> Value {
-        self.once(kind, at, reason, |object| message(object, reason).is_some()).await
+    pub async fn wait_for_reason(&self, kind: &str, at: &str, reason: &str) -> Value {
+        self.wait_for(kind, at, reason, |object| message(object, reason).is_some()).await
     }
 
     /// Returns the delegate of an original, or null if it has none.
@@ -92,32 +99,32 @@ impl World {
         all.find(|one| one["metadata"]["annotations"][DELEGATE_OF] == of).unwrap_or_default()
     }
 
-    pub async fn delegate_once(
+    pub async fn wait_for_delegate(
         &self,
         kind: &str,
         of: &str,
         what: &str,
-        is_so: impl Fn(&Value) -> bool,
+        predicate: impl Fn(&Value) -> bool,
     ) -> Value {
         until(&format!("delegate of {of}: {what}"), async || {
-            Some(self.delegate(kind, of).await).filter(&is_so)
+            Some(self.delegate(kind, of).await).filter(&predicate)
         })
         .await
     }
 
     pub async fn topic(&self, at: &str, annotations: Value) {
         let spec = json!({ "cluster": "kafka/demo", "partitions": 2 });
-        self.make(TOPIC, at, json!({ "metadata": { "annotations": annotations }, "spec": spec })).await;
+        self.create(TOPIC, at, json!({ "metadata": { "annotations": annotations }, "spec": spec })).await;
     }
 
     /// Waits until a topic is ready, and returns its id.
     pub async fn id(&self, at: &str) -> Value {
-        self.told(TOPIC, at, "Ready").await["status"]["topicId"].clone()
+        self.wait_for_reason(TOPIC, at, "Ready").await["status"]["topicId"].clone()
     }
 
     pub async fn user(&self, at: &str, mut spec: Value) {
         spec["cluster"] = json!("kafka/demo");
-        self.make(USER, at, json!({ "spec": spec })).await;
+        self.create(USER, at, json!({ "spec": spec })).await;
     }
 
     pub async fn secret(&self, at: &str, key: &str) -> Option<String> {
@@ -126,7 +133,7 @@ impl World {
     }
 
     /// Waits until the credentials Secret accepts the password if `wanted` is true, or rejects it otherwise.
-    pub async fn lets_in(&self, user: &str, password: &str, wanted: bool) {
+    pub async fn wait_for_password(&self, user: &str, password: &str, wanted: bool) {
         until(&format!("{user} can authenticate: {wanted}"), async || {
             let entry = self.secret("kafka/demo-credentials", &entry_key(user).unwrap()).await;
             let entry: Option<UserCredentials> = entry.map(|entry| serde_json::from_str(&entry).unwrap());
@@ -148,7 +155,7 @@ impl World {
         let body = namespace.to_string().into_bytes();
         let request = request.replace_subresource("finalize", name, &PostParams::default(), body).unwrap();
         self.client.request_text(request).await.unwrap();
-        self.once("Namespace", name, "gone", Value::is_null).await;
+        self.wait_for("Namespace", name, "gone", Value::is_null).await;
     }
 
     /// Waits until the operator has processed all topic changes so far.
@@ -156,7 +163,7 @@ impl World {
         self.topic("shop/marker", json!({})).await;
         self.id("shop/marker").await;
         self.delete(TOPIC, "shop/marker").await;
-        self.delegate_once(TOPIC, "shop/marker", "gone", Value::is_null).await;
+        self.wait_for_delegate(TOPIC, "shop/marker", "gone", Value::is_null).await;
     }
 
     /// Installs the ServiceAccounts and RBAC roles from these chart templates.
@@ -173,15 +180,15 @@ impl World {
             let (kind, name) =
                 (object["kind"].as_str().unwrap(), object["metadata"]["name"].as_str().unwrap());
             let at = if kind.starts_with("Cluster") { name.to_owned() } else { format!("default/{name}") };
-            self.make(kind, &at, object.clone()).await;
+            self.create(kind, &at, object.clone()).await;
         }
     }
 
     /// Renews the Lease of a broker, so that topics get partitions.
-    pub async fn be_broker(self) {
+    pub async fn simulate_broker(self) {
         let metadata = json!({ "labels": { names::CLUSTER: "demo" }, "annotations": { names::LOG_GENERATION: "0000abcd-0" } });
         let spec = json!({ "holderIdentity": "demo-0", "leaseTransitions": 1, "leaseDurationSeconds": 3600 });
-        self.make("Lease", "kafka/demo-0", json!({ "metadata": metadata, "spec": spec })).await;
+        self.create("Lease", "kafka/demo-0", json!({ "metadata": metadata, "spec": spec })).await;
         loop {
             self.patch(
                 "Lease",
@@ -202,7 +209,7 @@ pub fn message<'a>(object: &'a Value, reason: &str) -> Option<&'a str> {
     object["status"]["conditions"].as_array()?.iter().find(is_it)?["message"].as_str()
 }
 
-pub fn place(delegate: &Value) -> String {
+pub fn qualified_name(delegate: &Value) -> String {
     format!("kafka/{}", delegate["metadata"]["name"].as_str().unwrap())
 }
 

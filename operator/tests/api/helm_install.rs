@@ -23,7 +23,7 @@ use crate::operator::{Operator, apply, until};
 const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/milena");
 const TOPICS: &str = "kafkatopics.milena.dev";
 
-struct World {
+struct Fixture {
     plane: ControlPlane,
     helm: PathBuf,
 }
@@ -34,7 +34,7 @@ fn file_with(text: &str) -> NamedTempFile {
     file
 }
 
-impl World {
+impl Fixture {
     /// Runs a Helm command and returns its output. Each release has a namespace of the same name.
     fn helm(&self, command: &str, release: &str, more: &[&str]) -> String {
         let kubeconfig = file_with(&self.plane.kubeconfig());
@@ -101,8 +101,8 @@ impl World {
                 self.token(namespace, account).await,
             ));
             let request = hyper::Request::get(path).body(Vec::new().into()).unwrap();
-            let answer = milena_kubeclient::client(&access, "test").unwrap().send(request).await.unwrap();
-            answer.headers()["x-kubernetes-pf-flowschema-uid"].to_str().unwrap().to_owned()
+            let response = milena_kubeclient::client(&access, "test").unwrap().send(request).await.unwrap();
+            response.headers()["x-kubernetes-pf-flowschema-uid"].to_str().unwrap().to_owned()
         };
         let lease = "/apis/coordination.k8s.io/v1/namespaces/default/leases/demo-0";
         until("the FlowSchema is in effect", async || {
@@ -141,20 +141,20 @@ impl World {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_release_takes_over_what_an_uninstall_leaves() {
+async fn new_release_adopts_crds_and_clusters_after_uninstall() {
     let Some(assets) = control_plane::assets() else { return };
     let helm = Some(assets.join("helm")).filter(|beside| beside.exists()).unwrap_or_else(|| "helm".into());
-    let world = World { plane: ControlPlane::start(&assets).await, helm };
-    let client = world.plane.client.clone();
-    world.helm("install", "first", &[CHART, "--create-namespace", "--set=crds.install=false"]);
+    let fixture = Fixture { plane: ControlPlane::start(&assets).await, helm };
+    let client = fixture.plane.client.clone();
+    fixture.helm("install", "first", &[CHART, "--create-namespace", "--set=crds.install=false"]);
     until("the check reports missing CRDs", async || {
-        let (passes, says) = world.check("first").await;
-        (!passes && says.contains("is not installed")).then_some(())
+        let (passes, output) = fixture.check("first").await;
+        (!passes && output.contains("is not installed")).then_some(())
     })
     .await;
-    world.helm("upgrade", "first", &[CHART, "--set=crds.install=true"]);
-    let first = world.start_operator("first").await;
-    until("the check passes", async || world.check("first").await.0.then_some(())).await;
+    fixture.helm("upgrade", "first", &[CHART, "--set=crds.install=true"]);
+    let first = fixture.start_operator("first").await;
+    until("the check passes", async || fixture.check("first").await.0.then_some(())).await;
     let listeners = json!([{ "name": "pods", "port": 9093, "tls": true, "authentication": { "type": "serviceaccount" } }]);
     apply(&client, "KafkaCluster", "demo", json!({ "storage": { "size": "1Gi" }, "listeners": listeners }))
         .await;
@@ -167,17 +167,17 @@ async fn another_release_takes_over_what_an_uninstall_leaves() {
             .unwrap()
     })
     .await;
-    world.leases_have_their_priority("first").await;
-    world.nothing_would_be_pruned().await;
+    fixture.leases_have_their_priority("first").await;
+    fixture.nothing_would_be_pruned().await;
 
     let adopts = async |release| {
-        world.pod_of(release).await.1.iter().any(|(name, _)| name == "MILENA_ADOPT_DEFINITIONS")
+        fixture.pod_of(release).await.1.iter().any(|(name, _)| name == "MILENA_ADOPT_DEFINITIONS")
     };
-    world.helm("install", "second", &[CHART, "--create-namespace"]);
+    fixture.helm("install", "second", &[CHART, "--create-namespace"]);
     assert!(!adopts("second").await, "the CRDs belong to the first release");
     drop(first);
-    world.helm("uninstall", "first", &[]);
-    world.helm("uninstall", "second", &[]);
+    fixture.helm("uninstall", "first", &[]);
+    fixture.helm("uninstall", "second", &[]);
     // Simulate CRDs that an earlier version left behind.
     let definitions: Api<CustomResourceDefinition> = Api::all(client.clone());
     let older = Patch::Merge(json!({ "spec": { "names": { "shortNames": null } } }));
@@ -186,8 +186,8 @@ async fn another_release_takes_over_what_an_uninstall_leaves() {
     let leases: Api<k8s_openapi::api::coordination::v1::Lease> = Api::default_namespaced(client.clone());
     leases.patch("milena.operator", &PatchParams::default(), &shorter).await.unwrap();
 
-    world.helm("install", "third", &[CHART, "--create-namespace"]);
-    let _third = world.start_operator("third").await;
+    fixture.helm("install", "third", &[CHART, "--create-namespace"]);
+    let _third = fixture.start_operator("third").await;
     until("the new release owns the CRDs", async || {
         let all = definitions.list(&ListParams::default()).await.unwrap();
         all.iter().all(|one| one.annotations()["meta.helm.sh/release-name"] == "third").then_some(())
@@ -200,7 +200,7 @@ async fn another_release_takes_over_what_an_uninstall_leaves() {
         binding.role_ref.name.starts_with("third-").then_some(())
     })
     .await;
-    world.helm("upgrade", "third", &[CHART]);
-    assert!(world.helm("get manifest", "third", &[]).contains("kind: CustomResourceDefinition"));
+    fixture.helm("upgrade", "third", &[CHART]);
+    assert!(fixture.helm("get manifest", "third", &[]).contains("kind: CustomResourceDefinition"));
     assert!(!adopts("third").await);
 }

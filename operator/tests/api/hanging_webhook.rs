@@ -83,7 +83,7 @@ impl Webhook {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_operator_begins_to_work_while_every_write_takes_longer_than_its_lease() {
+async fn operator_becomes_leader_although_writes_outlast_its_lease() {
     let Some(assets) = control_plane::assets() else { return };
     let plane = ControlPlane::start(&assets).await;
     plane.install().await;
@@ -91,7 +91,8 @@ async fn an_operator_begins_to_work_while_every_write_takes_longer_than_its_leas
     Webhook::start(&plane.client).await.hang_for(3).await;
     let _operator = Operator::start(&plane.kubeconfig(), "one");
     let accounts: Api<ServiceAccount> = Api::default_namespaced(plane.client.clone());
-    until("the brokers' ServiceAccount exists", async || accounts.get_opt("demo-broker").await.unwrap()).await;
+    until("the brokers' ServiceAccount exists", async || accounts.get_opt("demo-broker").await.unwrap())
+        .await;
 }
 
 /// A broker process with its own loopback address, configured as in a pod.
@@ -146,7 +147,7 @@ impl Cluster {
 
     /// Waits until there are this many partitions and all their replicas are in sync, and returns their
     /// states.
-    async fn whole(&self, partitions: usize) -> BTreeMap<String, PartitionState> {
+    async fn wait_until_in_sync(&self, partitions: usize) -> BTreeMap<String, PartitionState> {
         until("all replicas are in sync", async || {
             let states = self.states().await;
             let is_whole = |state: &PartitionState| state.leader.is_some() && state.isr.len() == 3;
@@ -192,7 +193,7 @@ impl Cluster {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes minutes, and fails if an overloaded machine stalls a broker for 3 s"]
-async fn brokers_keep_their_partitions_while_a_webhook_hangs_and_lose_them_when_they_fail() {
+async fn only_failed_brokers_lose_leadership_while_a_webhook_hangs() {
     let Some(assets) = control_plane::assets() else { return };
     let plane = ControlPlane::start(&assets).await;
     plane.install().await;
@@ -203,7 +204,7 @@ async fn brokers_keep_their_partitions_while_a_webhook_hangs_and_lose_them_when_
     let brokers = [0, 1, 2].map(|id| Broker::start(&plane, id));
     let topic = json!({ "cluster": "demo", "partitions": 6, "replicas": 3 });
     apply(&plane.client, "KafkaTopic", "before", topic.clone()).await;
-    let before = cluster.whole(6).await;
+    let before = cluster.wait_until_in_sync(6).await;
     let holder = cluster.lease("milena").await.holder_identity.unwrap();
     for seconds in [3, 10, 30, 0, 3] {
         webhook.hang_for(seconds).await;
@@ -215,7 +216,7 @@ async fn brokers_keep_their_partitions_while_a_webhook_hangs_and_lose_them_when_
     // The standby replica takes over while the webhook hangs, and creates partitions.
     operators.remove(&holder);
     apply(&plane.client, "KafkaTopic", "meanwhile", topic).await;
-    let states = cluster.whole(12).await;
+    let states = cluster.wait_until_in_sync(12).await;
     assert!(before.iter().all(|(key, state)| states[key] == *state), "{states:?}");
 
     for seconds in [3, 0] {
@@ -224,7 +225,7 @@ async fn brokers_keep_their_partitions_while_a_webhook_hangs_and_lose_them_when_
         let (frozen, took) = cluster.fail_over(&brokers, "-STOP").await;
         println!("writes take {seconds} s: a frozen leader is replaced after {took:?}");
         brokers[frozen].signal("-CONT");
-        cluster.whole(12).await;
+        cluster.wait_until_in_sync(12).await;
     }
     cluster.await_renewals().await;
     println!("a killed leader is replaced after {:?}", cluster.fail_over(&brokers, "-KILL").await.1);

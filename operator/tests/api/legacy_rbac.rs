@@ -60,13 +60,13 @@ pub async fn start(plane: &ControlPlane) -> Operator {
 }
 
 /// Clusters are still created. A cluster with listeners reports the missing permission.
-pub async fn an_operator_with_the_roles_of_before_goes_on(plane: &ControlPlane) {
+pub async fn operator_works_with_legacy_roles(plane: &ControlPlane) {
     apply(&plane.client, "KafkaCluster", "plain", json!({ "storage": { "size": "1Gi" } })).await;
     let listeners = json!([{ "name": "pods", "port": 9093, "tls": true }]);
     apply(
         &plane.client,
         "KafkaCluster",
-        "wishes",
+        "with-listeners",
         json!({ "storage": { "size": "1Gi" }, "listeners": listeners }),
     )
     .await;
@@ -80,20 +80,20 @@ pub async fn an_operator_with_the_roles_of_before_goes_on(plane: &ControlPlane) 
     })
     .await;
     let (_, message) = until("the cluster with listeners reports the missing permission", async || {
-        reason("wishes").await.filter(|(reason, _)| reason == "NoRightToSecrets")
+        reason("with-listeners").await.filter(|(reason, _)| reason == "NoRightToSecrets")
     })
     .await;
     assert!(message.contains("reinstall its RBAC roles"), "{message}");
     let roles: Api<Role> = Api::default_namespaced(plane.client.clone());
-    let role = roles.get("wishes-broker").await.unwrap();
+    let role = roles.get("with-listeners-broker").await.unwrap();
     assert!(role.rules.unwrap().len() > 5, "brokers get the permissions that the operator can grant");
     let sets: Api<k8s_openapi::api::apps::v1::StatefulSet> = Api::default_namespaced(plane.client.clone());
     let sets: Vec<String> =
         sets.list(&ListParams::default()).await.unwrap().iter().map(|set| set.name_any()).collect();
-    assert_eq!(sets, ["plain", "wishes"]);
+    assert_eq!(sets, ["plain", "with-listeners"]);
     let secrets: Api<Secret> = Api::default_namespaced(plane.client.clone());
     assert!(secrets.list(&ListParams::default()).await.unwrap().items.is_empty());
-    for name in ["plain", "wishes"] {
+    for name in ["plain", "with-listeners"] {
         clusters.delete(name, &kube::api::DeleteParams::default()).await.unwrap();
     }
 }

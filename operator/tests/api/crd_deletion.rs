@@ -16,11 +16,11 @@ use crate::operator::{Operator, apply, text, until};
 
 const ID: &str = "11111111-2222-3333-4444-555555555555";
 
-struct World {
+struct Fixture {
     plane: ControlPlane,
 }
 
-impl World {
+impl Fixture {
     fn api<K>(&self) -> Api<K>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
@@ -42,19 +42,19 @@ impl World {
     }
 
     /// Returns the number of resources in the backup Secrets.
-    async fn copies(&self) -> usize {
+    async fn backup_count(&self) -> usize {
         let label = ListParams::default().labels(&format!("{}=copies", names::COMPONENT));
         let found = self.api::<Secret>().list(&label).await.unwrap();
         found.iter().flat_map(|secret| &secret.data).map(std::collections::BTreeMap::len).sum()
     }
 
     /// Returns whether an object is owned by exactly `main` and the first backup Secret.
-    fn is_tied(object: &impl Resource, main: &impl Resource) -> bool {
+    fn has_both_owners(object: &impl Resource, main: &impl Resource) -> bool {
         let owners = object.owner_references();
         owners.len() == 2 && Some(&owners[0].uid) == main.uid().as_ref() && owners[1].name == "demo-copies"
     }
 
-    async fn delete_definitions(&self) {
+    async fn delete_crds(&self) {
         let api: Api<CustomResourceDefinition> = Api::all(self.plane.client.clone());
         for definition in rules::definitions() {
             api.delete(&definition.name_any(), &DeleteParams::default()).await.unwrap();
@@ -68,7 +68,7 @@ impl World {
         }
     }
 
-    async fn make_objects(&self) {
+    async fn create_resources(&self) {
         let client = &self.plane.client;
         apply(client, "KafkaCluster", "demo", json!({ "brokers": 2, "storage": { "size": "1Gi" } })).await;
         let scram = json!({ "cluster": "demo", "authentication": { "type": "scram-sha-512" } });
@@ -83,7 +83,7 @@ impl World {
 
     /// Asserts that all resources are restored unchanged, and that they own the existing StatefulSet and
     /// Secret.
-    async fn all_is_back(&self, before: &StatefulSet, password: &str) {
+    async fn assert_restored(&self, before: &StatefulSet, password: &str) {
         let cluster: KafkaCluster = self.found("demo").await;
         assert_eq!(cluster.spec.brokers, 2);
         let topic: KafkaTopic = self.found("sample").await;
@@ -93,58 +93,59 @@ impl World {
         until("the new KafkaCluster owns the StatefulSet", async || {
             let set: StatefulSet = self.api().get("demo").await.unwrap();
             assert_eq!(set.uid(), before.uid(), "the StatefulSet must not be re-created");
-            World::is_tied(&set, &cluster).then_some(())
+            Fixture::has_both_owners(&set, &cluster).then_some(())
         })
         .await;
         until("the new KafkaUser owns the Secret", async || {
             let secret: Secret = self.api().get("alice").await.unwrap();
             assert_eq!(text(&secret, "password").as_deref(), Some(password));
-            World::is_tied(&secret, &user).then_some(())
+            Fixture::has_both_owners(&secret, &user).then_some(())
         })
         .await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn objects_outlive_their_definitions() {
+async fn resources_survive_crd_deletion() {
     let Some(assets) = control_plane::assets() else { return };
-    let world = World { plane: ControlPlane::start(&assets).await };
-    world.plane.install().await;
-    let kubeconfig = world.plane.kubeconfig();
+    let fixture = Fixture { plane: ControlPlane::start(&assets).await };
+    fixture.plane.install().await;
+    let kubeconfig = fixture.plane.kubeconfig();
     let first = Operator::start(&kubeconfig, "one");
-    world.make_objects().await;
+    fixture.create_resources().await;
     let secret: Secret = until("alice has a password", async || {
-        let found: Option<Secret> = world.api().get_opt("alice").await.unwrap();
+        let found: Option<Secret> = fixture.api().get_opt("alice").await.unwrap();
         found.filter(|secret| text(secret, "password").is_some())
     })
     .await;
     let password = text(&secret, "password").unwrap();
-    until("every resource is backed up", async || (world.copies().await == 4).then_some(())).await;
-    let cluster: KafkaCluster = world.found("demo").await;
+    until("every resource is backed up", async || (fixture.backup_count().await == 4).then_some(())).await;
+    let cluster: KafkaCluster = fixture.found("demo").await;
     let set: StatefulSet = until("the backup Secret also owns the StatefulSet", async || {
-        let set: Option<StatefulSet> = world.api().get_opt("demo").await.unwrap();
-        set.filter(|set| World::is_tied(set, &cluster))
+        let set: Option<StatefulSet> = fixture.api().get_opt("demo").await.unwrap();
+        set.filter(|set| Fixture::has_both_owners(set, &cluster))
     })
     .await;
 
     // A resource that a user deletes is removed from the backup.
-    world.api::<KafkaTopic>().delete("brief", &DeleteParams::default()).await.unwrap();
-    until("the topic is removed from the backup", async || (world.copies().await == 3).then_some(())).await;
+    fixture.api::<KafkaTopic>().delete("brief", &DeleteParams::default()).await.unwrap();
+    until("the topic is removed from the backup", async || (fixture.backup_count().await == 3).then_some(()))
+        .await;
 
-    world.delete_definitions().await;
-    assert_eq!(world.copies().await, 3);
-    world.plane.install().await;
-    world.all_is_back(&set, &password).await;
-    assert!(world.api::<KafkaTopic>().get_opt("brief").await.unwrap().is_none());
+    fixture.delete_crds().await;
+    assert_eq!(fixture.backup_count().await, 3);
+    fixture.plane.install().await;
+    fixture.assert_restored(&set, &password).await;
+    assert!(fixture.api::<KafkaTopic>().get_opt("brief").await.unwrap().is_none());
 
     // A different operator process restores the resources.
-    world.delete_definitions().await;
+    fixture.delete_crds().await;
     drop(first);
     let _second = Operator::start(&kubeconfig, "two");
-    world.plane.install().await;
-    world.all_is_back(&set, &password).await;
+    fixture.plane.install().await;
+    fixture.assert_restored(&set, &password).await;
 
     // Deleting the KafkaCluster deletes the whole backup.
-    world.api::<KafkaCluster>().delete("demo", &DeleteParams::default()).await.unwrap();
-    until("the backup is deleted", async || (world.copies().await == 0).then_some(())).await;
+    fixture.api::<KafkaCluster>().delete("demo", &DeleteParams::default()).await.unwrap();
+    until("the backup is deleted", async || (fixture.backup_count().await == 0).then_some(())).await;
 }

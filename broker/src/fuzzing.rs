@@ -78,7 +78,8 @@ pub fn quorum(folder: &Path) {
 /// Reads a broker's saved cluster state, then updates it.
 pub fn remembered(file: &Path) {
     let generation = Generation { disk: 1, unclean_starts: 0 };
-    if let Ok(mut memory) = MetadataCache::open(vec![CacheLocation::file(file.to_path_buf())], 1, generation) {
+    if let Ok(mut memory) = MetadataCache::open(vec![CacheLocation::file(file.to_path_buf())], 1, generation)
+    {
         if let Some(image) = memory.resume() {
             memory.remember(&image);
         }

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 
 use kube::ResourceExt as _;
 use kube::api::{Api, Patch, PatchParams};
-use milena_crds::topic::requests::{Remembers, remember};
+use milena_crds::topic::requests::{HasCompletedRequests, remember};
 use milena_kubeclient::Annotation;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -40,7 +40,7 @@ pub struct HandledRequest<'a> {
 /// [`Error::Conflict`] if the annotation has changed in the meantime.
 pub async fn finish<K>(context: &Context, done: &HandledRequest<'_>) -> Result<K, Error>
 where
-    K: Remembers + Clone + DeserializeOwned + Debug,
+    K: HasCompletedRequests + Clone + DeserializeOwned + Debug,
 {
     let api: Api<K> = Api::namespaced(context.client.clone(), done.namespace);
     let found = with_timeout(api.get(done.name)).await?;

@@ -18,7 +18,7 @@ use kube::core::{DynamicObject, PartialObjectMeta};
 use kube::{Resource, ResourceExt as _};
 use milena_controller::{Controller, Removal};
 use milena_crds::listeners::ListenerType;
-use milena_crds::topic::requests::Remembers as _;
+use milena_crds::topic::requests::HasCompletedRequests as _;
 use milena_crds::{KafkaCluster, KafkaMirror, KafkaPartitions, KafkaTopic, KafkaUser, names};
 use milena_internal::introduction::members;
 use tokio::sync::Notify;

@@ -17,7 +17,7 @@ use milena_control::{
     cluster::{ClusterImage, Topic},
 };
 use milena_crds::{
-    elections::{ElectionType, ElectionRequest},
+    elections::{ElectionRequest, ElectionType},
     partition::PartitionState,
 };
 use milena_node::node::Node;
@@ -86,7 +86,8 @@ async fn elect(
     };
     let judged: Vec<(i32, Result<ElectionRequest, Refusal>)> =
         partitions.into_iter().map(|index| (index, judge(image, topic, index, kind))).collect();
-    let wishes: Vec<ElectionRequest> = judged.iter().filter_map(|(_, wish)| wish.as_ref().ok()).copied().collect();
+    let wishes: Vec<ElectionRequest> =
+        judged.iter().filter_map(|(_, wish)| wish.as_ref().ok()).copied().collect();
     let ended = hold(node, topic, wishes, wait).await;
     let outcome = |index: i32, wish: Result<ElectionRequest, Refusal>| {
         wish.and_then(|_| ended.get(&index).cloned().unwrap_or_else(|| Err(too_late(topic, index, wait))))
@@ -95,7 +96,12 @@ async fn elect(
 }
 
 /// Returns the election to request, or the reason why none is needed or possible.
-fn judge(image: &ClusterImage, topic: &Topic, index: i32, kind: ElectionType) -> Result<ElectionRequest, Refusal> {
+fn judge(
+    image: &ClusterImage,
+    topic: &Topic,
+    index: i32,
+    kind: ElectionType,
+) -> Result<ElectionRequest, Refusal> {
     let refuse = |code, message: String| Err(Refusal::new(code, message));
     let Some(state) = topic.partition(index) else {
         return refuse(

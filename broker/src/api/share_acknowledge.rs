@@ -18,7 +18,7 @@ use milena_protocol::{
 };
 use milena_replicas::View;
 use milena_share_io::{
-    FINAL_EPOCH, INITIAL_EPOCH, PartitionId, Queues, Session, Settings, PendingAcknowledgements, led_replica,
+    FINAL_EPOCH, INITIAL_EPOCH, PartitionId, PendingAcknowledgements, Queues, Session, Settings, led_replica,
 };
 use uuid::Uuid;
 

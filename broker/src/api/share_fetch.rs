@@ -17,8 +17,8 @@ use milena_protocol::{
     },
 };
 use milena_share_io::{
-    FetchParams, ConnectionSessions, FINAL_EPOCH, INITIAL_EPOCH, FetchAttempt, Outcome, PartitionId, Queues, Session,
-    Settings,
+    ConnectionSessions, FINAL_EPOCH, FetchAttempt, FetchParams, INITIAL_EPOCH, Outcome, PartitionId, Queues,
+    Session, Settings,
 };
 use tokio::{
     task::yield_now,

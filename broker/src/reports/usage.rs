@@ -4,7 +4,7 @@ use std::{os::unix::fs::MetadataExt as _, sync::Arc, time::Instant};
 
 use milena_config::ReplicaSelector;
 use milena_internal::usage::{Disk, Origin, PartitionUsage, Response, heaviest, notable};
-use milena_node::node::{ZoneLayout, Node};
+use milena_node::node::{Node, ZoneLayout};
 use milena_replicas::{Partition, TrafficRates};
 use milena_storage::LogDirs;
 

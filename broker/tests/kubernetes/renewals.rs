@@ -10,7 +10,7 @@ use kube::{
     api::{Patch, PatchParams, PostParams},
 };
 use milena_control::ControlPlane as _;
-use milena_control_kubernetes::{Kubernetes, BrokerIdentity};
+use milena_control_kubernetes::{BrokerIdentity, Kubernetes};
 use milena_crds::{KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, names};
 use milena_internal::introduction::members;
 use milena_storage::{LogDirs, Owner};
@@ -32,8 +32,14 @@ impl Scene {
         let owner = Owner { cluster_id: None, node_id: id };
         let dirs = LogDirs::open(&[self.data_dir.path().join(format!("broker-{id}"))], owner).unwrap();
         let (cluster, namespace, pod) = ("demo".into(), "default".into(), names::lease("demo", id));
-        let place =
-            BrokerIdentity { cluster, namespace, pod, broker: id, pod_ip: Some("127.0.0.1".into()), rack: None };
+        let place = BrokerIdentity {
+            cluster,
+            namespace,
+            pod,
+            broker: id,
+            pod_ip: Some("127.0.0.1".into()),
+            rack: None,
+        };
         let access = self.plane.access.clone();
         (Kubernetes::start(place, GENERATION, &dirs, names::INTERNAL_PORT, access).await.unwrap(), dirs)
     }

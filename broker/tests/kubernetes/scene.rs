@@ -8,7 +8,7 @@ use kube::{
     api::{ObjectMeta, Patch, PatchParams, PostParams},
 };
 use milena_control::{ControlPlane as _, NewTopic, cluster::ClusterImage};
-use milena_control_kubernetes::{Kubernetes, BrokerIdentity};
+use milena_control_kubernetes::{BrokerIdentity, Kubernetes};
 use milena_crds::{
     KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, KafkaTopic, KafkaTopicSpec, names,
     partition::Generation,

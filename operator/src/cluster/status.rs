@@ -6,7 +6,7 @@ use kube::api::{Api, Patch, PatchParams};
 use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
 use milena_crds::cluster::{KafkaClusterStatus, ListenerStatus};
-use milena_crds::topic::requests::Remembers as _;
+use milena_crds::topic::requests::HasCompletedRequests as _;
 use milena_crds::{KafkaCluster, names};
 use milena_internal::introduction::members;
 use std::collections::BTreeMap;

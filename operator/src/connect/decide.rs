@@ -6,7 +6,7 @@ use milena_crds::KafkaConnector;
 use milena_crds::connector::{
     ALTER_OFFSETS, AutoRestart, ConnectorState, RESET_OFFSETS, RESTART, RESTART_TASK,
 };
-use milena_crds::topic::requests::{Remembers as _, plain};
+use milena_crds::topic::requests::{HasCompletedRequests as _, plain};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

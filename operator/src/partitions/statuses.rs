@@ -11,7 +11,7 @@ use kube::api::{Patch, PatchParams};
 use milena_controller::StatusWrite;
 use milena_crds::names;
 use milena_crds::topic::KafkaTopic;
-use milena_crds::topic::requests::Remembers as _;
+use milena_crds::topic::requests::HasCompletedRequests as _;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use kube::{Resource, ResourceExt as _};
-use milena_crds::topic::requests::{CompletedRequests, Remembers as _};
+use milena_crds::topic::requests::{CompletedRequests, HasCompletedRequests as _};
 use milena_crds::{KafkaCluster, KafkaTopic, KafkaUser, names};
 use serde::Serialize;
 use serde_json::{Value, json};

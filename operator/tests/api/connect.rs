@@ -112,7 +112,7 @@ async fn invalid_specs_are_rejected(client: &Client) {
     let no_path = json!([{ "name": "a", "artifacts": [{ "type": "copy", "reference": "a" }] }]);
     for (name, spec, said) in [
         ("a.b", json!({ "cluster": "a" }), "at most 44 characters"),
-        ("a", json!({}), "give either spec.cluster"),
+        ("a", json!({}), "set either spec.cluster"),
         ("a", json!({ "bootstrapServers": "a:1", "user": "a" }), "need spec.cluster"),
         ("a", json!({ "cluster": "a", "user": "a", "acls": [] }), "exclude each other"),
         ("a", json!({ "cluster": "a", "plugins": no_path }), "needs a path"),

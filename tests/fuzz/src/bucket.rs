@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use milena_archive::{
     bucket::{Bucket, DataDirectory, Ownership, Renewal, Standing, Token, TokenFile, TokenStore},
-    catalog::{RestorePlan, Catalog, CatalogTopic, Claim, Filter, History, read_summary},
+    catalog::{Catalog, CatalogTopic, Claim, Filter, History, RestorePlan, read_summary},
     layout::ObjectId,
     manifest::{Manifest, OriginLocation, Segment},
 };
@@ -107,7 +107,9 @@ pub fn read_claim(input: &[u8]) -> bool {
 
 fn sample_manifest() -> Manifest {
     let mut manifest = Manifest::empty(0);
-    manifest.origins.push(OriginLocation { url: "s3://memory/origin".to_owned(), topic_id: Uuid::from_u128(7) });
+    manifest
+        .origins
+        .push(OriginLocation { url: "s3://memory/origin".to_owned(), topic_id: Uuid::from_u128(7) });
     for (start, origin, is_tail) in [(0, Some(0), false), (10, None, true)] {
         let segment = Segment {
             id: ObjectId { first_offset: start, leader_epoch: 1, random: 7, is_tail },

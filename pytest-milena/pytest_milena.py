@@ -1,4 +1,4 @@
-"""Fixtures that start Milena, a Kafka broker: on a free port, with data that goes away."""
+"""Fixtures that start Milena, a Kafka broker, on a free port with a temporary data directory."""
 
 import os
 import re
@@ -10,31 +10,35 @@ from pathlib import Path
 
 import pytest
 
-# Further brokers and listeners take the ports behind the free one, which another program may have: so many are tried.
+# Additional brokers and listeners use the ports after the free one, which may be in use, so the start is retried.
 PORT_ATTEMPTS = 20
-# Where further attempts listen. Linux gives connections the ports beside those that it chooses, and none of these.
+# Ports for retries. Linux gives outgoing connections the ports next to those it picks for port 0, but none of these.
 SPARE_PORTS = range(61_000, 65_000)
 ANY_PORT = "127.0.0.1:0"
 END_OF_GREETING = "Stop with Ctrl-C"
-# Reads a line from pytest; where that is killed first, it clears up in its place.
+# Waits for a line from pytest. If pytest is killed first, kills the broker and deletes its data.
 WATCHDOG = 'read -r _ || { kill -9 "$1"; sleep 1; rm -rf "$2"; }'
 
 
 class StartError(RuntimeError):
-    """The broker did not start; the text has its own words."""
+    """The broker failed to start. The message contains the broker's own error."""
 
 
 class Broker:
-    """A process of `milena-broker` that serves. `with Broker() as broker:` works without fixtures, too."""
+    """A running `milena-broker` process. Also usable without fixtures: `with Broker() as broker:`."""
 
     def __init__(self, brokers=None, config=None, apply=(), arguments=(), program=None):
-        """`config`: broker settings by Kafka's names; `apply`: files of objects; `arguments`: of milena-broker."""
+        """Starts the broker.
+
+        `config` has broker configs under Kafka's names, `apply` names files with custom resources, and `arguments` are
+        passed to `milena-broker`.
+        """
         wanted = program or os.environ.get("MILENA_BROKER") or "milena-broker"
         self.program = shutil.which(os.path.expanduser(wanted))
         if not self.program:
             raise StartError(
-                f"there is no program {wanted}: put milena-broker on the PATH (cargo install --path broker), "
-                "or name it by MILENA_BROKER or --milena-broker"
+                f"cannot find {wanted}: put milena-broker on the PATH (cargo install --path broker), "
+                "or set its path with MILENA_BROKER or --milena-broker"
             )
         words = ["--http-listen", ANY_PORT, "--schemas-listen", ANY_PORT]
         words += ["--brokers", str(brokers)] if brokers else []
@@ -43,7 +47,7 @@ class Broker:
         for file in [apply] if isinstance(apply, (str, os.PathLike)) else apply:
             words += ["--apply", os.fspath(file)]
         for attempt in range(1, PORT_ATTEMPTS + 1):
-            # Tests may have seeded `random`, each process alike.
+            # Uses `secrets`, because tests may have seeded `random` identically in every process.
             listen = ANY_PORT if attempt == 1 else f"127.0.0.1:{secrets.choice(SPARE_PORTS)}"
             try:
                 self._start(["--listen", listen, *words, *map(str, arguments)])
@@ -76,7 +80,7 @@ class Broker:
                 break
         else:
             self._process.wait()
-            raise StartError(self.log().strip() or f"{self.program} has ended with {self._process.returncode}")
+            raise StartError(self.log().strip() or f"{self.program} exited with status {self._process.returncode}")
         self.host = "127.0.0.1"
         self.port = int(re.search(r"serves Kafka clients on \S+:(\d+)", greeting)[1])
         self.bootstrap_servers = f"{self.host}:{self.port}"
@@ -87,11 +91,11 @@ class Broker:
         return [self.program, "--data-dir", str(self.data_dir), *words]
 
     def log(self):
-        """What it has logged so far."""
+        """Returns the broker's log so far."""
         return (self._root / "log").read_text(errors="replace")
 
     def stop_broker(self, number):
-        """Stops one of several brokers; the others take over what it leads."""
+        """Stops one of several brokers. The others take over leadership of its partitions."""
         self._order("stop", number)
 
     def start_broker(self, number):
@@ -105,11 +109,11 @@ class Broker:
             raise RuntimeError(done.stderr.strip())
 
     def close(self):
-        """Ends it, and deletes its data."""
+        """Kills the broker and deletes its data."""
         if self._watchdog and self._watchdog.returncode is None:
             self._watchdog.communicate(b"\n")
         if self._process:
-            # Nothing of it is worth writing to the disk.
+            # The data is about to be deleted, so a clean shutdown would be wasted.
             self._process.kill()
             self._process.wait()
             self._process.stdout.close()
@@ -123,18 +127,18 @@ class Broker:
 
 
 def _environment():
-    """Variables that are meant for another broker say nothing to this one."""
+    """Returns the environment without the `MILENA_*` variables, which may be meant for another broker."""
     return {name: value for name, value in os.environ.items() if not name.startswith("MILENA_") or name == "MILENA_LOG"}
 
 
 def pytest_addoption(parser):
     parser.addoption(
-        "--milena-broker", metavar="PROGRAM", help="the program milena-broker, where it is not on the PATH"
+        "--milena-broker", metavar="PROGRAM", help="path of the milena-broker binary, if it is not on the PATH"
     )
 
 
 def pytest_configure(config):
-    config.addinivalue_line("markers", "milena(brokers, config, apply, arguments): how the fixture milena starts")
+    config.addinivalue_line("markers", "milena(brokers, config, apply, arguments): configure the milena fixture")
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -142,12 +146,12 @@ def pytest_runtest_makereport(item):
     report = (yield).get_result()
     if report.failed and report.when == "call":
         brokers = [value for value in getattr(item, "funcargs", {}).values() if isinstance(value, Broker)]
-        report.sections += [("Log of Milena", broker.log()) for broker in brokers if broker.data_dir.exists()]
+        report.sections += [("Milena log", broker.log()) for broker in brokers if broker.data_dir.exists()]
 
 
 @pytest.fixture
 def milena(request):
-    """A broker for this test alone; `@pytest.mark.milena(brokers=3, config={...})` says how."""
+    """A broker for this test only. Configure it with `@pytest.mark.milena(brokers=3, config={...})`."""
     marker = request.node.get_closest_marker("milena")
     options = {"program": request.config.getoption("--milena-broker"), **(marker.kwargs if marker else {})}
     with Broker(*(marker.args if marker else ()), **options) as broker:
@@ -156,6 +160,6 @@ def milena(request):
 
 @pytest.fixture(scope="session")
 def milena_session(request):
-    """One broker for all tests that ask for it."""
+    """A broker shared by all tests of the session."""
     with Broker(program=request.config.getoption("--milena-broker")) as broker:
         yield broker

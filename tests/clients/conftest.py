@@ -1,4 +1,4 @@
-"""Fixtures: the broker that the tests share, brokers of their own, names, the matrix."""
+"""Fixtures for shared and per-test brokers, unique names, and the client matrix."""
 
 import itertools
 import os
@@ -12,7 +12,7 @@ from harness.records import Seen
 
 EXTERNAL = os.environ.get("MILENA_TEST_BOOTSTRAP")
 COUNTER = itertools.count(1)
-# These wait for most of their time, so they begin first, and the others run meanwhile.
+# These tests mostly wait, so they start first and overlap with the others.
 FIRST = ("test_there_and_back", "test_members_share_join_leave_and_die[PyKafka")
 # Brokers that a test has started.
 STARTED = pytest.StashKey()
@@ -20,7 +20,7 @@ STARTED = pytest.StashKey()
 
 def pytest_addoption(parser):
     parser.addoption("--matrix", metavar="FILE", help="write the client matrix to FILE")
-    parser.addoption("--write-protocol", action="store_true", help="write docs/reference/protocol.md anew")
+    parser.addoption("--write-protocol", action="store_true", help="regenerate docs/reference/protocol.md")
     parser.addoption("--client", metavar="TEXT", help="only clients whose name contains TEXT")
 
 
@@ -29,8 +29,9 @@ def pytest_configure(config):
 
 
 def pytest_sessionstart(session):
-    # Once a machine this takes a minute, in which a test's tokens and transactions would end. Logins at a server of others
-    # are tried beside the cluster's tests, and mostly without Java.
+    # Building the JVM class archive takes a minute, once per machine. During a test, tokens and transactions would
+    # expire. Skipped for authentication tests against an external server, which run with the cluster tests and rarely
+    # use Java.
     is_needed = os.environ.get("MILENA_KAFKA_TOOLS") and not os.environ.get("MILENA_TEST_LOGINS")
     if is_needed and not session.config.option.collectonly:
         tools.options()
@@ -51,12 +52,12 @@ def pytest_collection_modifyitems(items):
         if marker and params and "client" in params.params:
             item.user_properties.append(("cell", (params.params["client"].name, marker.args[0])))
         if EXTERNAL and item.get_closest_marker("own_broker"):
-            item.add_marker(pytest.mark.skip(reason="needs the broker binary, not a server that is running already"))
+            item.add_marker(pytest.mark.skip(reason="needs the broker binary; cannot run against an external server"))
 
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item):
-    """A failed test shows the end of the log of each broker that it used."""
+    """Adds the log tail of each broker that a failed test used to its report."""
     report = (yield).get_result()
     if report.failed:
         shared = [value for value in getattr(item, "funcargs", {}).values() if isinstance(value, Broker)]
@@ -72,7 +73,7 @@ def no_orphans():
 
 @pytest.fixture(scope="session")
 def broker():
-    """One broker for all tests that leave it running."""
+    """A broker shared by all tests that do not stop it."""
     shared = External(EXTERNAL) if EXTERNAL else Broker()
     if not EXTERNAL:
         shared.start()
@@ -83,7 +84,7 @@ def broker():
 
 @pytest.fixture
 def start_broker(request):
-    """A function that starts brokers which end with the test."""
+    """A function that starts brokers. They are closed when the test ends."""
     started = request.node.stash[STARTED] = []
 
     def start(**options):
@@ -119,7 +120,7 @@ def name(request):
 
 
 class Admin:
-    """The administrator of one server: confluent-kafka's driver, whose operations are its methods."""
+    """An admin client for one server, backed by the confluent-kafka driver."""
 
     def __init__(self, bootstrap):
         self.client = clients.BY_NAME["confluent-kafka 2.16.1"]
@@ -141,7 +142,7 @@ class Admin:
         return topic
 
     def partitions(self, topic):
-        """Of each partition the leader, the replicas and the ISR."""
+        """Returns the leader, replicas and ISR of each partition."""
         return wait.until(lambda: self.call("describe_topic", topic=topic), f"{topic} to be known")
 
     def produce(self, topic, records, **options):
@@ -151,25 +152,25 @@ class Admin:
         return self.client.consume(self.bootstrap, topic, **options)
 
     def read_all(self, topic, partitions=(0,)):
-        """Every record that there is now, however few those are."""
+        """Returns all records that currently exist, without waiting for a minimum number."""
         return [Seen.of(record) for record in self.call("read_all", topic=topic, partitions=list(partitions))]
 
     def group(self, group):
         return self.call("describe_group", group=group)
 
     def committed(self, group, topic, partition=0):
-        """The committed offset, or None; asked again while the coordinator is not ready."""
+        """Returns the committed offset, or None. Retries while the coordinator is not ready."""
         place = (self.bootstrap, group, topic, partition)
         return patiently(lambda: self.reader.committed(*place), "the committed offset")[0]
 
     def commit(self, group, topic, partition, offset):
-        """Commits outside of a group's generations; tried again while the coordinator is not ready."""
+        """Commits an offset without joining the group. Retries while the coordinator is not ready."""
         place = {"group": group, "topic": topic, "partition": partition, "offset": offset}
         patiently(lambda: self.call("commit_alone", **place), "the commit")
 
 
 def patiently(attempt, what):
-    """What the attempt returns, once the server has no more reason to say that a client should try again."""
+    """Returns the result of `attempt`, retrying on retriable errors."""
 
     def once():
         try:
@@ -189,5 +190,5 @@ def admin(broker):
 
 @pytest.fixture
 def admin_of():
-    """The administrator of a broker of the test's own."""
+    """A function that returns an `Admin` for a broker that the test started."""
     return lambda server: Admin(server.bootstrap)

@@ -1,4 +1,4 @@
-"""Topics and their settings through the Java client's Admin: refusals are Kafka's, and leave nothing behind."""
+"""Topics and topic configs through the Java Admin client. Errors match Kafka's, and failed requests change nothing."""
 
 import pytest
 
@@ -28,12 +28,12 @@ class Java:
         return self.driver.call(op, **arguments)
 
     def refuses(self, code, says, op, **arguments):
-        """The call fails with this code and a message that holds every one of these words."""
+        """Asserts that the call fails with this code and a message that contains every word in `says`."""
         with pytest.raises(ClientError) as raised:
             self.driver.call(op, **arguments)
         assert raised.value.code == code, raised.value
         missing = [word for word in says if word not in raised.value.message]
-        assert not missing, f"{raised.value.message!r} does not say {missing}"
+        assert not missing, f"{raised.value.message!r} does not contain {missing}"
 
 
 @pytest.fixture
@@ -41,7 +41,7 @@ def java(broker):
     return Java(broker.bootstrap)
 
 
-# What is wrong -> partitions, replicas, config, error, words of the message.
+# Case -> partitions, replicas, config, error code, expected words in the message.
 REFUSED = {
     "no partitions": (0, 1, {}, INVALID_PARTITIONS, ["partitions"]),
     "negative partitions": (-2, 1, {}, INVALID_PARTITIONS, ["partitions"]),
@@ -62,7 +62,7 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("wrong", REFUSED)
-def test_a_wrong_topic_is_refused_and_not_created(java, name, wrong):
+def test_invalid_topic_is_rejected_and_not_created(java, name, wrong):
     partitions, replicas, config, code, says = REFUSED[wrong]
     for validate_only in (True, False):
         java.refuses(
@@ -80,7 +80,7 @@ def test_a_wrong_topic_is_refused_and_not_created(java, name, wrong):
 
 
 @pytest.mark.parametrize("topic", ["bad name", "..", ".", "x" * 250, "sl/ash", "ünicode"])
-def test_a_wrong_name_is_refused(java, topic):
+def test_invalid_topic_name_is_rejected(java, topic):
     java.refuses(INVALID_TOPIC, [], "create_topic", topic=topic, partitions=1, replicas=1)
     assert topic not in java.do("list_topics")
 
@@ -90,7 +90,7 @@ def test_names_that_differ_only_in_dot_and_underscore_collide(java, name):
     java.refuses(INVALID_TOPIC, [f"{name}_a", f"{name}.a"], "create_topic", topic=f"{name}_a", partitions=1, replicas=1)
 
 
-def test_create_describe_delete_and_create_anew(java, admin, name):
+def test_create_describe_delete_and_recreate(java, admin, name):
     java.do("create_topic", topic=name, partitions=3, replicas=1)
     java.refuses(ALREADY_EXISTS, [name], "create_topic", topic=name, partitions=1, replicas=1)
     first = java.do("describe_topic", topic=name)
@@ -103,7 +103,7 @@ def test_create_describe_delete_and_create_anew(java, admin, name):
     java.do("create_topic", topic=name, partitions=1, replicas=1)
     assert java.do("describe_topic", topic=name)["id"] != first["id"]
     admin.produce(name, numbered(1, "new"))
-    assert contents(admin.consume(name), "value", "offset") == [(b"new0", 0)], "nothing of the old topic is left"
+    assert contents(admin.consume(name), "value", "offset") == [(b"new0", 0)], "the old records are gone"
 
 
 def test_topics_are_described_and_deleted_by_id(java, name):
@@ -135,7 +135,7 @@ def test_partitions_grow_and_never_shrink(java, admin, name):
     assert len(admin.consume(name, count=2)) == 2
 
 
-def test_settings_are_set_reset_and_refused(java, name):
+def test_topic_configs_are_set_reset_and_validated(java, name):
     def shown(setting):
         return java.do("describe_config", topic=name)[setting]
 
@@ -155,18 +155,18 @@ def test_settings_are_set_reset_and_refused(java, name):
         "alter_config",
         **alter(["SET", "segment.bytes", "3000000"], ["SET", "retention.ms", "x"]),
     )
-    assert shown("segment.bytes")[0] == "2000000", "nothing of a refused change is kept"
+    assert shown("segment.bytes")[0] == "2000000", "a rejected change is not partially applied"
     java.refuses(INVALID_CONFIG, ["nope"], "alter_config", **alter(["SET", "nope", "1"]))
     java.refuses(INVALID_CONFIG, ["retention.ms"], "alter_config", **alter(["APPEND", "retention.ms", "4"]))
     java.do("alter_config", **alter(["DELETE", "retention.ms", None]))
     assert shown("retention.ms") == ["604800000", "DEFAULT_CONFIG"]
 
 
-def test_what_does_not_exist(java, name):
+def test_requests_for_an_unknown_topic_fail(java, name):
     java.refuses(UNKNOWN_TOPIC, [], "describe_topic", topic=name)
     java.refuses(UNKNOWN_TOPIC, [], "describe_config", topic=name)
     java.refuses(UNKNOWN_TOPIC, [], "alter_config", topic=name, changes=[["SET", "retention.ms", "5"]])
-    assert name not in java.do("list_topics"), "asking creates nothing"
+    assert name not in java.do("list_topics"), "these requests do not create the topic"
 
 
 def test_a_record_that_is_too_large_is_refused(java, admin, name):
@@ -198,11 +198,11 @@ def test_retention_by_size_drops_whole_segments(start_broker, admin_of, name):
     for part in range(50):
         admin.produce(name, [Record(b"%d " % part + bytes(100_000))])
 
-    def three_segments_left():  # a check that came before the last record leaves more
+    def three_segments_left():  # a retention check before the last record leaves more
         start = admin.client.offsets(admin.bootstrap, name, 0, "earliest")
         return start if 50 - start <= 32 else None
 
     start = wait.until(three_segments_left, "old segments dropped")
     read = admin.consume(name, count=50 - start)
     assert contents(read, "offset") == [(offset,) for offset in range(start, 50)]
-    assert 50 - start >= 20, "what the topic may hold is left"
+    assert 50 - start >= 20, "at least retention.bytes is kept"

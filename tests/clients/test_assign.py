@@ -1,4 +1,4 @@
-"""kafka-topics.sh --replica-assignment, and numbers of replicas that differ, against three brokers in one process."""
+"""kafka-topics.sh --replica-assignment and per-partition replication factors, against 3 brokers in one process."""
 
 import json
 
@@ -20,7 +20,7 @@ def topics(three, name):
 
 @pytest.fixture
 def replicas(three, admin_of, name):
-    """Of each partition the replicas."""
+    """A function that returns the replicas of each partition."""
     return lambda: [brokers for _, brokers, _ in admin_of(three).partitions(name)]
 
 
@@ -36,7 +36,7 @@ def test_create_and_extend(topics, replicas):
     assert len(replicas()) == 4
 
 
-def test_a_broker_that_is_not_there(topics):
+def test_assignment_to_an_unknown_broker_fails(topics):
     done = topics("--create", "--replica-assignment", "0:7")
     assert done.returncode != 0 and "broker 7" in done.stdout + done.stderr
 

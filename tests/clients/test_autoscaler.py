@@ -1,4 +1,4 @@
-"""Scaling by lag: the chart, two replicas of the operator, two brokers that ask for logins, and a real autoscaler."""
+"""Autoscaling on consumer lag, with the chart, 2 operator replicas, 2 brokers with authentication, and a real HPA."""
 
 import contextlib
 import hashlib
@@ -16,7 +16,7 @@ import pytest
 from harness import control_plane, messages, wait, wire
 from harness.broker import BINARY, REPOSITORY
 
-# One control plane for all, in the order of this file.
+# All tests share one control plane and run in file order.
 pytestmark = [pytest.mark.own_broker, pytest.mark.xdist_group("autoscaler")]
 
 OPERATOR = os.environ.get("MILENA_OPERATOR") or BINARY.with_name("milena-operator")
@@ -59,7 +59,7 @@ spec:
 
 
 class Scene:
-    """The API server reaches the replica that waits."""
+    """The test environment. The API server is routed to the standby operator replica."""
 
     def __init__(self, plane):
         self.plane, self.kubectl = plane, plane.kubectl
@@ -75,7 +75,7 @@ class Scene:
             "--set=externalMetrics.enabled=true",
         ]
         plane.run("helm", "install", *chart)
-        # No pod runs here: the Service leads to this machine.
+        # No pods run, so the Service points to localhost.
         outside = {"spec": {"type": "ExternalName", "externalName": "localhost", "clusterIP": "", "selector": None}}
         self.kubectl("patch", "service/milena-scaling", "-n", "milena-system", "-p", json.dumps(outside))
         port = {"spec": {"service": {"port": self.waiting}}}
@@ -120,11 +120,11 @@ class Scene:
             wait.until(lambda host=host: wait.answers(f"{host}:{self.kafka}"), f"the broker at {host}")
 
     def field(self, name, path):
-        """Once the object has it."""
+        """Waits until the resource has this field, and returns it."""
         return wait.until(lambda: self.kubectl("get", name, f"-ojsonpath={{{path}}}"), f"{path} of {name}", every=0.3)
 
     def at_any_broker(self, attempt):
-        """Until one answers with error code 0."""
+        """Repeats `attempt` on each broker until one responds with error code 0."""
 
         def at(host):
             with messages.Client(f"{host}:{self.kafka}") as client:
@@ -143,7 +143,7 @@ class Scene:
         wait.until(at_each, "a broker that takes the request", every=0.2)
 
     def create(self, topic):
-        """Each broker leads one partition."""
+        """Creates a topic with one partition led by each broker."""
         placed = [{"PartitionIndex": partition, "BrokerIds": [partition]} for partition in PARTITIONS]
         new = {"Name": topic, "NumPartitions": -1, "ReplicationFactor": -1, "Assignments": placed}
         self.at_any_broker(
@@ -168,7 +168,7 @@ class Scene:
         return self.kubectl("get", "--raw", path(selector, metric, namespace))
 
     def lag(self, selector, metric=RECORDS, namespace="default"):
-        """As the API server passes it on; seconds as a number. Asks again while a broker is slow or loads."""
+        """Returns the lag metric from the API server, as a number. Retries while a broker is slow or loading."""
         (item,) = json.loads(wait.until(lambda: self.ask(selector, metric, namespace), "a lag", every=0.3))["items"]
         return int(item["value"][:-1]) / 1000 if metric == SECONDS else int(item["value"])
 
@@ -179,7 +179,7 @@ class Scene:
             except AssertionError as refused:
                 assert reason in str(refused)
                 return True
-            pytest.fail(f"{selector} is answered: {said}")
+            pytest.fail(f"{selector} was not rejected: {said}")
 
         wait.until(is_refused, reason, every=0.3)
 
@@ -191,7 +191,7 @@ def path(selector, metric=RECORDS, namespace="default"):
 @pytest.fixture(scope="module")
 def scene(tmp_path_factory):
     if not control_plane.is_installed():
-        (pytest.fail if os.environ.get("CI") else pytest.skip)("KUBEBUILDER_ASSETS names no folder with Kubernetes")
+        (pytest.fail if os.environ.get("CI") else pytest.skip)("KUBEBUILDER_ASSETS has no Kubernetes binaries")
     with contextlib.closing(control_plane.ControlPlane(tmp_path_factory.mktemp("kubernetes"))) as plane:
         plane.start()
         one = Scene(plane)
@@ -199,7 +199,7 @@ def scene(tmp_path_factory):
         yield one
 
 
-def test_the_manuals_autoscaler_follows_a_lag_up_and_down(scene):
+def test_documented_autoscaler_scales_up_and_down_with_lag(scene):
     topic = scene.create("orders")
     scene.commit("billing", topic, {0: 0, 1: 0})
     blocks = re.findall(r"```yaml\n(.*?)```", (REPOSITORY / "docs/guides/consumers.md").read_text(), re.DOTALL)
@@ -221,7 +221,7 @@ def test_the_manuals_autoscaler_follows_a_lag_up_and_down(scene):
     has_pods(1)
 
 
-def test_a_selector_says_what_counts(scene):
+def test_selector_chooses_the_lag_to_report(scene):
     first, second, group = scene.create("first"), scene.create("second"), "Orders & more/ü"
     for topic, partition, count in [(first, 0, 5), (first, 1, 70), (second, 1, 300)]:
         scene.produce(topic, partition, count)
@@ -260,7 +260,7 @@ def test_seconds_are_the_age_of_the_next_record(scene):
     assert scene.lag("group=times", SECONDS) == 0
 
 
-def test_what_no_consumer_gets_has_no_age(scene):
+def test_records_invisible_to_consumers_add_no_time_lag(scene):
     topic, producer = scene.create("transactions"), {}
 
     def begin(client):
@@ -307,7 +307,7 @@ def test_a_namespace_sees_its_own_groups_of_clusters_that_allow_it(scene):
     scene.check_refusal("group=shop.cart", "has no KafkaCluster", "other")
 
 
-def test_the_operator_believes_the_front_proxy_alone_and_checks_rights_itself(scene):
+def test_operator_trusts_only_the_front_proxy_and_authorizes_requests(scene):
     plane = scene.plane
     scene.commit("guarded", scene.create("guarded"), {0: 0})
     plane.certify("stranger", by="proxies")
@@ -326,7 +326,7 @@ def test_the_operator_believes_the_front_proxy_alone_and_checks_rights_itself(sc
             return connection.getresponse().status
 
     def admins_status(port):
-        """Once a replica works, and the brokers have the topic."""
+        """Returns the status code once a replica is active and the brokers have the topic."""
         code = status(port, "front-proxy", "admin", "system:masters")
         return code != 503 and code
 
@@ -339,7 +339,7 @@ def test_the_operator_believes_the_front_proxy_alone_and_checks_rights_itself(sc
     wait.until(lambda: status(scene.waiting, "front-proxy", "alice") == 200, "the right")
 
 
-def test_the_other_replica_goes_on_and_a_lost_broker_makes_no_lag_smaller(scene):
+def test_standby_takes_over_and_a_lost_broker_does_not_reduce_lag(scene):
     topic = scene.create("last")
     for partition in PARTITIONS:
         scene.produce(topic, partition, 10)

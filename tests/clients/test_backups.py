@@ -1,4 +1,4 @@
-"""A cluster from its bucket, here a folder: restores, moments, and copies that can harm nothing."""
+"""Restoring a cluster from its bucket (here a directory): restore points, and copies isolated from their origin."""
 
 import json
 import os
@@ -59,7 +59,7 @@ def files(folder):
 
 
 def refusal(*arguments, data_dir=None):
-    """Why a broker does not start."""
+    """Runs a broker that must fail to start, and returns its error."""
     broker = Broker(arguments=list(map(str, arguments)), data_dir=data_dir)
     try:
         done = subprocess.run(broker.command(), capture_output=True, text=True, timeout=wait.PATIENCE, check=False)
@@ -74,7 +74,7 @@ def urls(tmp_path):
     return lambda name: f"file://{tmp_path}/{name}"
 
 
-def test_a_lost_cluster_is_made_from_its_bucket_alone(start_broker, admin_of, urls, tmp_path):
+def test_lost_cluster_is_restored_from_its_bucket_alone(start_broker, admin_of, urls, tmp_path):
     (tmp_path / "alice.yaml").write_text(GUARDED % 3 + ALICE)
     (tmp_path / "new.yaml").write_text(GUARDED % 2)
     arguments = ["--brokers", "3", "--object-storage", urls("lost"), "--apply", str(tmp_path / "alice.yaml")]
@@ -97,12 +97,12 @@ def test_a_lost_cluster_is_made_from_its_bucket_alone(start_broker, admin_of, ur
     lost.kill()
     shutil.rmtree(lost.data_dir)
 
-    # With fewer brokers, and none of the settings.
+    # Restore with fewer brokers and none of the configs.
     arguments = ["--brokers", "2", "--object-storage", urls("new"), "--restore-from", urls("lost")]
     new = start_broker(arguments=[*arguments, "--apply", str(tmp_path / "new.yaml")])
     admin = admin_of(new)
     assert [admin.committed(group, "orders") for group in groups] == [1, 2, 3, 4, 5, 6]
-    assert [admin.committed("ahead", topic) for topic in ("orders", "local")] == [20, 0], "no new record is passed over"
+    assert [admin.committed("ahead", topic) for topic in ("orders", "local")] == [20, 0], "no new record is skipped"
     assert values(admin, "orders") == expected(first)
     assert values(admin, "local") == []
     new.says("because they were not tiered: local")
@@ -113,7 +113,7 @@ def test_a_lost_cluster_is_made_from_its_bucket_alone(start_broker, admin_of, ur
     settings = json.loads(milena("-b", new.bootstrap, "settings", "brokers", "-o", "json"))
     assert "log.cleaner.threads" in json.dumps(settings)
 
-    # It goes on by itself, and is not restored again.
+    # The new cluster continues on its own and is not restored a second time.
     second = numbered(5, "new")
     admin.produce("orders", second)
     admin.commit("group-0", "orders", 0, 23)
@@ -122,7 +122,7 @@ def test_a_lost_cluster_is_made_from_its_bucket_alone(start_broker, admin_of, ur
     assert admin.committed("group-0", "orders") == 23
 
 
-def test_yesterday_and_a_copy_that_harms_nothing(start_broker, admin_of, urls, tmp_path):
+def test_copy_from_an_earlier_restore_point_leaves_production_intact(start_broker, admin_of, urls, tmp_path):
     production = start_broker(config=TIERED, arguments=["--object-storage", urls("production")])
     admin, early, late = admin_of(production), numbered(10, "early"), numbered(10, "late")
     for topic in ("orders", "orders.pii", "payments"):
@@ -149,11 +149,11 @@ def test_yesterday_and_a_copy_that_harms_nothing(start_broker, admin_of, urls, t
     wait_in_bucket(copy, "orders", 25)
     assert values(admin, "orders") == expected(early, late, own)
     assert not any(b"early" in content for content in files(tmp_path / "copy").values()), "records are read in place"
-    # The worst that a pull request may do.
+    # The most destructive thing that a test environment could do.
     admin.call("delete_topic", topic="orders")
     wait.until(lambda: topics(copy) == ["orders.late"], "the deletion")
     admin.produce(admin.create("orders"), own)
-    assert values(admin, "orders") == expected(own), "a topic that is made anew begins empty"
+    assert values(admin, "orders") == expected(own), "a re-created topic starts empty"
     assert copy.stop() == 0
 
     (tmp_path / "copy/notes.txt").write_text("of somebody")
@@ -164,11 +164,11 @@ def test_yesterday_and_a_copy_that_harms_nothing(start_broker, admin_of, urls, t
     assert files(tmp_path / "production") == before
 
 
-def test_a_prefix_is_one_clusters_and_mistakes_are_named(start_broker, admin_of, urls, tmp_path):
+def test_prefix_belongs_to_one_cluster_and_mistakes_are_reported(start_broker, admin_of, urls, tmp_path):
     first = start_broker(config=TIERED, arguments=["--object-storage", urls("first")])
     admin_of(first).create("orders")
     assert first.stop() == 0
-    assert moments(urls("first"))[-1]["topics"] == 1, "a stop writes a last moment"
+    assert moments(urls("first"))[-1]["topics"] == 1, "shutdown writes a final restore point"
     before = files(tmp_path / "first")
 
     second = start_broker(config=TIERED, arguments=["--object-storage", urls("first")])

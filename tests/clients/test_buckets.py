@@ -1,4 +1,4 @@
-"""Real servers of object storage, credentials, and a bucket that fails in each way that S3's documentation names."""
+"""Real object storage servers, credentials, and each failure that S3's documentation lists."""
 
 import datetime
 import itertools
@@ -29,7 +29,7 @@ def has_if_match(request):
     return "if-match" in request.headers
 
 
-# What passes by itself.
+# Transient faults.
 PASSING = {
     "500": refusal(500, "InternalError"),
     "503": refusal(503, "SlowDown"),
@@ -42,7 +42,7 @@ PASSING = {
     "lost answer": buckets.lost_answer,
     "cut short": buckets.cut_short,
 }
-# What stays until somebody acts, and what the broker says of it.
+# Faults that persist until an operator acts, with the text that the broker logs.
 LASTING = {
     "denied": (refusal(403, "AccessDenied"), "AccessDenied"),
     "writes denied": (refusal(403, "AccessDenied", lambda request: request.method != "GET"), "AccessDenied"),
@@ -60,7 +60,7 @@ LASTING = {
 
 @pytest.fixture(scope="module")
 def servers():
-    """Gives the server of a kind, which the tests share."""
+    """A function that returns the shared server of a given kind."""
     running = {}
     yield lambda kind: running.get(kind) or running.setdefault(kind, kind())
     for server in running.values():
@@ -76,7 +76,7 @@ def proxy(request, servers):
 
 @pytest.fixture
 def tiered(start_broker, proxy, name):
-    """Starts a broker on a prefix of the test's own."""
+    """A function that starts a broker with a prefix unique to the test."""
 
     def start(prefix="", *more, credentials=None, **config):
         http = wait.free_ports()
@@ -89,7 +89,7 @@ def tiered(start_broker, proxy, name):
 
 
 def large(count, seed=0):
-    """Records of 500 kB."""
+    """Returns `count` records of 500 kB each."""
     return [Record(random.Random(seed + number).randbytes(500_000)) for number in range(count)]
 
 
@@ -98,7 +98,7 @@ def values(records):
 
 
 def produce_one_segment(admin, topic, records):
-    """Copies are switched on once all of it is there, so that 9 MB go up in parts."""
+    """Enables tiering only after producing, so that one 9 MB segment needs a multipart upload."""
     admin.create(topic, remote_storage_enable="false")
     admin.produce(topic, records)
     admin.call("alter_config", topic=topic, changes={"remote.storage.enable": "true"})
@@ -152,7 +152,7 @@ def test_records_go_to_a_real_server_and_a_copy_reads_them(proxy, tiered, admin_
     ids=["Google", "Azure", "Azure's development storage"],
     indirect=["proxy"],
 )
-def test_one_variable_of_the_clouds_tools_leads_to_the_server(proxy, start_broker, admin_of, name, variable, value):
+def test_cloud_sdk_variable_sets_the_endpoint(proxy, start_broker, admin_of, name, variable, value):
     value = value.format(proxy.server.address, key=Azurite.credentials["AZURE_STORAGE_ACCOUNT_KEY"])
     env = proxy.env({variable: value})
     del env["MILENA_OBJECT_STORAGE_ENDPOINT"]
@@ -162,12 +162,12 @@ def test_one_variable_of_the_clouds_tools_leads_to_the_server(proxy, start_broke
     wait_in_bucket(broker, "orders", 3)
     assert values(admin.read_all("orders")) == values(records)
     assert next_moment(proxy.url(name), env)["tieredTopics"] == 1
-    assert proxy.requests == [], "nobody asks for credentials"
+    assert proxy.requests == [], "no credentials are requested"
 
 
 @long
 @pytest.mark.parametrize("proxy", [FakeGcs], indirect=True)
-def test_a_part_that_an_emulator_takes_twice_damages_no_segment(proxy, tiered, admin_of):
+def test_part_uploaded_twice_to_an_emulator_corrupts_no_segment(proxy, tiered, admin_of):
     parts = itertools.count()
 
     def lose_first_answer(request, forward):
@@ -183,7 +183,7 @@ def test_a_part_that_an_emulator_takes_twice_damages_no_segment(proxy, tiered, a
 
 
 @long
-def test_a_group_of_a_copy_is_not_beyond_its_end_while_production_goes_on(proxy, tiered, admin_of, name):
+def test_committed_offsets_of_a_copy_stay_within_its_log_while_production_continues(proxy, tiered, admin_of, name):
     production = tiered()
     admin = admin_of(production)
     admin.produce(admin.create("orders"), numbered(10, "early"))
@@ -197,12 +197,12 @@ def test_a_group_of_a_copy_is_not_beyond_its_end_while_production_goes_on(proxy,
     assert (len(admin.read_all("orders")), admin.committed("readers", "orders")) == (10, 10)
 
 
-def test_every_record_survives_faults_that_pass(proxy, tiered, admin_of):
+def test_every_record_survives_transient_faults(proxy, tiered, admin_of):
     broker, met, count = tiered(), set(), itertools.count()
     turns = itertools.cycle(PASSING.items())
 
     def now_and_then(request, forward):
-        """Each fault that waits for a request of its kind strikes once; the others strike every third request."""
+        """Injects each request-specific fault once, and the other faults into every third request."""
         for kind in ("conflict", "error in 200", "upload gone"):
             if kind not in met and (answer := PASSING[kind](request, lambda _: None)):
                 met.add(kind)
@@ -229,7 +229,7 @@ def test_every_record_survives_faults_that_pass(proxy, tiered, admin_of):
 @pytest.mark.parametrize(
     "kind", [kind if kind in ("writes denied", "412") else pytest.param(kind, marks=long) for kind in LASTING]
 )
-def test_clients_notice_nothing_while_the_bucket_fails(proxy, tiered, admin_of, kind):
+def test_clients_are_unaffected_while_the_bucket_fails(proxy, tiered, admin_of, kind):
     broker, (fault, says) = tiered(), LASTING[kind]
     admin, early, late = admin_of(broker), numbered(10, "early"), numbered(10, "late")
     admin.produce(admin.create("orders"), early)
@@ -244,11 +244,11 @@ def test_clients_notice_nothing_while_the_bucket_fails(proxy, tiered, admin_of, 
     broker.says(says, "the bucket is")
     wait.until(lambda: broker.metric("milena_bucket_failing") == 1, "the figure that the alert reads")
     assert "ObjectStorage" in milena("-b", broker.bootstrap, "health", check=False).stdout
-    # It starts without the bucket, too.
+    # The broker also starts while the bucket is unavailable.
     broker.restart(kill=True)
     admin.produce("orders", late[5:])
     assert values(admin.consume("orders", start=10, count=10)) == values(late)
-    assert int(broker.segments("orders")[0].stem) <= 10, "the disk keeps what the bucket lacks"
+    assert int(broker.segments("orders")[0].stem) <= 10, "records that are not uploaded stay on disk"
 
     proxy.fault = None
     wait_in_bucket(broker, "orders", 20)
@@ -343,7 +343,7 @@ def test_a_secret_is_replaced_while_the_broker_runs(tiered, admin_of, tmp_path):
 
 
 @pytest.mark.parametrize("proxy", [SecureMinio], indirect=True)
-def test_a_server_behind_https_is_believed_once_the_secret_has_its_authority(proxy, tiered, admin_of, name, tmp_path):
+def test_https_server_is_trusted_once_the_secret_has_its_ca(proxy, tiered, admin_of, name, tmp_path):
     server = proxy.server
     proxy.endpoint, secret = f"https://{server.address}", tmp_path / "secret"
     secret.mkdir()
@@ -375,7 +375,7 @@ def test_a_server_behind_https_is_believed_once_the_secret_has_its_authority(pro
     ],
     indirect=["proxy"],
 )
-def test_mistakes_with_https_are_named(proxy, name, endpoint, authority, says):
+def test_https_mistakes_are_reported(proxy, name, endpoint, authority, says):
     proxy.endpoint = f"{endpoint}:{proxy.server.port}"
     env = proxy.env() | ({"AWS_CA_BUNDLE": str(proxy.server.root / authority)} if authority else {})
     assert says in milena("backup", "list", proxy.url(name), env=env, check=False).stderr
@@ -384,8 +384,8 @@ def test_mistakes_with_https_are_named(proxy, name, endpoint, authority, says):
 @pytest.mark.parametrize(
     ("kind", "way"), [(Minio, "IRSA"), (Minio, "Pod Identity"), (FakeGcs, "Google"), (Azurite, "Azure")]
 )
-def test_the_identity_of_a_pod_gives_credentials(request, name, tmp_path, kind, way):
-    """The proxy plays the cloud that trades the pod's token for credentials, and sees them in the next request."""
+def test_workload_identity_provides_credentials(request, name, tmp_path, kind, way):
+    """The proxy acts as the cloud's token exchange, and checks that the next request has the credentials."""
     proxy = Proxy(types.SimpleNamespace(scheme=kind.scheme, path=kind.path, root=tmp_path, forward=None))
     request.addfinalizer(proxy.close)
     (tmp_path / "token").write_text("of-the-pod")

@@ -1,4 +1,4 @@
-"""The command line is a contract: what it says when all is well, and in one line when something is not."""
+"""The broker's command line: its normal output, and its one-line errors."""
 
 import json
 import os
@@ -45,7 +45,7 @@ spec:
 
 
 def run(*arguments, **env):
-    """Runs the broker to its end."""
+    """Runs the broker until it exits."""
     return subprocess.run(
         [BINARY, *map(str, arguments)],
         capture_output=True,
@@ -57,13 +57,13 @@ def run(*arguments, **env):
 
 
 def refused(done, *says):
-    """It ended with one clear line that holds these words, and nothing of a panic."""
+    """Asserts that the broker failed without a panic, with one line that contains all words in `says`."""
     assert done.returncode not in (0, -signal.SIGABRT), done
     lines = [line for line in done.stderr.splitlines() if line.strip()]
     assert "panicked" not in done.stderr and "RUST_BACKTRACE" not in done.stderr
     missing = [word for word in says if word not in done.stderr]
-    assert not missing, f"does not say {missing}: {done.stderr}"
-    assert len(lines) == 1, f"one line, not {len(lines)}: {done.stderr}"
+    assert not missing, f"the error lacks {missing}: {done.stderr}"
+    assert len(lines) == 1, f"expected 1 line, got {len(lines)}: {done.stderr}"
 
 
 def test_help():
@@ -86,7 +86,7 @@ def test_help():
     assert run("--version").stdout.startswith("milena-broker ")
 
 
-def test_the_first_lines_say_where_and_what_next(own_broker):
+def test_startup_banner_shows_address_data_directory_and_next_step(own_broker):
     own_broker.says(f":{own_broker.port}", str(own_broker.data_dir), "kafka-topics.sh")
 
 
@@ -105,7 +105,7 @@ def test_a_data_directory_that_is_a_file(tmp_path):
 
 
 def test_a_data_directory_that_cannot_be_written(tmp_path):
-    """root may write everywhere, so it is tried as nobody, or in a place where even root may not."""
+    """Uses a directory under /proc, where even root cannot write."""
     refused(run("--listen", "127.0.0.1:0", "--data-dir", "/proc/milena-data"), "/proc/milena-data")
 
 
@@ -119,20 +119,20 @@ def test_a_data_directory_that_cannot_be_written(tmp_path):
         ("auto.create.topics.enable=perhaps", ["auto.create.topics.enable", "perhaps"]),
     ],
 )
-def test_a_wrong_setting(tmp_path, setting, says):
+def test_invalid_config_is_rejected(tmp_path, setting, says):
     refused(run("--listen", "127.0.0.1:0", "--data-dir", tmp_path / "data", "--config", setting), *says)
-    assert not (tmp_path / "data").exists(), "nothing is made before the settings are right"
+    assert not (tmp_path / "data").exists(), "an invalid config must not create the data directory"
 
 
 @pytest.mark.parametrize(
     "arguments", [["--brokers", "0"], ["--listen", "nowhere"], ["--config", "novalue"], ["--no-such"]]
 )
-def test_a_wrong_argument(arguments):
+def test_invalid_argument_is_rejected(arguments):
     done = run(*arguments)
     assert done.returncode != 0 and arguments[0] in done.stderr and "panicked" not in done.stderr
 
 
-def test_the_environment_says_the_same(tmp_path):
+def test_environment_variables_work_like_flags(tmp_path):
     port = wait.free_ports(1)
     broker = Broker(port=port)
     broker.command = lambda: [str(BINARY)]
@@ -150,13 +150,13 @@ def test_a_signal_stops_it_cleanly(own_broker, admin_of, name, number):
     admin = admin_of(own_broker)
     admin.create(name)
     admin.produce(name, numbered(10))
-    assert own_broker.stop(number) == 0, "though clients stay connected"
+    assert own_broker.stop(number) == 0, "shutdown is clean even with clients connected"
     own_broker.start()
     assert len(admin.consume(name, count=10)) == 10
 
 
 class TestApply:
-    """--apply takes what kubectl apply takes."""
+    """--apply accepts the same manifests as kubectl apply."""
 
     @staticmethod
     def file(tmp_path, text):
@@ -164,7 +164,7 @@ class TestApply:
         path.write_text(text)
         return path
 
-    def test_topics_are_made_once_and_stay(self, start_broker, admin_of, tmp_path):
+    def test_topics_are_created_once_and_persist(self, start_broker, admin_of, tmp_path):
         path = self.file(tmp_path, OBJECTS)
         broker = start_broker(arguments=["--apply", str(path)])
         admin = admin_of(broker)
@@ -186,7 +186,7 @@ class TestApply:
         assert admin.call("list_topics")["sample"] == 4
         shown = admin.call("describe_config", topic="sample")
         assert (shown["retention.ms"][0], shown["retention.bytes"][0]) == ("604800000", "1000000"), (
-            "what is taken out is reset"
+            "a removed config is reset"
         )
 
     @pytest.mark.parametrize(
@@ -230,7 +230,7 @@ def test_several_brokers_in_one_process(three, admin_of, name):
 
 
 @pytest.mark.parametrize("allowed", [True, False])
-def test_automatic_creation_is_a_setting(start_broker, admin_of, name, allowed):
+def test_automatic_topic_creation_is_configurable(start_broker, admin_of, name, allowed):
     broker = start_broker(config={"auto.create.topics.enable": str(allowed).lower(), "num.partitions": 2})
     with wire.Connection(broker.bootstrap) as connection:
         connection.ask(wire.METADATA, 1, struct.pack(">i", 1) + wire.string(name))
@@ -240,7 +240,7 @@ def test_automatic_creation_is_a_setting(start_broker, admin_of, name, allowed):
 def test_probes_metrics_and_json_logs(start_broker, admin_of, name):
     port = wait.free_ports(1)
     broker = start_broker(arguments=["--http-listen", f"127.0.0.1:{port}", "--log-format", "json"])
-    admin_of(broker).create(name)  # which is worth a line in the log
+    admin_of(broker).create(name)  # produces a log line
 
     def get(path):
         with urllib.request.urlopen(f"http://127.0.0.1:{port}{path}", timeout=wait.PATIENCE) as answer:

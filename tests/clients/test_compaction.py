@@ -1,4 +1,4 @@
-"""Compacted topics: what stays, what goes, what it may cost, and a log that cannot be read."""
+"""Log compaction: which records are kept, memory limits, and corrupt logs."""
 
 import os
 import re
@@ -15,7 +15,7 @@ QUICK = {"log.cleaner.backoff.ms": 100}
 
 @pytest.fixture
 def server(request):
-    """A broker whose cleaner looks often. A server that runs already has to be started so."""
+    """A broker whose cleaner runs often. An external server must be configured the same way."""
     if os.environ.get("MILENA_TEST_BOOTSTRAP"):
         return request.getfixturevalue("broker")
     return request.getfixturevalue("start_broker")(config=QUICK)
@@ -26,7 +26,7 @@ def keyed(pairs):
 
 
 @pytest.mark.long
-def test_the_newest_of_each_key_stays_and_deleted_keys_go(server, admin_of, name):
+def test_compaction_keeps_the_latest_values_and_removes_deleted_keys(server, admin_of, name):
     admin = admin_of(server)
     admin.create(name, cleanup_policy="compact", segment_ms=300, min_cleanable_dirty_ratio=0.01, delete_retention_ms=0)
     keys = [f"k{number}" for number in range(20)]
@@ -37,7 +37,7 @@ def test_the_newest_of_each_key_stays_and_deleted_keys_go(server, admin_of, name
     written = 11 * len(keys) - len(keys) // 2
 
     def compacted():
-        # A record that comes later ends the segment before it.
+        # A later record rolls the active segment.
         time.sleep(0.4)
         admin.produce(name, keyed([("last", b"x")]))
         seen = admin.read_all(name)
@@ -45,11 +45,11 @@ def test_the_newest_of_each_key_stays_and_deleted_keys_go(server, admin_of, name
         assert offsets == sorted(set(offsets)) and len(seen) > 0
         found = {record.key: record.value for record in seen if record.key != b"last"}
         for key, value in newest.items():
-            assert found.get(key) == value, f"the newest of {key} is not what is read"
+            assert found.get(key) == value, f"{key} does not have its latest value"
         return len([record for record in seen if record.key != b"last"]) == len(keys) // 2
 
     wait.until(compacted, "superseded records and tombstones gone")
-    # Offsets never change, whatever went before.
+    # Compaction never changes offsets.
     survivors = [record for record in admin.read_all(name) if record.key != b"last"]
     assert contents(survivors, "offset") == [(9 * len(keys) + index,) for index in range(1, len(keys), 2)]
     assert admin.client.offsets(admin.bootstrap, name, 0, "latest") > written
@@ -62,7 +62,7 @@ def metric(address, wanted):
 
 @pytest.fixture
 def watched(start_broker):
-    """A function that starts a broker with figures; it answers the broker and their address."""
+    """A function that starts a broker with metrics, and returns the broker and the metrics address."""
 
     def start(**config):
         address = f"127.0.0.1:{wait.free_ports()}"
@@ -72,15 +72,15 @@ def watched(start_broker):
 
 
 def fill(admin, topic, megabytes=4):
-    """Two segments and more of which hardly anything stays."""
+    """Writes more than 2 segments, of which compaction keeps almost nothing."""
     for part in range(megabytes * 10):
         admin.produce(topic, [Record(b"%d " % part + os.urandom(100_000), key=b"%d" % (part % 3))])
 
 
 @pytest.mark.long
 @pytest.mark.own_broker
-def test_little_memory_makes_it_take_several_passes(watched, admin_of, name):
-    # Of 24 bytes a key, 90 %: room for 179 keys at a time.
+def test_small_dedupe_buffer_needs_several_passes(watched, admin_of, name):
+    # At 24 bytes per key and a 90% load factor, the buffer holds 179 keys.
     broker, address = watched(**{"log.cleaner.dedupe.buffer.size": 4800, "log.cleaner.threads": 1})
     admin = admin_of(broker)
     admin.create(name, cleanup_policy="compact", segment_bytes=1 << 20, min_cleanable_dirty_ratio=0)
@@ -124,7 +124,7 @@ def test_a_log_that_cannot_be_read_is_left_alone(watched, admin_of, name):
 
 @pytest.mark.long
 @pytest.mark.own_broker
-def test_lags_hold_compaction_back_and_urge_it_on(start_broker, admin_of, name):
+def test_min_and_max_compaction_lag(start_broker, admin_of, name):
     broker = start_broker(config=QUICK)
     admin = admin_of(broker)
     held, urged = f"{name}-held", f"{name}-urged"
@@ -135,6 +135,6 @@ def test_lags_hold_compaction_back_and_urge_it_on(start_broker, admin_of, name):
         for value in (b"1", b"2", b"3"):
             admin.produce(topic, keyed([("k", value)]))
             time.sleep(0.2)
-    # Nobody writes to it any more, and it is compacted all the same.
+    # The topic is compacted even though it gets no more writes.
     wait.until(lambda: contents(admin.read_all(urged), "value") == [(b"3",)], "compaction")
     assert contents(admin.read_all(held), "value") == [(b"1",), (b"2",), (b"3",)]

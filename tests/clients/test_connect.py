@@ -1,4 +1,4 @@
-"""Kafka Connect, distributed: a source exactly once, a sink, and a worker that is killed."""
+"""Distributed Kafka Connect: an exactly-once source, a sink, and a killed worker."""
 
 import pytest
 
@@ -10,7 +10,7 @@ COUNT = 1500
 
 @pytest.mark.long
 def test_a_worker_is_killed(broker, admin, name, tmp_path):
-    """Its source is Numbers.java in drivers/java."""
+    """The source connector is drivers/java/Numbers.java."""
 
     def numbers():
         return [int(value) for (value,) in contents(admin.read_all(name), "value")]
@@ -29,8 +29,8 @@ def test_a_worker_is_killed(broker, admin, name, tmp_path):
         (left,) = (worker for worker in workers if worker is not killed)
         wait.until(lambda: left.works_at("in").endswith(f":{left.port}"), "the source to go on", every=0.2)
         wait.until(lambda: len(numbers()) >= COUNT, "every number", every=0.5)
-        assert numbers() == list(range(COUNT)), "each of them once, in order"
-        # A sink may write again what it wrote before it had committed.
+        assert numbers() == list(range(COUNT)), "each number appears once, in order"
+        # A sink may repeat records that it wrote before committing.
         wanted = {str(number) for number in range(COUNT)}
         wait.until(lambda: set(sink.read_text().splitlines()) == wanted, "every number in the sink's file")
     finally:

@@ -1,4 +1,4 @@
-"""The broker dies, its disk is torn or full: what was acknowledged is there afterwards, once and in order."""
+"""Crashes, torn writes and full disks: acknowledged records survive, without duplicates and in order."""
 
 import collections
 import os
@@ -25,7 +25,7 @@ PARTITIONS = 3
 
 
 class Commits(threading.Thread):
-    """Commits ever higher offsets, and knows the last one that was acknowledged."""
+    """Commits increasing offsets and tracks the last acknowledged commit."""
 
     def __init__(self, driver, group, topic):
         super().__init__(daemon=True)
@@ -40,7 +40,7 @@ class Commits(threading.Thread):
                 self.driver.call("commit_alone", group=self.group, topic=self.topic, partition=0, offset=self.offset)
                 self.acknowledged = self.offset
             except ClientError:
-                pass  # the broker is away: this one may or may not be there
+                pass  # the broker is down, so this commit may or may not be stored
             time.sleep(0.01)
 
     def end(self):
@@ -49,7 +49,7 @@ class Commits(threading.Thread):
 
 
 def read_all(admin, topic):
-    """Every record of the topic, up to the offsets that the broker calls its latest."""
+    """Returns all records of the topic, up to the latest offsets."""
     ends = [admin.client.offsets(admin.bootstrap, topic, partition, "latest") for partition in range(PARTITIONS)]
     read = admin.consume(topic, partitions=range(PARTITIONS), count=sum(ends))
     assert len(read) == sum(ends)
@@ -57,14 +57,14 @@ def read_all(admin, topic):
 
 
 def check(read, outcomes):
-    """Every acknowledged record is at its offset; nothing is there twice; each producer's order is kept."""
+    """Asserts that each acknowledged record is at its offset, without duplicates and in producer order."""
     at = {(record.partition, record.offset): record.value.decode() for record in read}
     values = [record.value.decode() for record in read]
-    assert len(values) == len(set(values)), "an idempotent producer's record is there twice"
+    assert len(values) == len(set(values)), "an idempotent producer's record is duplicated"
     for producer, outcome in outcomes.items():
         assert outcome["acked"], f"{producer}: nothing was acknowledged: {outcome['failed'][:3]}"
         lost = [place for place in outcome["acked"] if at.get((place[1], place[2])) != place[0]]
-        assert not lost, f"{producer}: {len(lost)} of {len(outcome['acked'])} acknowledged are not there: {lost[:5]}"
+        assert not lost, f"{producer}: lost {len(lost)} of {len(outcome['acked'])} acknowledged records: {lost[:5]}"
         for partition in range(PARTITIONS):
             order = [
                 int(record.value.decode().rsplit("-", 1)[1])
@@ -75,7 +75,7 @@ def check(read, outcomes):
 
 
 @pytest.mark.long
-def test_kill_9_at_random_moments(own_broker, admin_of, name):
+def test_kill_9_at_random_times(own_broker, admin_of, name):
     print("MILENA_TEST_SEED =", SEED)
     chance, admin = random.Random(SEED), admin_of(own_broker)
     admin.create(name, partitions=PARTITIONS, segment_bytes=1 << 20)
@@ -107,7 +107,7 @@ def test_kill_9_at_random_moments(own_broker, admin_of, name):
 
 
 def pause(brokers, chance):
-    """For long enough that clients give up what they have sent, which is taken when it goes on."""
+    """Pauses the brokers until clients time out their requests, which are still processed afterward."""
     brokers.process.send_signal(signal.SIGSTOP)
     time.sleep(chance.uniform(0.5, 2.5))
     brokers.process.send_signal(signal.SIGCONT)
@@ -120,7 +120,7 @@ def kill(brokers, chance):
 
 
 def stop_one(brokers, chance):
-    """Others lead meanwhile."""
+    """Stops and restarts one broker, so that leadership moves."""
     one = str(chance.randrange(3))
     for verb in ("stop", "start"):
         subprocess.run([BINARY, verb, one, "--data-dir", brokers.data_dir], check=True, stdout=subprocess.DEVNULL)
@@ -129,7 +129,7 @@ def stop_one(brokers, chance):
 
 @pytest.mark.long
 def test_transactions_through_kills_pauses_and_changes_of_leader(three, admin_of, name):
-    """Each is there as a whole or not at all, as its producer was told, and no producer ends."""
+    """Each transaction is atomic, its outcome matches what the producer saw, and no producer fails."""
     print("MILENA_TEST_SEED =", SEED)
     chance, admin, driver = random.Random(SEED), admin_of(three), BY_NAME[PRODUCERS[0]].open(three.bootstrap)
     admin.call("create_topic", topic=name, partitions=PARTITIONS, replicas=3)
@@ -152,23 +152,23 @@ def test_transactions_through_kills_pauses_and_changes_of_leader(three, admin_of
     assert committed
 
 
-def test_a_sequence_is_not_taken_twice_across_a_kill(own_broker, admin_of, name):
-    """The answer was lost, the broker was killed, the producer sends again: it gets the first answer anew."""
+def test_retried_batch_is_deduplicated_across_a_kill(own_broker, admin_of, name):
+    """A producer that retries after a lost response and a broker kill gets the original offset."""
     admin = admin_of(own_broker)
     admin.create(name)
     with wire.Connection(own_broker.bootstrap) as connection:
         producer_id, epoch = connection.init_producer_id()
         first, second = [wire.batch([b"a", b"b"], producer_id, epoch, sequence) for sequence in (0, 2)]
         assert connection.produce(name, 0, first) == (0, 0)
-        assert connection.produce(name, 0, first) == (0, 0), "twice on one connection"
+        assert connection.produce(name, 0, first) == (0, 0), "a retry on the same connection is deduplicated"
         assert connection.produce(name, 0, second) == (0, 2)
     for kill in (True, False):
         own_broker.restart(kill=kill)
         with wire.Connection(own_broker.bootstrap) as connection:
-            assert connection.produce(name, 0, second) == (0, 2), "taken twice"
+            assert connection.produce(name, 0, second) == (0, 2), "the retried batch was appended again"
             gap = wire.batch([b"z"], producer_id, epoch, 9)
             assert connection.produce(name, 0, gap)[0] == 45, "OUT_OF_ORDER_SEQUENCE_NUMBER"
-            assert connection.init_producer_id()[0] != producer_id, "a producer id is given once"
+            assert connection.init_producer_id()[0] != producer_id, "producer IDs are not reused"
     assert len(admin.read_all(name)) == 4
 
 
@@ -202,7 +202,7 @@ def test_garbage_closes_the_connection_and_nothing_else(broker, admin, name, sen
     admin.create(name)
 
 
-# What happens to the file's end -> how many of the ten batches survive.
+# Damage to the end of the file -> number of the 10 batches that survive.
 TORN = {
     "one byte short": (lambda path, found: segment.cut(path, found[-1].end - 1), 9),
     "cut in the middle of a batch": (
@@ -224,7 +224,7 @@ TORN = {
 
 
 def test_torn_tails(own_broker, admin_of, name):
-    """Each of them at the end of a log of its own: ten batches of five records, acknowledged before a kill."""
+    """Applies each kind of damage to its own log of 10 batches of 5 records, acknowledged before a kill."""
     admin, records = admin_of(own_broker), numbered(50)
     topics = {damage: admin.create(f"{name}-{number}") for number, damage in enumerate(TORN)}
     for topic in topics.values():
@@ -234,7 +234,7 @@ def test_torn_tails(own_broker, admin_of, name):
     for damage, topic in topics.items():
         path = own_broker.segments(topic)[-1]
         found = segment.batches(path)
-        assert [batch.base_offset for batch in found] == list(range(0, 50, 5)), "one batch a request, in Kafka's format"
+        assert [batch.base_offset for batch in found] == list(range(0, 50, 5)), "one batch per request"
         TORN[damage][0](path, found)
     own_broker.start()
     for damage, topic in topics.items():
@@ -246,7 +246,7 @@ def test_torn_tails(own_broker, admin_of, name):
         assert contents(admin.read_all(topic)[-1:], "value", "offset") == [(b"after0", 5 * TORN[damage][1])], damage
 
 
-def test_what_a_start_cuts_is_there_for_a_person(start_broker, admin_of, name, tmp_path):
+def test_data_truncated_by_recovery_is_kept_for_inspection(start_broker, admin_of, name, tmp_path):
     figures = f"127.0.0.1:{wait.free_ports()}"
     broker = start_broker(arguments=["--http-listen", figures])
     admin = admin_of(broker)
@@ -264,7 +264,7 @@ def test_what_a_start_cuts_is_there_for_a_person(start_broker, admin_of, name, t
     assert kept.read_bytes() == lost
     broker.says("truncated the log during recovery", kept.name)
     wait.until(lambda: f"milena_set_aside_bytes {len(lost)}\n" in text_of(f"http://{figures}/metrics"), "the figure")
-    # As the documentation has people look into it.
+    # Inspect the file as the documentation describes.
     copy = tmp_path / f"{kept.name.split('.')[0]}.log"
     copy.write_bytes(lost)
     dump = tools.must("dump-log", "--files", copy, "--print-data-log")
@@ -276,7 +276,7 @@ def text_of(url):
 
 
 @pytest.mark.long
-def test_lost_and_damaged_indexes_are_built_anew(own_broker, admin_of, name):
+def test_missing_and_corrupt_indexes_are_rebuilt(own_broker, admin_of, name):
     admin = admin_of(own_broker)
     admin.create(name, segment_bytes=1 << 20, index_interval_bytes=4096)
     now = int(time.time() * 1000)
@@ -295,7 +295,7 @@ def test_lost_and_damaged_indexes_are_built_anew(own_broker, admin_of, name):
 
 @pytest.fixture
 def small_disk(tmp_path):
-    """A file system of 12 MB, as a data directory."""
+    """A 12 MB file system for the data directory."""
     place = tmp_path / "small"
     place.mkdir()
     done = subprocess.run(
@@ -307,7 +307,7 @@ def small_disk(tmp_path):
 
 
 def test_a_full_disk(start_broker, admin_of, small_disk, name):
-    """A clear error, no crash, and service again once there is space; nothing acknowledged is lost meanwhile."""
+    """The broker returns a clear error, loses no acknowledged record, and recovers once space is freed."""
     ballast = small_disk / "ballast"
     ballast.write_bytes(bytes(4 << 20))
     broker = start_broker(data_dir=small_disk / "data")
@@ -315,7 +315,7 @@ def test_a_full_disk(start_broker, admin_of, small_disk, name):
     admin.create(name, segment_bytes=1 << 20)
 
     def append(value):
-        """The error's code."""
+        """Produces one record and returns the error code."""
         with wire.Connection(broker.bootstrap) as connection:
             return connection.produce(name, 0, wire.batch([value]))[0]
 
@@ -325,10 +325,10 @@ def test_a_full_disk(start_broker, admin_of, small_disk, name):
         if refusal:
             break
         acked.append(value)
-    assert refusal == 56, "KAFKA_STORAGE_ERROR, before 12 MB take 30 MB"
-    assert broker.process.poll() is None, "the broker ended"
+    assert refusal == 56, "expected KAFKA_STORAGE_ERROR, because 30 MB do not fit into 12 MB"
+    assert broker.process.poll() is None, "the broker exited"
     broker.says("DISK FULL", "log.dir.reserved.bytes")
-    for offset in range(1, 40):  # what is reserved is for these
+    for offset in range(1, 40):  # commits use the reserved space
         admin.call("commit_alone", group=f"{name}-g", topic=name, partition=0, offset=offset)
     assert admin.committed(f"{name}-g", name) == 39
 
@@ -346,7 +346,7 @@ def test_a_full_disk(start_broker, admin_of, small_disk, name):
     assert read() == acked
 
 
-def test_settings_topics_and_commits_outlive_every_kind_of_end(own_broker, admin_of, name):
+def test_configs_topics_and_commits_survive_kills_and_clean_restarts(own_broker, admin_of, name):
     admin = admin_of(own_broker)
     admin.create(name, partitions=2, retention_ms=123456789)
     admin.create(f"{name}-gone")

@@ -117,7 +117,7 @@ def test_the_first_of_two_indistinguishable_directories_wins(start, original, tm
     assert_serves(copy, SHARED + COPIED)
 
 
-def test_an_old_backup_is_fenced_until_it_is_told_to_take_over(start, original, tmp_path):
+def test_old_backup_is_fenced_until_a_takeover_is_requested(start, original, tmp_path):
     assert original.stop() == 0
     copy_directory(original.data_dir, tmp_path / "backup")
     original.start()

@@ -1,4 +1,4 @@
-"""pytest-milena: a suite of somebody else's with a broker for each test."""
+"""Runs a sample test suite that uses pytest-milena."""
 
 import os
 import subprocess
@@ -56,7 +56,7 @@ def run_suite(folder, python, *arguments, **more):
 
 @pytest.fixture
 def temporary():
-    """With a short name: a broker's socket is in it."""
+    """A directory with a path short enough for the broker's Unix socket."""
     with tempfile.TemporaryDirectory() as folder:
         yield folder
 
@@ -74,7 +74,7 @@ def test_each_test_has_its_broker_and_nothing_is_left_even_after_a_kill(tmp_path
 
 
 @pytest.mark.long
-def test_it_is_installed_by_pip(tmp_path):
+def test_plugin_installs_with_pip(tmp_path):
     subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True)
     subprocess.run([tmp_path / "venv/bin/pip", "install", "-q", PACKAGE], check=True)
     assert "2 passed" in run_suite(tmp_path, tmp_path / "venv/bin/python", "-k", "alone")

@@ -1,4 +1,4 @@
-"""Apache Flink's sink: jobs that fail and are killed, and transactions that another process commits."""
+"""Apache Flink's Kafka sink: failed and killed jobs, and transactions that another process commits."""
 
 import re
 
@@ -9,7 +9,7 @@ from harness.records import Record, contents, numbered
 
 pytestmark = pytest.mark.long
 PARTITIONS = 2
-# Flink looks into what Java keeps to itself.
+# Flink uses reflection on JDK internals.
 OPENS = [f"--add-opens=java.base/java.{package}=ALL-UNNAMED" for package in ("util", "lang", "time")]
 
 
@@ -18,7 +18,7 @@ def start(main, *arguments, log):
 
 
 def newest_checkpoint(folder):
-    """A checkpoint is complete once it has a file of this name."""
+    """Returns the newest complete checkpoint, which is one that has a `_metadata` file."""
     complete = folder.glob("*/chk-*/_metadata")
     return max((one.parent for one in complete), key=lambda one: int(one.name.removeprefix("chk-")), default=None)
 
@@ -31,7 +31,7 @@ def test_a_job_fails_and_is_killed_and_copies_each_record_once(broker, admin, na
         return sorted(value for (value,) in contents(admin.read_all(f"{name}-out", range(PARTITIONS)), "value"))
 
     def send(prefix):
-        """Records to copy; returns all until now."""
+        """Produces more input and returns all values produced so far."""
         for partition in range(PARTITIONS):
             records = numbered(50, prefix=f"{prefix}-{partition}-", partition=partition)
             admin.produce(f"{name}-in", records)
@@ -50,7 +50,7 @@ def test_a_job_fails_and_is_killed_and_copies_each_record_once(broker, admin, na
         wanted = send("a")
         job.until(lambda: copied() == wanted, "the first records")
         send("b")
-        # The second time it is copied like any other.
+        # This record fails the job once, and is copied normally on the retry.
         admin.produce(f"{name}-in", [Record(b"fail")])
         sent.append(b"fail")
         wanted = send("c")
@@ -66,8 +66,8 @@ def test_a_job_fails_and_is_killed_and_copies_each_record_once(broker, admin, na
         job.kill()
 
 
-def test_another_process_commits_what_one_has_prepared(broker, admin, name, tmp_path):
-    """As a job does that is killed between its checkpoint and the commit. The processes are Prepared.java."""
+def test_another_process_commits_a_prepared_transaction(broker, admin, name, tmp_path):
+    """Simulates a job that is killed between its checkpoint and the commit, using Prepared.java."""
 
     def run(*arguments):
         process = start("Prepared", broker.bootstrap, name, *arguments, log=tmp_path / "-".join(arguments))
@@ -78,7 +78,7 @@ def test_another_process_commits_what_one_has_prepared(broker, admin, name, tmp_
     for value in ("first", "second"):
         producer = re.search(r"prepared (\d+) (\d+)", run(value)).groups()
         assert (value.encode(),) not in contents(admin.read_all(name), "value")
-        # Once more, for the first answer may be lost.
+        # Commit twice, because the first response may be lost.
         for _ in range(2):
             run(*producer)
     assert contents(admin.read_all(name), "value") == [(b"first",), (b"second",)]

@@ -1,4 +1,4 @@
-"""Consumer groups of both protocols: sharing, rebalancing, committing, going on."""
+"""Consumer groups with both protocols: assignment, rebalancing, committing and resuming."""
 
 import random
 
@@ -10,7 +10,7 @@ from harness.records import Record, contents, numbered
 
 
 def spread(count, prefix, partitions=4):
-    """`count` records for each partition, all with different values."""
+    """Returns `count` records per partition, all with different values."""
     return [
         Record(f"{prefix}-{partition}-{i}".encode(), partition=partition)
         for partition in range(partitions)
@@ -19,7 +19,7 @@ def spread(count, prefix, partitions=4):
 
 
 def gather(members, wanted):
-    """Drains the members until every wanted value was seen by one of them; returns all that was seen, per member."""
+    """Drains the members until every wanted value was seen, and returns the records of each member."""
     seen = {name: [] for name in members}
 
     def complete():
@@ -35,7 +35,7 @@ def gather(members, wanted):
 
 
 def shares(admin, group, sizes):
-    """Waits until the group is stable and its members have so many partitions each; returns the assignments."""
+    """Waits until the group is stable with these partition counts per member, and returns the assignments."""
 
     def settled():
         view = admin.group(group)
@@ -87,7 +87,7 @@ def test_members_share_join_leave_and_die(client, broker, admin, name):
 
 
 def read_and_leave(client, bootstrap, group, topic, wanted):
-    """A member that reads the records, commits as its client does, and leaves."""
+    """Runs a member that reads the records, commits in its client's default way, and leaves."""
     member = client.member(bootstrap, "m", group, topic)
     try:
         seen = gather({"m": member}, wanted)["m"]
@@ -99,7 +99,7 @@ def read_and_leave(client, bootstrap, group, topic, wanted):
 
 
 @pytest.mark.feature("resume")
-def test_a_group_goes_on_from_its_commit(client, broker, admin, name):
+def test_group_resumes_from_its_committed_offset(client, broker, admin, name):
     topic, group = admin.create(name), f"{name}-g"
     first, second = numbered(10, "first"), numbered(10, "second")
     admin.produce(topic, first)
@@ -114,8 +114,8 @@ def test_a_group_goes_on_from_its_commit(client, broker, admin, name):
 @pytest.mark.long
 @pytest.mark.own_broker
 @pytest.mark.feature("resume")
-def test_a_group_goes_on_after_the_broker_was_killed(client, own_broker, admin_of, name):
-    """Two members stay connected while the broker is killed and comes back: nothing is lost, nothing read anew."""
+def test_group_continues_after_the_broker_was_killed(client, own_broker, admin_of, name):
+    """Two members keep running while the broker is killed and restarted. No record is lost or read twice."""
     admin = admin_of(own_broker)
     topic, group = admin.create(name, partitions=2), f"{name}-g"
     first, second = spread(10, "first", 2), spread(10, "second", 2)
@@ -153,7 +153,7 @@ def test_many_members_come_and_go_at_once(label, broker, admin, name):
             for number in range(turn * 2, turn * 2 + 3):
                 who = f"m{number}"
                 if who not in members:
-                    # One that leaves while it joins is waited for until its session ends, by Kafka, too.
+                    # If a member leaves while joining, the coordinator waits until its session expires, as Kafka does.
                     driver.call("join", name=who, group=group, topics=[topic], session_ms=wait.SHORT_SESSION_MS)
                     members[who] = Member(driver, who, alone=False)
             written = spread(3, f"turn{turn}", 8)
@@ -170,7 +170,7 @@ def test_many_members_come_and_go_at_once(label, broker, admin, name):
 
 
 def share_out(partitions, members):
-    """How many partitions each member has when they are spread evenly."""
+    """Returns each member's partition count under an even assignment."""
     return [partitions // members + (number < partitions % members) for number in range(members)]
 
 
@@ -184,7 +184,7 @@ def test_a_group_sees_partitions_that_are_added(broker, admin, name):
         gather({"m": member}, spread(2, "first", 1))
         admin.call("create_partitions", topic=topic, total=3)
         shares(admin, group, [3])
-        admin.client.close(broker.bootstrap)  # a producer that knows all partitions
+        admin.client.close(broker.bootstrap)  # the next producer will know the new partitions
         admin.produce(topic, spread(2, "second", 3))
         gather({"m": member}, spread(2, "second", 3))
     finally:
@@ -211,7 +211,7 @@ def test_commit_metadata_is_kept(client, broker, admin, name):
 
 @pytest.mark.parametrize("label", ["confluent-kafka 2.16.1", "Java client 4.3"])
 def test_a_group_changes_its_protocol_while_it_reads(label, broker, admin, name):
-    """Consumers are restarted one by one with the other group.protocol, and then back."""
+    """Restarts the consumers one by one with the other group.protocol, and then switches back."""
     old, new = BY_NAME[label], BY_NAME[f"{label}, group.protocol=consumer"]
     topic, group = admin.create(name, partitions=4), f"{name}-g"
     members, written = {}, 0

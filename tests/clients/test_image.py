@@ -1,4 +1,4 @@
-"""The image in the place of Kafka's: compose files, the start scripts of Testcontainers, and Kafka's scripts."""
+"""The image as a drop-in replacement for Kafka's: Compose files, Testcontainers start scripts, and Kafka's scripts."""
 
 import json
 import os
@@ -20,7 +20,7 @@ PLAIN_MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule required
 @pytest.fixture(scope="module")
 def loaded():
     if not (image.ARCHIVE.exists() and shutil.which("buildah")):
-        (pytest.fail if os.environ.get("CI") else pytest.skip)(f"needs buildah, and {image.ARCHIVE} of .ci/images")
+        (pytest.fail if os.environ.get("CI") else pytest.skip)(f"needs buildah and {image.ARCHIVE} from .ci/images")
     return image.load()
 
 
@@ -61,7 +61,7 @@ def writes_and_reads(port, **settings):
 
 
 def kraft(inner, outer, controller, node=1, voters=None, prefix="KAFKA_"):
-    """A service as the images' manuals have it: one listener for other containers, and one for the machine."""
+    """Returns the variables that Kafka images document: one listener for containers and one for the host."""
     settings = {
         "NODE_ID": node,
         "PROCESS_ROLES": "broker,controller",
@@ -80,7 +80,7 @@ def test_a_compose_file_with_health_checks_a_container_that_makes_topics_and_a_v
     inner, outer, controller = ports(3)
     server = f"--bootstrap-server kafka:{inner}"
     create = f"kafka-topics {server} --create --if-not-exists --topic greetings --replication-factor 1 --partitions 2"
-    # It waits for the broker, as Kafka's does.
+    # The tool waits for the broker, as Kafka's does.
     init = container().start("/bin/sh", "-c", f"{create} && {create} && cub kafka-ready -b kafka:{inner} 1 60")
     more = {
         "CLUSTER_ID": CLUSTER_ID,
@@ -128,7 +128,7 @@ client.start(timeout=120)
 print(*client.get_children("/brokers/ids"))
 """
 RUNNING = "Transitioning from RECOVERY to RUNNING"
-# What the modules' scripts do before and after they export the addresses, and the line that they wait for.
+# For each module: its script before and after it exports the addresses, and the log line that it waits for.
 MODULES = {
     "Apache's image": ("", "/etc/kafka/docker/run", RUNNING),
     "Confluent's, with ZooKeeper": (
@@ -161,7 +161,7 @@ def test_the_start_script_of_testcontainers(container, module):
     if "zookeeper" in before:
         assert kafka.must(f"cub zk-ready localhost:{zookeeper} 60 && echo ruok | nc localhost {zookeeper}") == "imok"
         assert subprocess.check_output([venvs.python("kazoo-2.11.0"), "-c", BROKER_IDS, str(zookeeper)]) == b"1\n"
-        # The module for Rust tells the mapped port afterwards.
+        # The Rust module sets the mapped port after the start.
         told = f"advertised.listeners=[PLAINTEXT://127.0.0.1:{outer},BROKER://localhost:{inner}]"
         entity = "--entity-type brokers --entity-name 1"
         kafka.must(f"kafka-configs --alter --bootstrap-server 0.0.0.0:{inner} {entity} --add-config {told}")
@@ -179,7 +179,7 @@ def test_a_start_by_kafkas_own_script(container):
     wait.until(lambda: not wait.answers(f"127.0.0.1:{port}"), "its end")
 
 
-def test_variables_go_before_the_images_file_and_behind_ones_own(container):
+def test_variables_override_the_default_config_file_but_not_a_custom_one(container):
     of_variable, of_file = ports(2)
     kafka = container({"KAFKA_LISTENERS": f"PLAINTEXT://localhost:{of_variable}", "KAFKA_BROKER_ID": 5})
     kafka.start("kafka-server-start", "/opt/kafka/config/kraft/server.properties").wait_for(STARTED)
@@ -200,7 +200,7 @@ def login(mechanism, name, password, protocol="SASL_PLAINTEXT"):
     }
 
 
-def test_logins_and_rights(container):
+def test_authentication_and_acls(container):
     (port,) = ports(1)
     environment = {
         "KAFKA_CFG_LISTENERS": f"CLIENT://:{port}",
@@ -227,7 +227,7 @@ def test_logins_and_rights(container):
     writes_and_reads(port, **as_alice)
     assert kafka.stop() == 0 and "se=cret" not in kafka.log()
 
-    # She is not named any more.
+    # After this start, alice is no longer configured.
     kafka.start().wait_for(STARTED)
     kafka.put("/tmp/alice", f'{settings}{PLAIN_MODULE} username="alice" password="a";')
     refused = kafka.exec(f"kafka-topics --bootstrap-server localhost:{port} --command-config /tmp/alice --list")
@@ -277,7 +277,7 @@ def test_three_containers_are_one_cluster(container):
 def with_zookeeper(port, connect, node=None, **more):
     return {
         "KAFKA_ZOOKEEPER_CONNECT": connect,
-        # Far longer than a slow machine needs, for after it a broker serves alone.
+        # Very generous, because a broker starts as a single broker after this timeout.
         "KAFKA_ZOOKEEPER_CONNECTION_TIMEOUT_MS": wait.PATIENCE * 1000,
         "KAFKA_ADVERTISED_LISTENERS": f"PLAINTEXT://127.0.0.1:{port}",
         "KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS": 1,
@@ -286,7 +286,7 @@ def with_zookeeper(port, connect, node=None, **more):
     }
 
 
-def test_brokers_meet_at_a_controller_and_keep_their_data_in_whatever_order_they_start(container):
+def test_brokers_join_through_a_controller_and_keep_their_data_in_any_start_order(container):
     controller, *own = ports(5)
     alone = {"KAFKA_NODE_ID": 1, "KAFKA_PROCESS_ROLES": "controller", "KAFKA_LISTENERS": f"CONTROLLER://:{controller}"}
     meeting_point = container(alone).start()
@@ -315,7 +315,7 @@ def test_brokers_meet_at_a_controller_and_keep_their_data_in_whatever_order_they
     for topic, value in [("greetings", "hello\n"), ("copied", "on both\n")]:
         assert kcat(own[3], "-C", "-t", topic, "-c", "1").stdout == value
 
-    # The host is made anew without its volume.
+    # Re-create the host container without its volume.
     assert host.stop() == 0
     broker(5, *own[:2]).start()
     assert guest.process.wait(wait.PATIENCE) != 0 and "does not have this broker's previous data" in guest.log()
@@ -331,7 +331,7 @@ def real_zookeeper():
         server.close()
 
 
-def test_brokers_meet_at_a_real_zookeeper(container, real_zookeeper):
+def test_brokers_join_through_a_real_zookeeper(container, real_zookeeper):
     own = dict(zip((0, 2, 101), ports(3), strict=True))
     nodes = [container(with_zookeeper(port, real_zookeeper.address, node)).start() for node, port in own.items()]
     for one in nodes:
@@ -349,7 +349,7 @@ def test_brokers_meet_at_a_real_zookeeper(container, real_zookeeper):
 
 
 @pytest.mark.long
-def test_brokers_without_ids_meet_at_the_stand_in_for_zookeeper(container):
+def test_brokers_without_ids_join_through_the_zookeeper_emulation(container):
     zookeeper, *own = ports(3)
     container({"ZOOKEEPER_CLIENT_PORT": zookeeper}).start().wait_for("binding to port")
     nodes = [container(with_zookeeper(port, f"kafka:{zookeeper}/kafka")).start() for port in own]
@@ -360,7 +360,7 @@ def test_brokers_without_ids_meet_at_the_stand_in_for_zookeeper(container):
 
 
 @pytest.mark.long
-def test_no_containers_data_is_left_out_and_no_id_is_taken_twice(container):
+def test_joining_abandons_no_data_and_reuses_no_broker_id(container):
     zookeeper, *own = ports(4)
     connect = f"kafka:{zookeeper}"
     alone = container(with_zookeeper(own[0], connect, KAFKA_ZOOKEEPER_CONNECTION_TIMEOUT_MS=100))
@@ -375,7 +375,7 @@ def test_no_containers_data_is_left_out_and_no_id_is_taken_twice(container):
     assert host.process.poll() is None
 
 
-# Options of keytool, by what it writes with them.
+# keytool options for each keystore format.
 STORES = {
     "JKS": ["-storetype", "JKS"],
     "PKCS12": ["-storetype", "PKCS12"],
@@ -385,7 +385,7 @@ STORES = {
 
 @pytest.mark.long
 @pytest.mark.parametrize("kind", STORES)
-def test_stores_of_java(container, tmp_path, kind):
+def test_java_keystores(container, tmp_path, kind):
     def keytool(store, *arguments):
         command = ["keytool", *STORES[kind], "-keystore", store, "-storepass", "changeit", "-alias", "k", *arguments]
         subprocess.run(command, cwd=tmp_path, check=True, capture_output=True)
@@ -419,7 +419,7 @@ def test_stores_of_java(container, tmp_path, kind):
     kafka.start(f"{CONFLUENT}/run", "KAFKA_SSL_KEYSTORE_PASSWORD=wrong").wait_for("keys.jks cannot be read")
 
 
-# Each with its standard input; the same steps are taken with Kafka's tool and with the image's.
+# Commands and their standard input. Each runs with both Kafka's tool and the image's.
 STEPS = [
     ("topics --create --topic orders --partitions 2 --config retention.ms=1000000", ""),
     ("topics --create --topic orders --if-not-exists", ""),
@@ -447,7 +447,7 @@ STEPS = [
 
 
 def essence(output):
-    """Lines without their order and their padding, and without what only Kafka's tool prints or differs by itself."""
+    """Normalizes line order and padding, and removes output that varies or that only Kafka's tool prints."""
     output = re.sub(
         r"TopicId: \S+|\tElr:.*|(?<=synonyms=\{)[^}]*|^(\[20|\tat | \(org\.|Warning|WARN|Option).*",
         "",
@@ -458,7 +458,7 @@ def essence(output):
 
 
 @pytest.mark.long
-def test_the_scripts_print_what_kafkas_do(container):
+def test_script_output_matches_kafkas(container):
     ours, theirs = ports(2)
     rights = {"KAFKA_AUTHORIZER_CLASS_NAME": "AclAuthorizer", "KAFKA_SUPER_USERS": "User:ANONYMOUS"}
     kafka, _ = (

@@ -29,20 +29,20 @@ def kafka(request):
 
 
 def stop(kafka):
-    """With its clients: it starts again on another port."""
+    """Stops Kafka and its clients, because it restarts on another port."""
     kafka.stop()
     close_orphans()
 
 
 class Written:
-    """What was acknowledged, by either server."""
+    """The records that either server has acknowledged."""
 
     def __init__(self):
         self.orders = []
         self.newest = {}
 
     def some(self, admin, tag, bulk=200):
-        """Records in every codec, over all partitions, and one key after the other in a compacted topic."""
+        """Produces records with every codec to all partitions, and keyed records to a compacted topic."""
         for codec in CODECS:
             orders = [
                 Record(f"{tag}-{codec}-{i}-{os.urandom(bulk).hex()}".encode(), key=b"k%d" % i, partition=i % ORDERS)
@@ -64,7 +64,7 @@ class Written:
         return states
 
     def read_states(self, server, admin):
-        """All of the compacted topic."""
+        """Returns all records of the compacted topic."""
         end = admin.client.offsets(server.bootstrap, "States.v1", 0, "latest")
         read = admin.read_all("States.v1")
         assert read[-1].offset == end - 1, "the newest record of a compacted topic stays"
@@ -72,7 +72,7 @@ class Written:
 
 
 def transactions(admin, tag):
-    """Three that are committed, two that are aborted, the last one committed with an offset of group `exact`."""
+    """Commits 3 transactions and aborts 2. The last one commits an offset for the group `exact`."""
     for number in range(5):
         values = [Record(b"%s-%d-%d" % (tag, number, i)) for i in range(3)]
         offsets = [["exact", "payments", 0, 10 * (number + 1)]]
@@ -88,7 +88,10 @@ def transactions(admin, tag):
 
 
 def die_within_a_transaction(server):
-    """With a record and an offset of group `exact` in it. What is committed after it is read once it is aborted."""
+    """Abandons a transaction with a record and an offset of the group `exact`.
+
+    It hides later records until it is aborted.
+    """
     client = BY_NAME["Java client 4.3"]
     offsets, records = [["exact", "payments", 0, 99]], [Record(b"never").wire()]
     client.driver(server.bootstrap).call(
@@ -121,19 +124,19 @@ def topic_ids(server):
 
 
 def sequences(server, batches, expected):
-    """Sends each batch; the answers tell which of them the log knows already."""
+    """Sends each batch and checks the responses, which show whether the log treats it as a duplicate."""
     with wire.Connection(server.bootstrap) as connection:
         assert [connection.produce("empty", 0, batch) for batch in batches] == expected
 
 
 def superseded(states):
-    """How many records a compaction of all but the newest segment would take away."""
+    """Returns how many records compacting all but the newest segment would remove."""
     older = [record.key for record in states if b"milena" in record.value]
     return len(older) - len(set(older))
 
 
 def payments(admin, expected):
-    """What a consumer sees that reads committed records alone: all, once what was left open has timed out."""
+    """Waits until a read_committed consumer sees `expected`, which needs open transactions to time out."""
 
     def read():
         assert contents(admin.read_all("payments"), "value") == [(value,) for value in expected]
@@ -168,7 +171,7 @@ def test_there_and_back(kafka, start_broker, admin_of):
     assert admin.committed("exact", "payments") == 50, "committed within a transaction"
     sequences(milena, [first, third, second], [(0, 0), (45, -1), (0, 2)])
 
-    # It goes on where Kafka stopped, over new segments, a compaction and restarts.
+    # Milena continues where Kafka stopped, through new segments, a compaction and restarts.
     written.some(admin, "milena", bulk=5_000)
     admin.call("commit_alone", group="readers", topic="orders", partition=1, offset=77)
     admin.create("own")
@@ -180,7 +183,7 @@ def test_there_and_back(kafka, start_broker, admin_of):
     written.check(milena, admin)
     paid += transactions(admin, b"milena")
     assert milena.stop() == 0
-    assert {path.name: path.read_bytes() for path in metadata.iterdir()} == untouched, "Kafka's own stay as they are"
+    assert {path.name: path.read_bytes() for path in metadata.iterdir()} == untouched, "Kafka's metadata changed"
 
     # Kafka serves what Milena wrote.
     admin.client.close(milena.bootstrap)
@@ -193,7 +196,7 @@ def test_there_and_back(kafka, start_broker, admin_of):
     assert admin.committed("readers", "orders", 1) == 77
     sequences(kafka, [second, third], [(0, 2), (0, 4)])
     strays = [path.name for path in kafka.data_dir.glob("own-0.*-stray")]
-    assert len(strays) == 1, "a topic that Kafka does not know is set aside, with its records"
+    assert len(strays) == 1, "Kafka marks an unknown topic as stray and keeps its records"
     paid += transactions(admin, b"again")
     payments(admin, paid)
     written.some(admin, "again", bulk=5_000)
@@ -203,7 +206,7 @@ def test_there_and_back(kafka, start_broker, admin_of):
     stop(kafka)
     assert not kafka.errors(), "\n".join(kafka.errors())
 
-    # And back: what Kafka did meanwhile is known, and what it had set aside is there again.
+    # Back on Milena, Kafka's changes are visible and the stray topic is restored.
     milena.start()
     admin = admin_of(milena)
     topics = admin.call("list_topics")
@@ -228,7 +231,7 @@ REFUSED_BY_KAFKA_4 = "PyKafka 2.8.0"
 
 
 def age(kafka, topic, magics):
-    """Puts what Kafka wrote before 0.11 in front of what is in the topic: a segment of each format."""
+    """Prepends segments in the formats from before Kafka 0.11 to the topic, one per magic value."""
     [log] = kafka.data_dir.glob(f"{topic}-0/*.log")
     now, first, records = int(time.time() * 1000), 0, []
     for magic in magics:
@@ -250,8 +253,8 @@ def age(kafka, topic, magics):
     return records
 
 
-def test_messages_from_before_there_were_batches(kafka, start_broker, admin_of):
-    """A cluster that was upgraded for years has them where nothing is ever deleted. Kafka reads them to this day."""
+def test_legacy_message_formats(kafka, start_broker, admin_of):
+    """Long-lived clusters have these formats in topics with unlimited retention, and Kafka still reads them."""
     kafka.start()
     admin = admin_of(kafka)
     ages = {"oldest": (0,), "older": (1,), "upgraded": (0, 1)}
@@ -300,7 +303,7 @@ def test_messages_from_before_there_were_batches(kafka, start_broker, admin_of):
 
 
 def partitions(directory):
-    """Those of Kafka's own topics."""
+    """Returns the partition directories of the topics that were created through Kafka."""
     ours = re.compile(r"(orders|States\.v1|payments|empty)-\d")
     return {path.name for path in directory.iterdir() if ours.fullmatch(path.name)}
 
@@ -308,7 +311,7 @@ def partitions(directory):
 @pytest.mark.long
 @pytest.mark.parametrize("kafka", [("first", "second")], indirect=True, ids=["two"])
 def test_two_directories_there_and_back(kafka, start_broker, admin_of):
-    """Kafka's metadata are in one of them alone, and nobody has to name them in the same order."""
+    """Only one directory has Kafka's metadata, and the order of the directories does not matter."""
     written = Written()
     first, second = kafka.data_dirs
     kafka.start()
@@ -318,7 +321,7 @@ def test_two_directories_there_and_back(kafka, start_broker, admin_of):
     held = [partitions(directory) for directory in (first, second)]
     assert all(held) and not held[0] & held[1]
 
-    # Each start names them in another order.
+    # Each start lists the directories in a different order.
     for number, order in enumerate([(second, first), (first, second)]):
         milena = start_broker(data_dir=",".join(map(str, order)), config={"log.cleaner.backoff.ms": 500})
         admin = admin_of(milena)
@@ -347,8 +350,10 @@ def test_two_directories_there_and_back(kafka, start_broker, admin_of):
 
 @pytest.mark.long
 def test_a_directory_without_metadata(kafka, start_broker, admin_of):
-    """Where Kafka's metadata log lies elsewhere, names and ids of the directories are all there is to know. Where its
-    transactions do, too, an administrator ends what is open."""
+    """Without Kafka's metadata log, topics are recovered from the names and IDs of their directories.
+
+    If the transaction log is missing too, an administrator aborts the open transactions.
+    """
     written = Written()
     kafka.start()
     paid = fill(kafka, admin_of(kafka), written)
@@ -370,7 +375,7 @@ def test_a_directory_without_metadata(kafka, start_broker, admin_of):
 
 
 @pytest.mark.long
-def test_one_at_a_time(kafka, start_broker, admin_of):
+def test_directory_in_use_by_kafka_is_rejected(kafka, start_broker, admin_of):
     kafka.start()
     with pytest.raises(RuntimeError, match="in use by another broker"):
         start_broker(data_dir=kafka.data_dir)

@@ -1,4 +1,4 @@
-"""KEDA's scalers for Kafka: their requests, by the libraries that they use."""
+"""Sends the requests of KEDA's Kafka scalers, with the libraries that they use."""
 
 import json
 import subprocess
@@ -10,7 +10,7 @@ from harness.driver import DRIVERS
 from harness.records import Record
 from test_groups import shares
 
-# Sarama as KEDA sets it up unless a trigger names a version, with one, and the scaler on kafka-go.
+# Sarama with KEDA's default version, Sarama with a version from the trigger, and the kafka-go scaler.
 SCALERS = [("sarama", "1.0.0"), ("sarama", "3.6.0"), ("kafka-go", "")]
 NO_OFFSET = -1
 
@@ -31,7 +31,7 @@ def test_both_scalers_see_offsets_and_ends(three, admin_of, name):
     admin.produce(topic, [Record(b"x", partition=partition) for partition in (0, 0, 0, 1, 1, 2)])
     admin.commit(group, topic, 0, 1)
     admin.commit(group, topic, 1, 2)
-    # The scalers ask once, and this waits until the coordinator of that group is loaded.
+    # The scalers do not retry, so wait until the group's coordinator has loaded.
     assert admin.committed("new", topic) is None
     for scaler in SCALERS:
         never_seen = {"0": [NO_OFFSET, 3], "1": [NO_OFFSET, 2], "2": [NO_OFFSET, 1]}
@@ -40,7 +40,8 @@ def test_both_scalers_see_offsets_and_ends(three, admin_of, name):
     for scaler in SCALERS:
         assert ask(scaler, three, group, topic) == {topic: expected}
 
-    # Without a topic the scaler on kafka-go asks for members, and reads subscriptions only up to Sarama's version 1.
+    # Without a topic, the kafka-go scaler describes the members, and can only parse subscriptions up to Sarama's
+    # version 1.
     member = clients.BY_NAME["Sarama 1.50.3"].member(three.bootstrap, "m", group, topic, auto_commit=False)
     try:
         shares(admin, group, [3])

@@ -1,4 +1,4 @@
-"""Log directories: what is made durable, and what a disk that fails takes with it."""
+"""Log directories: flushing, disk failures, and moving replicas between directories."""
 
 import os
 import shutil
@@ -18,7 +18,7 @@ STORAGE_ERROR, LOG_DIR_NOT_FOUND, UNKNOWN_TOPIC = 56, 57, 3
 
 @pytest.fixture
 def disks(tmp_path):
-    """A function that mounts small disks which go with the test."""
+    """A function that mounts small disks. They are removed when the test ends."""
     mounted = []
 
     def mount(name, **options):
@@ -30,8 +30,8 @@ def disks(tmp_path):
         disk.unmount()
 
 
-def test_flush_messages_waits_for_the_disk_and_many_wait_together(own_broker, admin_of, name):
-    """Sixteen connections write to partitions of their own; each record is on disk before it is acknowledged."""
+def test_flush_messages_waits_for_fsync_and_batches_waiters(own_broker, admin_of, name):
+    """16 connections write to separate partitions. Each record is on disk before it is acknowledged."""
     partitions, records = 16, 20
     admin = admin_of(own_broker)
     admin.create(name, partitions=partitions, flush_messages=1)
@@ -52,7 +52,7 @@ def test_flush_messages_waits_for_the_disk_and_many_wait_together(own_broker, ad
     assert len(read) == partitions * records
 
 
-def test_a_broker_whose_only_disk_fails_says_so_and_ends(start_broker, admin_of, disks, name):
+def test_broker_logs_an_error_and_exits_when_its_only_disk_fails(start_broker, admin_of, disks, name):
     disk = disks("only")
     broker = start_broker(data_dir=disk.path / "data")
     admin = admin_of(broker)
@@ -64,11 +64,11 @@ def test_a_broker_whose_only_disk_fails_says_so_and_ends(start_broker, admin_of,
             code, _ = connection.produce(name, 0, wire.batch([b"lost"]))
             assert code == STORAGE_ERROR
         except OSError:
-            pass  # it ended before it could answer
+            pass  # the broker exited before responding
     status = wait.until(broker.process.poll, "the end of the broker")
-    assert status == 1, "an error, so that its supervisor knows"
+    assert status == 1, "a nonzero status signals the failure to the supervisor"
     output = broker.output()
-    assert output.count("LOG DIRECTORY OFFLINE") == 1, "said once"
+    assert output.count("LOG DIRECTORY OFFLINE") == 1, "the failure is logged once"
     assert "milena-broker: all log directories are offline: " in output
     disk.unmount()
     disk.mount_again()
@@ -79,13 +79,13 @@ def test_a_broker_whose_only_disk_fails_says_so_and_ends(start_broker, admin_of,
 
 
 def describe(broker):
-    """Of each directory its error, its partitions, and those on their way to it."""
+    """Returns the error, the current replicas and the future replicas of each log directory."""
     found = BY_NAME["Java client 4.3"].driver(broker.bootstrap).call("describe_log_dirs", broker=0)
     return {Path(path): (error, set(here), set(coming)) for path, (error, here, coming) in found.items()}
 
 
 def is_moved(broker, partition, to):
-    """Whether it is there, and nothing is on its way."""
+    """Returns whether the partition is in the directory `to` and no move is in progress."""
     found = describe(broker)
     return partition in found[to][1] and not any(coming for _, _, coming in found.values())
 
@@ -98,7 +98,7 @@ def three_disks(start_broker, disks):
     return start_broker(data_dir=",".join(map(str, paths))), mounted, paths
 
 
-def test_a_disk_that_fails_takes_only_its_partitions(three_disks, admin_of, name):
+def test_failed_disk_affects_only_its_partitions(three_disks, admin_of, name):
     broker, disks, paths = three_disks
     admin, partitions = admin_of(broker), 6
     admin.create(name, partitions=partitions, flush_messages=1)
@@ -107,7 +107,7 @@ def test_a_disk_that_fails_takes_only_its_partitions(three_disks, admin_of, name
     assert [len(at[path]) for path in paths] == [2, 2, 2], "spread evenly"
 
     def produce(text):
-        """What each partition answers."""
+        """Produces to every partition and returns the results."""
         with wire.Connection(broker.bootstrap) as connection:
             batch = wire.batch([text])
             return {f"{name}-{index}": connection.produce_once(name, index, batch) for index in range(partitions)}
@@ -116,7 +116,7 @@ def test_a_disk_that_fails_takes_only_its_partitions(three_disks, admin_of, name
     disks[1].fail()
     lost = at[paths[1]]
     wait.until(lambda: {part for part, (code, _) in produce(b"after").items() if code} == lost, "two offline")
-    # While its log is being closed, a partition says that another broker leads.
+    # While its log is being closed, a partition reports that this broker is not the leader.
     wait.until(lambda: {code for code, _ in produce(b"after").values()} == {0, STORAGE_ERROR}, "storage errors")
     found = describe(broker)
     assert found[paths[1]] == ("KafkaStorageException", set(), set())
@@ -126,16 +126,16 @@ def test_a_disk_that_fails_takes_only_its_partitions(three_disks, admin_of, name
     found = describe(broker)
     assert all(any(part.startswith(f"{name}-new-") for part in found[paths[index]][1]) for index in (0, 2))
 
-    # A start without the disk: the same partitions are away, and none of them is made anew in its place.
+    # After a start without the disk, the same partitions are offline and none is re-created elsewhere.
     assert broker.stop() == 0
     disks[1].unmount()
     paths[1].write_text("no folder can be made here: the disk is away")
     broker.start()
     codes = produce(b"without")
     assert {part for part, (code, _) in codes.items() if code} == lost, codes
-    assert describe(broker)[paths[1]][0], "told of, though it could not be opened"
+    assert describe(broker)[paths[1]][0], "the offline directory is reported"
 
-    # The disk is back, and its partitions with what was acknowledged.
+    # With the disk back, its partitions have all acknowledged records.
     assert broker.stop() == 0
     paths[1].unlink()
     disks[1].mount_again()
@@ -144,7 +144,7 @@ def test_a_disk_that_fails_takes_only_its_partitions(three_disks, admin_of, name
     for index in range(partitions):
         values = [record.value for record in admin.consume(name, partitions=[index], count=2)]
         assert values[0] == b"before"
-    assert all(found & ours == at[path] for path, (_, found, _) in describe(broker).items()), "where they were"
+    assert all(found & ours == at[path] for path, (_, found, _) in describe(broker).items()), "no replica moved"
 
 
 def test_a_partition_in_two_directories_is_reported_and_not_served(start_broker, admin_of, tmp_path, name):
@@ -169,7 +169,7 @@ def test_a_partition_in_two_directories_is_reported_and_not_served(start_broker,
 
 
 class Writer(threading.Thread):
-    """Appends numbers to a partition until it is told to end; every one of them must be acknowledged in order."""
+    """Appends numbers to a partition until stopped. All must be acknowledged in order."""
 
     def __init__(self, broker, topic):
         super().__init__(daemon=True)
@@ -182,7 +182,7 @@ class Writer(threading.Thread):
                 if code:
                     self.refused.append(code)
                     continue
-                assert offset == self.count, "an offset was given twice or left out"
+                assert offset == self.count, "an offset was duplicated or skipped"
                 self.count += 1
 
     def end(self):
@@ -192,12 +192,12 @@ class Writer(threading.Thread):
 
 
 def test_a_replica_moves_while_it_is_written_and_read(start_broker, admin_of, tmp_path, name):
-    """It goes from one directory to another and back, under load; clients see nothing of it."""
+    """The replica moves to another directory and back under load, without errors for clients."""
     paths = [tmp_path / "a", tmp_path / "b"]
     broker = start_broker(data_dir=f"{paths[0]},{paths[1]}")
     admin = admin_of(broker)
     admin.create(name, segment_bytes=1 << 20, retention_ms=-1)
-    # Megabytes that are there before, in several segments.
+    # Start with several megabytes in multiple segments.
     for _ in range(20):
         admin.produce(f"{name}-bulk", [Record(bytes(100_000)) for _ in range(2)], acks="all")
     writer = Writer(broker, name)
@@ -219,7 +219,7 @@ def test_a_replica_moves_while_it_is_written_and_read(start_broker, admin_of, tm
     before = writer.count
     wait.until(lambda: writer.count > before + 50, "writes after the moves")
     count = writer.end()
-    assert not writer.refused, "a move is no trouble that clients see"
+    assert not writer.refused, "clients see no errors during a move"
     for kill in (False, True):
         broker.restart(kill=kill)
         read = admin.consume(name, count=count)
@@ -232,13 +232,13 @@ MOVE_RATE = "replica.alter.log.dirs.io.max.bytes.per.second"
 
 
 @pytest.mark.long
-def test_a_move_keeps_to_its_rate_which_may_change_meanwhile(start_broker, admin_of, tmp_path, name):
-    """From one directory to another: at a rate at which it would take hours, then as fast as it goes."""
+def test_move_is_throttled_and_the_rate_can_change(start_broker, admin_of, tmp_path, name):
+    """The move starts at a rate at which it would take hours, and then runs unthrottled."""
     paths = [tmp_path / "a", tmp_path / "b"]
     broker = start_broker(data_dir=f"{paths[0]},{paths[1]}")
     admin, count = admin_of(broker), 100
     admin.create(name)
-    # A batch is copied whole: many small ones.
+    # Batches are copied whole, so write many small ones.
     values = [b"%d" % index + os.urandom(40_000) for index in range(count)]
     with wire.Connection(broker.bootstrap) as connection:
         assert all(connection.produce(name, 0, wire.batch([value]))[0] == 0 for value in values)
@@ -254,14 +254,14 @@ def test_a_move_keeps_to_its_rate_which_may_change_meanwhile(start_broker, admin
     with wire.Connection(broker.bootstrap) as connection:
         assert connection.alter_replica_log_dirs(str(there), name, 0) == 0
     wait.until(lambda: list(there.glob(f"{name}-0.*-future/*.log")), "a copy that has begun")
-    assert describe(broker)[there][2] == {f"{name}-0"}, "it is under way yet"
+    assert describe(broker)[there][2] == {f"{name}-0"}, "the move is still in progress"
     set_rate(["--delete-config", MOVE_RATE])
     wait.until(lambda: is_moved(broker, f"{name}-0", there), "the end of the move")
     assert [record.value for record in admin.consume(name, count=count)] == values
 
 
-def test_a_move_that_a_stop_interrupted_goes_on(start_broker, admin_of, tmp_path, name):
-    """What the last life has copied is in a directory named as Kafka names it; a copy of nobody's goes."""
+def test_move_resumes_after_a_restart(start_broker, admin_of, tmp_path, name):
+    """The partial copy is in a `-future` directory, as in Kafka. An orphaned copy is deleted."""
     paths = [tmp_path / "a", tmp_path / "b"]
     broker = start_broker(data_dir=f"{paths[0]},{paths[1]}")
     admin = admin_of(broker)
@@ -270,7 +270,7 @@ def test_a_move_that_a_stop_interrupted_goes_on(start_broker, admin_of, tmp_path
     admin.produce(name, values[:30], acks="all")
     here, there = paths if (paths[0] / f"{name}-0").exists() else paths[::-1]
     copy = f"{name}-0.{'0' * 31}1-future"
-    # As a move leaves it that is killed: not all of it, and nothing that says how far it is.
+    # Simulate a killed move: a partial copy without a record of its progress.
     shutil.copytree(here / f"{name}-0", there / copy)
     shutil.copytree(here / f"{name}-0", there / f"other-0.{'0' * 31}2-future")
     (there / f"other-0.{'0' * 31}2-future" / "partition.metadata").unlink()
@@ -283,18 +283,18 @@ def test_a_move_that_a_stop_interrupted_goes_on(start_broker, admin_of, tmp_path
     wait.until(lambda: not list(there.glob("*-future")), "no copy is left")
 
 
-def test_a_move_to_nowhere_is_refused(own_broker, admin_of, name):
+def test_move_to_an_unknown_directory_is_rejected(own_broker, admin_of, name):
     admin_of(own_broker).create(name)
     with wire.Connection(own_broker.bootstrap) as connection:
         assert connection.alter_replica_log_dirs("/nowhere", name, 0) == LOG_DIR_NOT_FOUND
         here = str(own_broker.data_dir)
-        assert connection.alter_replica_log_dirs(here, name, 0) == 0, "it is there already"
+        assert connection.alter_replica_log_dirs(here, name, 0) == 0, "a move to the current directory succeeds"
         assert connection.alter_replica_log_dirs(here, "missing", 0) == UNKNOWN_TOPIC
 
 
 @pytest.fixture
 def three_brokers(start_broker, disks, tmp_path):
-    """Three brokers of two log directories each; the second one of broker 1 is on a disk of its own."""
+    """3 brokers with 2 log directories each. Broker 1's second directory is on a separate disk."""
     first, second = tmp_path / "first", tmp_path / "second"
     second.mkdir()
     disk = disks("second/broker.1")
@@ -302,11 +302,11 @@ def three_brokers(start_broker, disks, tmp_path):
     return start_broker(data_dir=f"{first},{second}", arguments=["--brokers", "3"], config=config), disk
 
 
-def test_a_failed_disk_gives_its_leadership_up(three_brokers, admin_of, name):
-    """Replicas elsewhere take over what lay on it; what its broker has on its other disk stays."""
+def test_failed_disk_moves_leadership(three_brokers, admin_of, name):
+    """Other replicas take over the failed disk's partitions. Those on the broker's other disk are unaffected."""
     broker, disk = three_brokers
     admin, partitions = admin_of(broker), 12
-    # Followers, too, have on disk what they say that they have.
+    # Followers also flush before they report their offset.
     admin.call("create_topic", topic=name, partitions=partitions, replicas=3, config={"flush.messages": "1"})
     admin.produce(
         name, [Record(b"%d" % index, partition=index % partitions) for index in range(60)], acks="all", idempotent=True
@@ -319,34 +319,34 @@ def test_a_failed_disk_gives_its_leadership_up(three_brokers, admin_of, name):
 
     before = leaders()
     mine = {partition for partition in lost if before[partition] == 1}
-    assert mine, "broker 1 leads some of what is on the disk"
+    assert mine, "broker 1 leads some partitions on the disk"
     disk.fail()
 
     def moved():
-        # What is written finds out that the disk is gone.
+        # A write detects the disk failure.
         admin.produce(name, [Record(b"more", partition=partition) for partition in range(partitions)], acks="all")
         now = leaders()
         return all(now[partition] in (0, 2) for partition in lost) and now
 
     now = wait.until(moved, "other leaders for what lay on the disk")
     kept = {partition for partition in before if before[partition] == 1} - lost
-    assert all(now[partition] == 1 for partition in kept), "what is on its other disk goes on"
+    assert all(now[partition] == 1 for partition in kept), "partitions on the other disk keep their leader"
     assert broker.process.poll() is None
     read = admin.read_all(name, range(partitions))
     assert {b"%d" % index for index in range(60)} <= {record.value for record in read}
 
 
-def test_a_disk_that_cannot_be_read_gives_its_leadership_up(three_brokers, admin_of, name):
-    """Nothing is written any more: a fetch finds out that the disk is gone, and others lead what lay on it."""
+def test_unreadable_disk_moves_leadership(three_brokers, admin_of, name):
+    """Without any writes, a fetch detects the disk failure and other replicas take over."""
     broker, disk = three_brokers
     admin, partitions, records = admin_of(broker), 6, 240
     admin.call("create_topic", topic=name, partitions=partitions, replicas=3)
-    # More than is sent from memory.
+    # More data than is served from memory.
     values = [Record(b"%d" % index + b"x" * 20000, partition=index % partitions) for index in range(records)]
     admin.produce(name, values, acks="all", idempotent=True)
     logs = list(disk.path.glob(f"{name}-*/*.log"))
-    assert logs, "some of it is on the disk"
-    # Neither the broker's memory nor the system's has them.
+    assert logs, "some replicas are on the disk"
+    # Drop the records from the broker's memory and from the page cache.
     broker.restart()
     os.sync()
     for log in logs:

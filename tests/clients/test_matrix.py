@@ -1,4 +1,4 @@
-"""What a record is made of, for each client: written by it, read by it."""
+"""Produces and consumes each part of a record with each client."""
 
 import time
 
@@ -10,7 +10,7 @@ CODECS = ("gzip", "snappy", "lz4", "zstd")
 
 
 def write(client, admin, needs, topic, records, **options):
-    """Writes with the client if it can write such records, else with the administrator's."""
+    """Produces with `client` if it supports such records, and otherwise with the admin client."""
     writer = client if needs in client.writes else admin.client
     writer.produce(admin.bootstrap, topic, records, **options)
 
@@ -59,7 +59,7 @@ def test_empty_and_null(client, broker, admin, name):
 
 @pytest.mark.feature("headers")
 def test_headers(client, broker, admin, name):
-    """KafkaJS has those of one name side by side."""
+    """Headers with the same name are adjacent, because KafkaJS groups them."""
     topic = admin.create(name)
     written = [Record(b"v", headers=(("a", b"1"), ("a", b"2"), ("b", b""))), Record(b"w")]
     write(client, admin, "headers", topic, written)
@@ -114,7 +114,7 @@ def test_acks(client, broker, admin, name):
         idempotent = False if "idempotent" in client.can and acks != "all" else None
         places = client.produce(broker.bootstrap, topic, numbered(5, f"{acks}-"), acks=acks, idempotent=idempotent)
         if acks == 0:
-            # Nothing says when they have arrived, so the next ones are sent when they have.
+            # There is no acknowledgment, so wait until the records are readable before sending more.
             assert len(client.consume(broker.bootstrap, topic, count=5)) == 5
         elif places and places[0][1] is not None:
             assert [offset for _, offset in places] == list(range(5, 10) if acks == 1 else range(10, 15))

@@ -1,4 +1,4 @@
-"""`milena mirror`, and what `milena convert` prints in a broker that applies it."""
+"""Tests `milena mirror`, and applies the output of `milena convert` to a broker."""
 
 import json
 import re
@@ -47,7 +47,7 @@ def source():
 
 
 def follow(here, source):
-    """The words that lead to its mirror, once that has all records."""
+    """Waits until the mirror has caught up, and returns the CLI arguments that address it."""
     here.has(source, "orders")
     words = ["-b", here.bootstrap, "mirror"]
     row = [NAME, "Source", "Following", "1", "0", "0s", source.bootstrap]
@@ -55,7 +55,7 @@ def follow(here, source):
     return words
 
 
-def test_a_mirror_is_shown_cut_and_taken_back(source):
+def test_mirror_describe_cutover_and_failback(source):
     assert "There is no mirror" in refused("-b", source.bootstrap, "mirror", "cut")
     with Mirroring(source, config=FEW_PARTITIONS, keepSourceInStep=True) as here:
         mirror = follow(here, source)
@@ -74,7 +74,7 @@ def test_a_mirror_is_shown_cut_and_taken_back(source):
         assert done("-b", source.bootstrap, "consume", "orders", "--template", "{value} ") == "one two three "
 
 
-def test_a_cut_without_the_source_names_what_may_be_missing(source):
+def test_cutover_without_the_source_lists_possible_data_loss(source):
     with Mirroring(source, config=FEW_PARTITIONS) as here:
         mirror = follow(here, source)
         source.kill()
@@ -89,7 +89,7 @@ def test_a_cut_without_the_source_names_what_may_be_missing(source):
 
 
 def applying(folder, source, *files, stdin=""):
-    """A broker with what the files become, at free ports; and those by the names of listeners."""
+    """Returns a broker that applies the converted files on free ports, and the ports by listener name."""
     objects = json.loads(done("convert", *files, "-b", source.bootstrap, "-o", "json", stdin=stdin))["items"]
     first, ports = wait.free_ports(12), {}
     for spec in (one["spec"] for one in objects if one["kind"] == "KafkaCluster"):
@@ -100,8 +100,8 @@ def applying(folder, source, *files, stdin=""):
 
 
 @pytest.mark.parametrize("sample", ["zookeeper.yaml", "zones.yaml", "server.properties", "mm2.properties"])
-def test_what_is_printed_is_applied(sample, source, tmp_path):
-    # Nothing is to look for the sample's issuer on the internet.
+def test_converted_manifests_can_be_applied(sample, source, tmp_path):
+    # Keeps the broker from contacting the sample's issuer on the internet.
     text = (SAMPLES / sample).read_text().replace("login.example", source.bootstrap)
     broker, _ = applying(tmp_path, source, stdin=text)
     try:
@@ -111,7 +111,7 @@ def test_what_is_printed_is_applied(sample, source, tmp_path):
         broker.close()
 
 
-def test_users_of_strimzi_log_in_with_what_they_have(source, tmp_path):
+def test_strimzi_users_keep_their_credentials(source, tmp_path):
     authority = issuer.authority(tmp_path)
     certificate, key = issuer.certificate(tmp_path, "admin", authority, "/CN=admin")
     trusted = {"ca.crt": authority[0].read_text()}

@@ -1,4 +1,4 @@
-"""Groups and transactions of a mirror: offsets that follow, requests that are passed on, the cut and the way back."""
+"""Groups and transactions of a mirror: offset sync, proxied requests, cutover and failback."""
 
 import contextlib
 import copy
@@ -32,14 +32,14 @@ SOURCES = ["Milena", *(pytest.param(release, marks=pytest.mark.long) for release
 
 
 def has_controller(server):
-    """Kafka 1.1 answers before it has one, and librdkafka would not ask again."""
+    """Kafka 1.1 responds before it has a controller, and librdkafka would not retry."""
     with wire.Connection(server.bootstrap) as connection:
         return struct.unpack(">i", connection.ask(wire.METADATA, 1, struct.pack(">i", 0))[-8:-4])[0] >= 0
 
 
 @pytest.fixture(scope="module", params=SOURCES)
 def source(request):
-    """One of each kind for the tests that leave it running."""
+    """One source of each kind, shared by the tests that do not stop it."""
     if request.param == "Milena":
         server = Broker(config=SMALL)
     else:
@@ -53,7 +53,7 @@ def source(request):
 
 @contextlib.contextmanager
 def mirroring(source, name, **spec):
-    """A mirror of what has this test's name."""
+    """Yields a mirror of the topics, groups and transactional IDs that start with the test's name."""
     own = [f"{name}*"]
     with mirror.Mirroring(source, config=SMALL, topics=own, groups=own, transactionalIds=own, **spec) as here:
         try:
@@ -64,7 +64,7 @@ def mirroring(source, name, **spec):
 
 
 def fetch_offset(server, group, topic):
-    """(offset, leader epoch) of partition 0; None while it cannot be told."""
+    """Returns (offset, leader epoch) of partition 0, or None if the request fails."""
     asked = wire.string(group) + struct.pack(">i", 1) + wire.string(topic) + struct.pack(">ii", 1, 0)
     with wire.Connection(server.bootstrap) as connection:
         answer = connection.ask(OFFSET_FETCH, 5, asked)
@@ -72,7 +72,7 @@ def fetch_offset(server, group, topic):
 
 
 def has_copied(here, group, topic, lag):
-    """Waits until this cluster's own log of offsets has the group so far behind; None: not at all."""
+    """Waits until the locally stored offset gives the group this lag. None means that no offset is stored."""
     wait.until(lambda: here.metric("milena_consumer_group_lag", group=group, topic=topic) == lag, f"a lag of {lag}")
 
 
@@ -82,20 +82,20 @@ def is_listed(server, group):
 
 
 def delete_group(server, group):
-    """The error code."""
+    """Deletes the group and returns the error code."""
     with wire.Connection(server.bootstrap) as connection:
         answer = connection.ask(DELETE_GROUPS, 0, struct.pack(">i", 1) + wire.string(group))
     return struct.unpack(">h", answer[-2:])[0]
 
 
 class SlowMember:
-    """A member of a classic group that does nothing by itself, with a connection for each request."""
+    """A classic group member without background activity. Each request uses a new connection."""
 
     def __init__(self, server, group):
         self.server, self.group, self.id, self.generation = server, group, "", -1
 
     def _ask(self, api, version, body):
-        """The error code and what follows it; asked again while there is no coordinator."""
+        """Returns the error code and the rest of the response. Retries while there is no coordinator."""
 
         def attempt():
             with wire.Connection(self.server.bootstrap) as connection:
@@ -129,7 +129,7 @@ class SlowMember:
 
 
 def open_driver(client, server):
-    """A driver that outlasts a restart of all brokers: librdkafka may hang if it bootstraps anew."""
+    """Opens a driver that survives a restart of all brokers. librdkafka may hang if it bootstraps again."""
     driver = client.open(server.bootstrap)
     if client.name.startswith(LIBRDKAFKA):
         driver.call("hello", bootstrap=server.bootstrap, settings={"metadata.recovery.strategy": "none"})
@@ -137,7 +137,7 @@ def open_driver(client, server):
 
 
 def join(stack, client, server, who, name):
-    """A member of the group of the test, which ends with the stack."""
+    """Adds a member to the test's group. It is closed with `stack`."""
     driver = stack.enter_context(open_driver(client, server))
     more = {"protocol": client.protocol} if client.protocol else {}
     more.update(session_ms=wait.SESSION_MS, auto_commit=True)
@@ -146,12 +146,12 @@ def join(stack, client, server, who, name):
 
 
 def transact(driver, name, value, commit, offset=None):
-    """One transaction of one record; with an offset, of the group of the test."""
+    """Runs a transaction with one record, and optionally an offset for the test's group."""
     offsets = [] if offset is None else [[f"{name}-g", name, 0, offset]]
     driver.call("transaction", id=name, topic=name, records=[Record(value).wire()], offsets=offsets, commit=commit)
 
 
-def test_offsets_follow_until_the_cut(source, name):
+def test_offsets_are_synced_until_the_cutover(source, name):
     there, (kept, deleted, ours) = Admin(source.bootstrap), (f"{name}-{group}" for group in "abc")
     there.produce(there.create(name), numbered(10, "v"))
     for group in (kept, deleted, ours, f"other-{name}"):
@@ -167,7 +167,7 @@ def test_offsets_follow_until_the_cut(source, name):
         wait.until(lambda: not any(is_listed(server, one) for server in (source, here) for one in (deleted, ours)))
         Admin(here.bootstrap).commit(kept, name, 0, 5)
         assert there.committed(kept, name) == 5
-        # The cut itself takes what has not followed yet.
+        # The cutover copies offsets that were not synced yet.
         there.commit(kept, name, 0, 7)
         here.cut()
         there.commit(kept, name, 0, 1)
@@ -184,10 +184,10 @@ def test_offsets_follow_until_the_cut(source, name):
         pytest.param(JAVA + NEW_PROTOCOL, marks=pytest.mark.long),
     ],
 )
-def test_members_on_both_sides_are_one_group_that_goes_on_here(source, name, library):
+def test_members_on_both_clusters_form_one_group_that_survives_the_cutover(source, name, library):
     client, there, group = BY_NAME[library], Admin(source.bootstrap), f"{name}-g"
     if client.protocol and not source.has_new_protocol:
-        pytest.skip("the source has no groups of KIP-848")
+        pytest.skip("the source does not support KIP-848 groups")
     there.create(name, partitions=4)
     with mirroring(source, name) as here, contextlib.ExitStack() as stack:
         here.has(source, name, range(4))
@@ -212,7 +212,7 @@ def test_members_on_both_sides_are_one_group_that_goes_on_here(source, name, lib
         wait.until(lambda: admin.committed(group, name) == 10, "a commit after the cut")
 
 
-def test_a_join_that_waits_holds_up_nobody_and_is_answered_after_the_cut(source, name):
+def test_pending_join_blocks_nothing_and_completes_after_the_cutover(source, name):
     there = Admin(source.bootstrap)
     there.create(name)
     with ThreadPoolExecutor() as pool, mirroring(source, name) as here:
@@ -231,7 +231,7 @@ def test_a_join_that_waits_holds_up_nobody_and_is_answered_after_the_cut(source,
         assert (first.id, first.generation) == known and second.generation == first.generation
 
 
-def test_a_transaction_that_the_source_would_not_know_is_refused(source, name):
+def test_transaction_with_an_unmirrored_id_is_rejected(source, name):
     Admin(source.bootstrap).create(name)
     with mirroring(source, name) as here:
         here.has(source, name)
@@ -241,7 +241,7 @@ def test_a_transaction_that_the_source_would_not_know_is_refused(source, name):
         here.tells("TransactionNotPassedOn", "stranger")
 
 
-def test_members_here_take_over_from_those_left_behind(source, name):
+def test_local_members_take_over_from_members_left_on_the_source(source, name):
     client, there, group = BY_NAME[LIBRDKAFKA], Admin(source.bootstrap), f"{name}-g"
     there.create(name, partitions=4)
     with mirroring(source, name) as here, contextlib.ExitStack() as stack:
@@ -256,7 +256,7 @@ def test_members_here_take_over_from_those_left_behind(source, name):
 
 
 @pytest.mark.parametrize("library", [LIBRDKAFKA, pytest.param(JAVA, marks=pytest.mark.long)])
-def test_a_transactional_producer_goes_on_through_the_cut(source, name, library):
+def test_transactional_producer_continues_through_the_cutover(source, name, library):
     there = Admin(source.bootstrap)
     there.create(name)
     with mirroring(source, name) as here, open_driver(BY_NAME[library], here) as producer:
@@ -275,7 +275,7 @@ def test_a_transactional_producer_goes_on_through_the_cut(source, name, library)
 
 
 @pytest.mark.long
-def test_busy_transactions_end_on_one_side_of_the_cut(source, name):
+def test_busy_transactions_end_on_one_side_of_the_cutover(source, name):
     Admin(source.bootstrap).create(name, partitions=2)
     with mirroring(source, name, brokers=3) as here:
         here.has(source, name, range(2))
@@ -295,7 +295,7 @@ def test_busy_transactions_end_on_one_side_of_the_cut(source, name):
         wait.until(lambda: sorted(seen.value for seen in admin.read_all(name, range(2))) == wanted, "the committed")
 
 
-def test_a_producer_that_was_fenced_at_the_source_stays_so(source, name):
+def test_producer_fenced_on_the_source_stays_fenced(source, name):
     Admin(source.bootstrap).create(name)
     with mirroring(source, name) as here:
         here.has(source, name)
@@ -303,7 +303,7 @@ def test_a_producer_that_was_fenced_at_the_source_stays_so(source, name):
         transact(zombie, name, b"first", True)
         transact(BY_NAME[LIBRDKAFKA].driver(source.bootstrap), name, b"second", True)
         here.cut()
-        # Where the source cannot tell its epoch, the transactional id gets another producer id.
+        # If the source cannot report the epoch, the transactional ID gets a new producer ID.
         with pytest.raises(ClientError, match="(?i)fenced|INVALID_PRODUCER_ID_MAPPING"):
             transact(zombie, name, b"never", True)
         with contextlib.closing(BY_NAME[LIBRDKAFKA].open(here.bootstrap)) as successor:
@@ -312,7 +312,7 @@ def test_a_producer_that_was_fenced_at_the_source_stays_so(source, name):
         assert contents(seen, "value") == [(b"first",), (b"second",), (b"third",)]
 
 
-def test_a_cut_without_the_source_ends_what_was_open_there(start_broker, name):
+def test_cutover_without_the_source_ends_its_open_transactions(start_broker, name):
     source = start_broker(config=SMALL)
     there, group = Admin(source.bootstrap), f"{name}-g"
     there.produce(there.create(name), [Record(b"before")])
@@ -326,7 +326,7 @@ def test_a_cut_without_the_source_ends_what_was_open_there(start_broker, name):
         admin = Admin(here.bootstrap)
         admin.produce(name, [Record(b"after")])
         assert contents(admin.consume(name, count=2), "value") == [(b"before",), (b"after",)]
-        assert admin.committed(group, name) == 2, "no further than the records that have followed"
+        assert admin.committed(group, name) == 2, "the offset is capped at the mirrored log end"
 
 
 @pytest.mark.parametrize("without_source", [False, True])
@@ -454,7 +454,7 @@ def test_a_share_group_that_started_past_its_backlog_blocks_the_cutover(start_br
 
 
 @pytest.mark.long
-def test_streams_counts_each_input_once_through_the_cut(source, name):
+def test_streams_counts_each_input_once_through_the_cutover(source, name):
     if not source.has_new_protocol:
         pytest.skip("Kafka Streams 4 needs a newer source")
     streams.create_topics(source, name)

@@ -1,4 +1,4 @@
-"""Records of a mirror: batches as the source has them, writes that are passed on, and sources that fail."""
+"""Mirroring of records: unchanged batches, proxied writes, and source failures."""
 
 import contextlib
 import shutil
@@ -23,7 +23,7 @@ DELETE_RECORDS, NOT_ENOUGH_REPLICAS = 21, 19
 SMALL = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
 TIERED_SOON = {"remote.log.manager.task.interval.ms": 200, "milena.remote.segment.ms": 300, "log.segment.delete.delay.ms": 0}
 SOURCES = ["Milena", *(pytest.param(release, marks=pytest.mark.long) for release in mirror.RELEASES)]
-# Of the sources that are Apache Kafka: a second listener with TLS and a login, where they can read PEM.
+# Adds a listener with TLS and SASL to the Apache Kafka sources that can read PEM.
 SECURED = """
 listeners=PLAINTEXT://127.0.0.1:{{port}},CONTROLLER://127.0.0.1:{{controller}},SASL_SSL://127.0.0.1:{{spare}}
 advertised.listeners=PLAINTEXT://127.0.0.1:{{port}},SASL_SSL://localhost:{{spare}}
@@ -39,7 +39,7 @@ org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="ope
 
 @pytest.fixture(scope="module", params=SOURCES)
 def source(request, tmp_path_factory):
-    """One of each kind for the tests that leave it running."""
+    """One source of each kind, shared by the tests that do not stop it."""
     if request.param == "Milena":
         server = Broker(config={**SMALL, "log.cleaner.backoff.ms": 100})
     elif request.param == "1.1.0":
@@ -61,7 +61,7 @@ def source(request, tmp_path_factory):
 
 @contextlib.contextmanager
 def mirroring(source, name, **more):
-    """A mirror of what has this test's name."""
+    """Yields a mirror of the topics, groups and transactional IDs that start with the test's name."""
     own = [f"{name}*"]
     with Mirroring(source, config=SMALL, topics=own, groups=own, transactionalIds=own, **more) as here:
         try:
@@ -72,7 +72,7 @@ def mirroring(source, name, **more):
 
 
 def write(server, topic, *values, partition=0, **producer):
-    """One batch; its offset."""
+    """Produces one batch and returns its offset."""
 
     def attempt():
         for address in server.bootstrap.split(","):
@@ -115,7 +115,7 @@ def test_batches_are_stored_as_they_are(source, name):
     transact(b"committed", True)
     transact(b"aborted", False)
     with mirroring(source, name) as here:
-        # It follows from the middle of a batch, and then as records come.
+        # Mirroring starts in the middle of a batch, and then keeps up with new records.
         here.has(source, name)
         transact(b"later", True)
         transact(b"open", None)
@@ -129,7 +129,7 @@ def test_batches_are_stored_as_they_are(source, name):
         begins_at(here, name, 53)
 
 
-def test_holes_of_compaction_stay(source, name):
+def test_offset_gaps_from_compaction_are_preserved(source, name):
     there = Admin(source.bootstrap)
     there.create(name, cleanup_policy="compact", segment_ms=1, min_cleanable_dirty_ratio=0)
 
@@ -149,7 +149,7 @@ def test_holes_of_compaction_stay(source, name):
 
 
 class Writer(threading.Thread):
-    """Five requests in flight, without ids or retries: an error, a double or another order would show."""
+    """Keeps 5 requests in flight without idempotence or retries, to expose errors, duplicates and reordering."""
 
     def __init__(self, server, topic):
         super().__init__(daemon=True)
@@ -185,7 +185,7 @@ class Writer(threading.Thread):
         return self.answers
 
 
-def test_writes_are_passed_on_in_order_and_go_on_through_the_cut(source, name):
+def test_writes_are_proxied_in_order_and_continue_through_the_cutover(source, name):
     there = Admin(source.bootstrap)
     plain, idempotent = there.create(name), there.create(f"{name}-ids", partitions=3)
     with mirroring(source, name) as here:
@@ -194,7 +194,7 @@ def test_writes_are_passed_on_in_order_and_go_on_through_the_cut(source, name):
         admin.produce(idempotent, [Record(b"unanswered")], acks=0)
         assert there.consume(idempotent)[0].value == b"unanswered"
         assert write(here, plain, b"first") == 0
-        assert offset(here, plain) == offset(source, plain) == 1, "what is acknowledged is on both sides"
+        assert offset(here, plain) == offset(source, plain) == 1, "both clusters have the record"
         admin.call("flood", name=name, topic=idempotent, partitions=3, pause=0.002)
         writer = Writer(here, plain)
         writer.goes_on()
@@ -208,7 +208,7 @@ def test_writes_are_passed_on_in_order_and_go_on_through_the_cut(source, name):
         assert not flood["failed"] and sorted(seen) == sorted([*flood["acked"], ["unanswered", 0, 0]])
 
 
-def test_a_retry_is_known_on_both_sides_of_the_cut(source, name):
+def test_retry_is_deduplicated_before_and_after_the_cutover(source, name):
     Admin(source.bootstrap).create(name)
     with mirroring(source, name) as here:
         here.has(source, name)
@@ -242,7 +242,7 @@ def test_markers_of_the_source_do_not_fence_the_coordinator_here(start_broker, n
         here.cut()
         transact(admin, b"here")
         assert contents(admin.consume(name, count=3), "value") == [(b"first",), (b"passed on",), (b"here",)]
-        assert batches(here, name)[3] != batches(source, name)[3], "the marker had another epoch there"
+        assert batches(here, name)[3] != batches(source, name)[3], "the source's marker has another epoch"
 
 
 @pytest.mark.long
@@ -270,8 +270,8 @@ def test_a_writer_at_the_source_is_noticed(source, name):
 
 
 @pytest.mark.long
-def test_the_cut_waits_for_a_writer_at_the_source(own_broker, name):
-    """Long, for a machine that stalls the writer for half a second lets the cut through."""
+def test_cutover_waits_for_a_writer_at_the_source(own_broker, name):
+    """Marked long, because the cutover proceeds if the machine stalls the writer for half a second."""
     Admin(own_broker.bootstrap).create(name)
     with mirroring(own_broker, name) as here:
         writer = Writer(own_broker, name)
@@ -283,7 +283,7 @@ def test_the_cut_waits_for_a_writer_at_the_source(own_broker, name):
         assert offset(here, name) == len(answers)
 
 
-def test_followers_have_all_when_they_lead(start_broker, name):
+def test_followers_have_all_records_when_they_become_leader(start_broker, name):
     source = start_broker(arguments=["--brokers", "3"], config=SMALL)
     there = Admin(source.bootstrap)
     there.call("create_topic", topic=name, partitions=1, assignment=[[0, 1, 2]])
@@ -338,7 +338,7 @@ def test_a_source_that_loses_records_stops_the_partition(own_broker, name, watch
         assert write(here, name, b"goes on here") == 5
 
 
-def test_retention_at_the_source_passes_the_mirror(source, name):
+def test_retention_at_the_source_overtakes_the_mirror(source, name):
     Admin(source.bootstrap).create(name)
     write(source, name, b"mirrored")
     with mirroring(source, name) as here:
@@ -356,7 +356,7 @@ def test_retention_at_the_source_passes_the_mirror(source, name):
         is_same(here, source, name)
 
 
-def test_a_source_that_is_away_and_comes_back_as_another(own_broker, name):
+def test_source_goes_down_and_returns_as_another_cluster(own_broker, name):
     source = own_broker
     Admin(source.bootstrap).create(name)
     write(source, name, b"one")
@@ -379,11 +379,11 @@ def test_a_source_that_is_away_and_comes_back_as_another(own_broker, name):
         assert batches(here, name) == kept
 
 
-def test_a_source_that_announces_more_than_any_memory_holds():
+def test_source_response_with_a_huge_array_length():
     class Boasting(socketserver.StreamRequestHandler):
         def handle(self):
             request = self.rfile.read(int.from_bytes(self.rfile.read(4), "big"))
-            # To ApiVersions: its correlation id, no error, and four billion APIs.
+            # An ApiVersions response with the correlation ID, no error, and 4 billion APIs.
             answer = request[4:8] + b"\0\0" + b"\xff\xff\xff\xff\x0f"
             self.wfile.write(struct.pack(">i", len(answer)) + answer)
             self.rfile.read()
@@ -398,7 +398,7 @@ def test_a_source_that_announces_more_than_any_memory_holds():
 
 
 @pytest.mark.long
-def test_a_source_that_keeps_silent(own_broker, name):
+def test_unresponsive_source(own_broker, name):
     Admin(own_broker.bootstrap).create(name)
     with mirroring(own_broker, name) as here:
         write(here, name, b"one")
@@ -410,17 +410,17 @@ def test_a_source_that_keeps_silent(own_broker, name):
         here.is_ready()
 
 
-def test_the_rate_is_kept_and_the_lag_is_told(own_broker, name):
+def test_mirroring_is_throttled_and_lag_is_reported(own_broker, name):
     there = Admin(own_broker.bootstrap)
     there.create(name)
     for _ in range(3):
         there.produce(name, [Record(bytes(100_000), timestamp=int(time.time() - 3_600) * 1000)])
-    # At this rate the first batch is paid for in a day.
+    # At this rate, the first batch uses up the quota for a day.
     with mirroring(own_broker, name, bytesPerSecond=1) as here:
         wait.until(lambda: here.metric("milena_mirror_lag_records", topic=name) == 2, "lag")
         assert here.metric("milena_mirror_lag_seconds", topic=name) >= 3_600
         wait.until(lambda: here.status().get("recordsBehind") == 2, "lag in the status")
-        # A group's offset may be one that has not come yet.
+        # A group's committed offset may be one that is not mirrored yet.
         head, body = struct.pack(">iiiib", -1, 0, 0, 1 << 20, 0), struct.pack(">iqi", 0, 3, 1 << 20)
         assert mirror.ask_leader(here, mirror.FETCH, 4, head, name, body)
         here.apply(bytesPerSecond=None)
@@ -428,7 +428,7 @@ def test_the_rate_is_kept_and_the_lag_is_told(own_broker, name):
         wait.until(lambda: here.metric("milena_mirror_lag_records", topic=name) == 0, "no lag")
 
 
-def test_logins_and_tls(tmp_path, name):
+def test_source_authentication_and_tls(tmp_path, name):
     with contextlib.closing(secured.Secured(tmp_path)) as server:
         source, authority = server.broker, {"ca.crt": server.authority[0].read_text()}
         Admin(source.bootstrap).create(name)
@@ -445,22 +445,22 @@ def test_logins_and_tls(tmp_path, name):
             here.tells("cannot log in")
 
 
-def test_a_login_at_apache_kafka_that_ends(source, name):
+def test_sasl_session_with_apache_kafka_expires(source, name):
     if not hasattr(source, "authority"):
-        pytest.skip("only these sources have the listener")
+        pytest.skip("this source has no SASL listener")
     Admin(source.bootstrap).create(name)
     secret = {"ca.crt": source.authority, "username": "alice", "password": "open"}
     with mirroring(f"localhost:{source.spare}", name, secret=secret) as here:
-        # For longer than two logins last.
+        # Write for longer than 2 SASL sessions last.
         for _ in range(20):
             write(here, name, b"one")
             time.sleep(0.5)
         is_same(here, source, name)
 
 
-def test_old_messages_and_a_topic_made_anew_without_ids(source, name):
+def test_legacy_messages_and_a_recreated_topic_without_ids(source, name):
     if source.kind != "1.1.0":
-        pytest.skip("the others have topic ids, and write batches alone")
+        pytest.skip("only Kafka 1.1.0 lacks topic IDs and writes legacy messages")
     there = Admin(source.bootstrap)
     there.create(name, message_format_version="0.10.2")
     for codec in ("none", "gzip", "none"):

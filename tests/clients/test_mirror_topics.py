@@ -1,4 +1,4 @@
-"""Topics, settings, rights and quotas follow a source; changes that clients ask for here are made there."""
+"""Topics, configs, ACLs and quotas are synced from the source. Clients' changes are proxied to the source."""
 
 import json
 import re
@@ -21,7 +21,7 @@ OFFSET_COMMIT, OFFSET_FETCH = 8, 9
 TOPIC_ALREADY_EXISTS = 36
 SMALL = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}
 GROUP = "milena.dev/v1alpha1"
-# Nobody logs in here: every client is ANONYMOUS.
+# There is no authentication, so every client is ANONYMOUS.
 WITH_RIGHTS = {
     "apiVersion": GROUP,
     "kind": "KafkaCluster",
@@ -83,7 +83,7 @@ def committed(server, topic):
 
 
 def change_right(server, api, user, topic, version=1, operation=3, permission=3):
-    """Gives or takes away the right to read a topic."""
+    """Creates or deletes an ACL on a topic, by default one that allows reading."""
     rule = b"\2" + wire.string(topic) + b"\3" * version + wire.string(f"User:{user}") + wire.string("*")
     answer = ask(server, api, version, struct.pack(">i", 1) + rule + bytes([operation, permission]))
     assert answer[8:10] == b"\0\0", answer
@@ -105,7 +105,7 @@ def has_quota(server, rate):
 
 
 def wait_at_every_broker(server, *names):
-    """Each broker shows a topic once it has opened its own logs."""
+    """Waits until every broker lists the topics, which it does only after opening its logs."""
     for address in server.addresses:
         with wire.Connection(address) as connection:
 
@@ -126,7 +126,7 @@ def follows(source, here, admin_of):
     wait_at_every_broker(here, "_schemas", "orders")
     assert setting(ours, "_schemas", "cleanup.policy") == "compact"
     assert setting(ours, "orders", "max.message.bytes") == "2000000"
-    assert setting(ours, "orders", "retention.ms") == "36000000", "from the source's brokers"
+    assert setting(ours, "orders", "retention.ms") == "36000000", "inherited from the source's brokers"
     there.call("create_partitions", topic="orders", total=3)
     there.call("delete_topic", topic="goes")
     wait.until(lambda: topics(ours) == {"_schemas": 1, "orders": 3}, "changes")
@@ -162,7 +162,7 @@ def passes_on(source, here, admin_of):
     assert "tmp-2" not in topics(there)
 
 
-def test_topics_and_settings_follow(start_broker, admin_of):
+def test_topics_and_configs_are_synced(start_broker, admin_of):
     source = start_broker(config={"log.retention.hours": 10}, arguments=["--brokers", "3"])
     there = admin_of(source)
     there.call("create_topic", topic="tmp-0", partitions=1, replicas=3)
@@ -175,14 +175,14 @@ def test_topics_and_settings_follow(start_broker, admin_of):
         wait_at_every_broker(here, "wide")
         assert setting(ours, "orders", "max.message.bytes") == "1048588"
         assert (len(ours.partitions("wide")[0][1]), setting(ours, "wide", "min.insync.replicas")) == (2, "2")
-        # Made in the last moment: the cut waits for it.
+        # The cutover waits for a topic that was created just before it.
         there.create("late")
         there.produce("late", numbered(2))
         here.cut()
         assert values(ours, "late") == ["r0", "r1"]
 
 
-def test_changes_are_passed_on_until_the_cut(own_broker, admin_of):
+def test_changes_are_proxied_until_the_cutover(own_broker, admin_of):
     with Mirroring(own_broker, topics=["*", "!tmp-*"]) as here:
         passes_on(own_broker, here, admin_of)
         here.cut()
@@ -406,7 +406,7 @@ def quotas_follow(source, here):
     wait.until(lambda: not has_quota(here, 1_111_111) and not has_quota(here, 2_222_222), "the end of quotas")
 
 
-def test_rights_and_quotas_follow_and_a_lost_right_deletes_nothing(start_broker, admin_of, tmp_path):
+def test_acls_and_quotas_are_synced_and_losing_access_deletes_nothing(start_broker, admin_of, tmp_path):
     file = tmp_path / "cluster.yaml"
     file.write_text(json.dumps({**WITH_RIGHTS, "spec": {**WITH_RIGHTS["spec"], "authorization": {}}}))
     source = start_broker(config={"allow.everyone.if.no.acl.found": "true"}, arguments=["--apply", str(file)])
@@ -415,7 +415,7 @@ def test_rights_and_quotas_follow_and_a_lost_right_deletes_nothing(start_broker,
         here.has(source, "secret")
         rights_follow(source, here)
         quotas_follow(source, here)
-        # With a rule about it, the topic is no longer everybody's.
+        # Once the topic has an ACL, other users can no longer see it.
         change_right(source, CREATE_ACLS, "alice", "secret")
         here.tells("TopicHidden", "secret")
         assert "secret" in topics(admin_of(here))

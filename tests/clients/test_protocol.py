@@ -1,4 +1,4 @@
-"""The table of what is spoken, and the newest versions of older requests, answered as Apache Kafka 4.4 answers them."""
+"""Checks the protocol support page, and compares the newest API versions' responses with Apache Kafka 4.4's."""
 
 import gzip
 import struct
@@ -21,7 +21,7 @@ NOT_READY = {14, 15, 16, 51}
 
 
 def create(client, name, **config):
-    """The id of a new topic of one partition, once that has a leader."""
+    """Creates a topic with one partition, waits for its leader, and returns its ID."""
     configs = [{"Name": key.replace("_", "."), "Value": value} for key, value in config.items()]
     topic = {"Name": name, "NumPartitions": 1, "ReplicationFactor": 1, "Configs": configs}
     (made,) = client.call("CreateTopics", 7, Topics=[topic], timeoutMs=wait.PATIENCE * 1000)["Topics"]
@@ -32,7 +32,7 @@ def create(client, name, **config):
 
 
 def codes(answer):
-    """All error codes in an answer, in its order."""
+    """Returns all error codes in a response, in order."""
     if isinstance(answer, list):
         return [code for part in answer for code in codes(part)]
     if not isinstance(answer, dict):
@@ -40,7 +40,7 @@ def codes(answer):
     return [code for name, part in answer.items() for code in ([part] if name == "ErrorCode" else codes(part))]
 
 
-def test_the_table_of_what_is_spoken_is_true(request):
+def test_protocol_page_is_up_to_date(request):
     broker, file = Broker(), REPOSITORY / "docs/reference/protocol.md"
     broker.config.clear()
     try:
@@ -56,7 +56,7 @@ def test_the_table_of_what_is_spoken_is_true(request):
 
 
 class Conversation:
-    """Requests to one broker; `answers` has what it said, without what differs between any two clusters."""
+    """Sends requests to one broker. `answers` has the responses, without cluster-specific values."""
 
     def __init__(self, client):
         self.client, self.answers = client, {}
@@ -78,7 +78,7 @@ class Conversation:
         if isinstance(value, dict):
             return {name: self.plain(part) for name, part in value.items()}
         if isinstance(value, list):
-            # Kafka names what it refuses first.
+            # Kafka lists failed entries first, so ignore the order.
             return sorted(map(self.plain, value), key=repr)
         return "sample" if value == self.topic else value
 
@@ -156,7 +156,7 @@ class Conversation:
 
 
 def gzipped(values):
-    """A batch: its header has 61 bytes, of which the checksum covers the last 40."""
+    """Builds a gzip batch. The header has 61 bytes, of which the checksum covers the last 40."""
     plain = wire.batch(values, attributes=1)
     body = plain[21:61] + gzip.compress(plain[61:])
     return struct.pack(">qiibI", 0, len(body) + 9, -1, 2, wire.crc32c(body)) + body
@@ -169,7 +169,7 @@ WRONG_SETTINGS = {
     "streams.task.offset.interval.ms": "1",
     "errors.deadletterqueue.topic.name": "__dead",
 }
-# The error codes of each answer, sorted.
+# The sorted error codes of each response.
 CODES = {
     "any broker": [0],
     "this broker": [0],
@@ -213,7 +213,7 @@ def answers(server):
 
 @pytest.fixture
 def ours():
-    # Kafka's defaults, for settings are compared, too.
+    # Use Kafka's defaults, because configs are compared too.
     broker = Broker()
     broker.config.clear()
     broker.start()
@@ -223,7 +223,7 @@ def ours():
         broker.close()
 
 
-def test_the_newest_versions_are_answered(ours):
+def test_newest_api_versions_are_supported(ours):
     assert {what: sorted(codes(answer)) for what, answer in ours.items()} == CODES
     for what, offset in [("fetch all", 5), ("fetch after it", 8)]:
         (topic,) = ours[what]["Groups"][0]["Topics"]
@@ -231,7 +231,7 @@ def test_the_newest_versions_are_answered(ours):
 
 
 @pytest.mark.long
-def test_kafka_answers_the_same(ours):
+def test_responses_match_kafka(ours):
     kafka = Kafka(release=tools.NEWEST)
     try:
         kafka.start()

@@ -1,4 +1,4 @@
-"""What only PyKafka 2.8 does: simple consumers with a group, offsets of segments, its own defaults."""
+"""Behavior specific to PyKafka 2.8: simple consumers with a group, segment-based offsets, and its defaults."""
 
 import time
 
@@ -12,7 +12,7 @@ both = pytest.mark.parametrize("client", parameters(PYKAFKA))
 
 
 @both
-def test_a_simple_consumer_goes_on_from_its_commit(client, broker, admin, name):
+def test_simple_consumer_resumes_from_its_committed_offset(client, broker, admin, name):
     topic, group = admin.create(name), f"{name}-g"
 
     def read(count):
@@ -29,7 +29,7 @@ def test_a_simple_consumer_goes_on_from_its_commit(client, broker, admin, name):
 
 @both
 def test_offsets_by_time_are_those_of_segments(client, broker, admin, name):
-    """ListOffsets 0 answers with the segments that were written before a time, so in an hour the log's end."""
+    """ListOffsets v0 returns the segments written before a time, so a future time gives the log end offset."""
     topic, now = admin.create(name), int(time.time() * 1000)
     admin.produce(topic, [Record(b"x", timestamp=now - 1000)] * 3)
     assert client.offsets(broker.bootstrap, topic, 0, now + 3_600_000) == 3

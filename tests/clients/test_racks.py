@@ -1,4 +1,4 @@
-"""Consumers read in the rack that they say, or in the zone of their address (KIP-392)."""
+"""Consumers fetch from a replica in their configured rack, or in the zone of their address (KIP-392)."""
 
 import json
 import re
@@ -16,7 +16,7 @@ RECORDS, SIZE = 500, 4000
 
 @pytest.fixture
 def brokers(start_broker):
-    """Three brokers in the racks a, b and c; the figures of the first are at `figures`."""
+    """3 brokers in the racks a, b and c. `figures` is the metrics port of the first."""
     figures = wait.free_ports(1)
     broker = start_broker(
         config={"broker.rack": "a,b,c", "replica.selector.class": RACK_AWARE},
@@ -27,19 +27,19 @@ def brokers(start_broker):
 
 
 def led_elsewhere(admin, topic):
-    """A topic with a replica on each broker, whose leader is not the first."""
+    """Creates a topic with a replica on each broker, led by a broker other than the first."""
     admin.call("create_topic", topic=topic, partitions=1, assignment=[[1, 0, 2]])
     wait.until(lambda: admin.partitions(topic) == [[1, [1, 0, 2], [0, 1, 2]]], f"{topic} in sync everywhere")
 
 
 def run(*arguments, **more):
-    """What kcat prints."""
+    """Runs kcat and returns its output."""
     command = [tools.kcat(), "-m", str(wait.PATIENCE), *arguments]
     return subprocess.run(command, capture_output=True, text=True, timeout=wait.PATIENCE, check=True, **more).stdout
 
 
 def fetched_bytes(broker):
-    """Bytes of records that the first broker has given to consumers."""
+    """Returns the record bytes that the first broker has sent to consumers."""
     text = urllib.request.urlopen(f"http://127.0.0.1:{broker.figures}/metrics", timeout=wait.PATIENCE).read().decode()
     return int(re.search(r"^milena_fetched_bytes_total (\d+)", text, re.MULTILINE).group(1))
 
@@ -65,7 +65,7 @@ def test_a_consumer_reads_in_its_own_rack(brokers, admin_of, name, consume):
     led_elsewhere(admin, name)
     lines = "".join(f"{i:04}".ljust(SIZE, "x") + "\n" for i in range(RECORDS))
     run("-b", brokers.bootstrap, "-P", "-t", name, "-p", "0", "-X", "acks=all", input=lines)
-    # The first broker follows: a consumer in its rack is sent to it, and one in no broker's rack is not.
+    # The first broker is a follower. A consumer in its rack is redirected to it, but one in an unknown rack is not.
     for rack, nearby in (("elsewhere", False), ("a", True)):
         before = fetched_bytes(brokers)
         assert consume(brokers.bootstrap, name, rack) == lines
@@ -73,7 +73,7 @@ def test_a_consumer_reads_in_its_own_rack(brokers, admin_of, name, consume):
         assert (given >= RECORDS * SIZE) if nearby else given == 0, f"rack {rack}: {given} bytes from the first broker"
 
 
-def test_racks_that_do_not_fit_are_refused(start_broker):
+def test_rack_count_must_match_broker_count(start_broker):
     with pytest.raises(RuntimeError, match="names 2 racks, and there are 3 broker"):
         start_broker(config={"broker.rack": "a,b"}, arguments=["--brokers", "3"])
 
@@ -98,7 +98,7 @@ def milena(broker, *words):
 
 @pytest.mark.own_broker
 @pytest.mark.parametrize("consume", [librdkafka, kafka_python, pytest.param(java, marks=pytest.mark.long)])
-def test_a_consumer_without_settings_reads_in_the_zone_of_its_address(start_broker, admin_of, name, consume, tmp_path):
+def test_consumer_without_a_rack_reads_in_the_zone_of_its_address(start_broker, admin_of, name, consume, tmp_path):
     (tmp_path / "cluster.yaml").write_text(CLUSTER % "127.0.0.0/8, '::1/128'")
     arguments = ["--brokers", "3", "--apply", str(tmp_path / "cluster.yaml")]
     brokers = start_broker(config={"broker.rack": "a,b,c"}, arguments=arguments)
@@ -112,7 +112,7 @@ def test_a_consumer_without_settings_reads_in_the_zone_of_its_address(start_brok
     assert milena(brokers, "consume", name).count("x" * (SIZE - 4)) == RECORDS
 
 
-def test_a_range_that_is_none_is_refused(start_broker, tmp_path):
+def test_invalid_address_range_is_rejected(start_broker, tmp_path):
     (tmp_path / "cluster.yaml").write_text(CLUSTER % "10.0.0.0-10.0.0.9")
     with pytest.raises(RuntimeError, match='spec.zones.ranges: a: "10.0.0.0-10.0.0.9" is not a valid CIDR'):
         start_broker(arguments=["--apply", str(tmp_path / "cluster.yaml")])

@@ -24,7 +24,7 @@ def reassign(three, tmp_path):
 
 @pytest.fixture
 def replicas(three, admin_of, name):
-    """By partition: the replicas."""
+    """A function that returns the replicas by partition."""
     return lambda: {index: brokers for index, (_, brokers, _) in enumerate(admin_of(three).partitions(name))}
 
 
@@ -43,7 +43,10 @@ def plan(topic, assignment):
 
 
 def wait_at_every_broker(three, topic, holds):
-    """Each shows a change of replicas once it has opened or closed its own logs, and the tool asks any of them."""
+    """Waits until every broker shows a replica change.
+
+    Each first opens or closes its logs, and the tool may ask any.
+    """
     for address in three.addresses:
         with messages.Client(address) as client:
 
@@ -76,7 +79,7 @@ def test_throttled_and_cancelled(three, reassign, create, replicas, admin_of, na
     (here,) = replicas()[0]
     there = (here + 1) % 3
     target = {0: [there]}
-    # Four megabytes at a hundred bytes a second: it is still under way when it is looked at.
+    # At 100 bytes per second, moving 4 MB is still in progress when it is listed.
     reassign("--execute", plan(name, target), "--throttle", 100)
     listed = reassign("--list", None)
     assert f"{name}-0: replicas: {there},{here}. adding: {there}. removing: {here}." in listed
@@ -85,7 +88,7 @@ def test_throttled_and_cancelled(three, reassign, create, replicas, admin_of, na
     assert "Successfully cancelled" in said
     wait.until(lambda: replicas() == {0: [here]}, "the move taken back")
     assert "No partition reassignments found" in reassign("--list", None)
-    # Faster now, and it is done.
+    # With a higher throttle, the move completes.
     reassign("--execute", plan(name, target), "--throttle", 100_000_000)
     wait.until(lambda: replicas() == target, "the end of the move")
 
@@ -103,7 +106,7 @@ def test_more_and_fewer_replicas(reassign, create, replicas, name):
 
 
 @pytest.mark.long
-def test_a_broker_that_is_not_there(three, create, tmp_path, name):
+def test_reassignment_to_an_unknown_broker_fails(three, create, tmp_path, name):
     create(1, 1)
     path = tmp_path / "plan.json"
     path.write_text(json.dumps(plan(name, {0: [7]})))

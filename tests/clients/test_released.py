@@ -1,4 +1,4 @@
-"""Data that released brokers have written opens whole, and is served and written on."""
+"""Data directories written by released brokers open without loss, and can be read and written."""
 
 import re
 import tarfile
@@ -13,7 +13,7 @@ ARCHIVES = sorted(released.ARCHIVES.glob("*.tar.xz"))
 
 
 def unpack(archive, folder):
-    """As if the directory had been there all the time: a copy would count as a backup that was put back."""
+    """Unpacks an archive and removes the recorded inodes, so that it is not detected as a restored backup."""
     with tarfile.open(archive) as packed:
         packed.extractall(folder, filter="data")
     for noted in folder.rglob("log-generation"):
@@ -21,11 +21,11 @@ def unpack(archive, folder):
 
 
 @pytest.mark.parametrize("archive", ARCHIVES, ids=lambda path: path.name.removesuffix(".tar.xz"))
-def test_all_of_it_is_there(start_broker, admin_of, tmp_path, archive):
+def test_released_data_is_intact(start_broker, admin_of, tmp_path, archive):
     unpack(archive, tmp_path)
     broker = start_broker(data_dir=tmp_path, arguments=released.BROKERS)
     admin = admin_of(broker)
-    # What clients make is there again after a further start, and so is all that was there.
+    # New and old records both survive another restart.
     for added in ([], numbered(3, partition=0)):
         if added:
             admin.produce("orders", added, acks="all", idempotent=True)

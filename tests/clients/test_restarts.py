@@ -1,4 +1,4 @@
-"""A rolling restart with `milena.restart.grace.ms`: successors take over, and the other members notice nothing."""
+"""Rolling restarts with `milena.restart.grace.ms`: new members take over without disturbing the others."""
 
 import re
 
@@ -30,7 +30,7 @@ def set_grace(broker, group, grace_ms):
 
 
 def read_by(members, admin, topic, prefix):
-    """Which partitions each member reads now."""
+    """Returns the partitions that each member currently reads."""
     records = [Record(f"{prefix}-{partition}".encode(), partition=partition) for partition in range(PARTITIONS)]
     admin.produce(topic, records)
     seen = gather(members, records)
@@ -56,11 +56,11 @@ def test_new_members_take_the_places_of_old_ones(client, own_broker, admin_of, n
         shares(admin, group, [2, 2])
         before = read_by(members, admin, topic, "before")
         set_grace(own_broker, group, 1_800_000)
-        # The log is written in order: with this line it has those of the rebalances before.
+        # The log is written in order, so all earlier rebalances are logged before this line.
         own_broker.says(f"group/{group}", "milena.restart.grace.ms")
         so_far = rebalances(own_broker)
 
-        # With a surge the new pod comes first.
+        # With a surge, the new pod starts before the old one stops.
         start("new-a")
         shares(admin, group, [0, 2, 2])
         members.pop("a").leave()

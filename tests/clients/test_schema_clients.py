@@ -1,4 +1,4 @@
-"""The schema registry with its clients in three languages, with KafkaSchemas in files, and beside Karapace."""
+"""The schema registry with clients in 3 languages, with KafkaSchemas from files, and together with Karapace."""
 
 import json
 import subprocess
@@ -40,7 +40,7 @@ def run(client, port, *arguments):
 
 
 def with_registry(*arguments):
-    """A broker that is not started yet, and the port of its registry."""
+    """Returns a broker that is not started yet, and its registry port."""
     port = wait.free_ports()
     return Broker(arguments=["--schemas-listen", f"127.0.0.1:{port}", *arguments]), port
 
@@ -59,7 +59,7 @@ def order(*more):
     return json.dumps({"type": "record", "name": "Order", "fields": fields})
 
 
-def test_records_of_three_serialisers_pass_topics_that_demand_schemas(shared, name):
+def test_records_of_three_serializers_pass_schema_validation(shared, name):
     broker, port = shared
     for kind in KINDS:
         Admin(broker.bootstrap).create(f"{name}-{kind}", confluent_value_schema_validation="true")
@@ -69,7 +69,7 @@ def test_records_of_three_serialisers_pass_topics_that_demand_schemas(shared, na
 @pytest.mark.parametrize(
     "client", [python, pytest.param(javascript, marks=pytest.mark.long), pytest.param(franz_go, marks=pytest.mark.long)]
 )
-def test_a_client_takes_a_subject_through_its_life(shared, name, client):
+def test_subject_lifecycle(shared, name, client):
     assert run(client, shared[1], "administer", name) == "done"
 
 
@@ -87,7 +87,7 @@ def test_kafkaschemas_of_a_file_are_registered_or_refused(tmp_path):
     def write(*more, **spec):
         uses = [{"name": "Money", "subject": "money"}]
         orders = {"topic": "orders", "schema": order(*more), "references": uses, **spec}
-        # What is referred to comes last.
+        # The referenced schema comes last.
         specs = {"orders": orders, "money": {"schema": json.dumps(MONEY)}}
         kind = {"apiVersion": "milena.dev/v1alpha1", "kind": "KafkaSchema"}
         objects = [
@@ -96,7 +96,7 @@ def test_kafkaschemas_of_a_file_are_registered_or_refused(tmp_path):
         file.write_text("\n---\n".join(map(json.dumps, objects)))
 
     def start_and_stop():
-        """What it says of objects, and the versions that it has then."""
+        """Runs the broker once, and returns its output about KafkaSchemas and the registered versions."""
         broker.log.write_text("")
         broker.start()
         said = [line for line in broker.says("Stop with Ctrl-C").splitlines() if line.startswith("kafkaschema/")]
@@ -127,7 +127,7 @@ def test_kafkaschemas_of_a_file_are_registered_or_refused(tmp_path):
 
 
 def contents(port):
-    """Every subject with its level, and its versions with id, type, references and text."""
+    """Returns every subject with its compatibility level, and the ID, type, references and text of its versions."""
 
     def version(subject, number):
         found = answer(port, "GET", f"/subjects/{subject}/versions/{number}")
@@ -145,7 +145,7 @@ def contents(port):
 
 
 def fill(port, prefix):
-    """Writes records of every kind that both registries know. The ids that were given."""
+    """Writes every kind of record that both registries support, and returns the assigned schema IDs."""
 
     def register(subject, text, kind="AVRO", **more):
         body = {"schema": text, "schemaType": kind, **more}
@@ -176,7 +176,7 @@ def fill(port, prefix):
 
 
 @pytest.mark.long
-@pytest.mark.skipif(not karapace.PROGRAM, reason="MILENA_KARAPACE names no program")
+@pytest.mark.skipif(not karapace.PROGRAM, reason="MILENA_KARAPACE is not set")
 def test_karapace_hands_its_topic_over_and_takes_it_back(start_broker, tmp_path):
     port = wait.free_ports()
     broker = start_broker(arguments=["--schemas-listen", f"127.0.0.1:{port}"])
@@ -187,7 +187,7 @@ def test_karapace_hands_its_topic_over_and_takes_it_back(start_broker, tmp_path)
         written = contents(other.port)
     assert len(written) == 5
     assert contents(port) == written
-    assert ask(port, "GET", f"/schemas/ids/{theirs[-1]}")[0] == 200, "records still name one that was deleted softly"
+    assert ask(port, "GET", f"/schemas/ids/{theirs[-1]}")[0] == 200, "soft-deleted schemas resolve"
     ours = fill(port, "ours")
     assert min(ours) > max(theirs)
     with Karapace(broker.bootstrap, tmp_path / "karapace.log") as other:

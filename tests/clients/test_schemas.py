@@ -1,4 +1,4 @@
-"""The schema registry: its port, its topic under faults, logins and rights, and topics that demand schemas."""
+"""The schema registry: its port, its topic under faults, authentication, ACLs, and broker-side schema validation."""
 
 import base64
 import http.client
@@ -27,7 +27,7 @@ NOT_ENOUGH_REPLICAS, INVALID_RECORD = 19, 87
 
 
 class Registry:
-    """A client of the REST interface, with a connection for each request."""
+    """A REST client that uses a new connection for each request."""
 
     def __init__(self, port=None, tls=None, **headers):
         self.port, self.tls, self.headers = port or wait.free_ports(), tls, headers
@@ -37,7 +37,7 @@ class Registry:
         return ["--schemas-listen", f"127.0.0.1:{self.port}"]
 
     def ask(self, method, path, body=None):
-        """Status and JSON."""
+        """Returns the status and the JSON body of the response."""
         if self.tls:
             connection = http.client.HTTPSConnection("localhost", self.port, timeout=wait.PATIENCE, context=self.tls)
         else:
@@ -51,7 +51,7 @@ class Registry:
             connection.close()
 
     def must(self, method, path, body=None):
-        """The JSON of a success; asked again while the topic has no leader."""
+        """Returns the JSON body of a request that must succeed. Retries while the topic has no leader."""
         status, found = wait.until(lambda: (got := self.ask(method, path, body))[0] < 500 and got, path)
         assert status == 200, found
         return found
@@ -84,7 +84,7 @@ def shared():
     broker.close()
 
 
-def test_the_first_write_makes_the_topic_and_a_kill_loses_nothing(start_broker):
+def test_first_write_creates_the_topic_and_a_kill_loses_nothing(start_broker):
     registry = Registry()
     broker = start_broker(arguments=registry.arguments)
     broker.says(f"Schema registry: http://localhost:{registry.port}")
@@ -102,7 +102,7 @@ def test_the_first_write_makes_the_topic_and_a_kill_loses_nothing(start_broker):
     assert registry.register("d", avro("d")) == 4
 
 
-def test_a_busy_port_stops_only_a_broker_that_was_told_to_take_it(tmp_path):
+def test_explicit_registry_port_in_use_stops_the_broker(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as busy:
         broker = Broker(arguments=Registry(busy.getsockname()[1]).arguments, data_dir=tmp_path)
         done = subprocess.run(broker.command(), capture_output=True, text=True, timeout=wait.PATIENCE, check=False)
@@ -110,7 +110,7 @@ def test_a_busy_port_stops_only_a_broker_that_was_told_to_take_it(tmp_path):
     assert done.returncode != 0 and "address already in use" in done.stderr and "--schemas-listen" in done.stderr
 
 
-def test_wrong_requests_are_told_why(shared, name):
+def test_invalid_requests_get_an_explanation(shared, name):
     _, registry = shared
     path = f"/subjects/{name}/versions"
     registry.register(name, avro("R"))
@@ -124,7 +124,7 @@ def test_wrong_requests_are_told_why(shared, name):
     assert registry.must("GET", path) == [1]
 
 
-def test_what_a_producer_copies_into_the_topic_is_read(shared, name):
+def test_schemas_produced_directly_to_the_topic_are_loaded(shared, name):
     broker, registry = shared
     highest = registry.register(f"{name}-first", avro(name.replace("-", "_")))
     key = {"keytype": "SCHEMA", "subject": name, "version": 4, "magic": 1}
@@ -136,8 +136,8 @@ def test_what_a_producer_copies_into_the_topic_is_read(shared, name):
 
 
 @pytest.mark.long
-def test_no_id_is_given_twice_while_leaders_change(start_broker, admin_of):
-    """The first broker that runs answers: it leads the topic at times, and passes writes on at others."""
+def test_no_id_is_assigned_twice_while_leaders_change(start_broker, admin_of):
+    """The first running broker serves requests. It sometimes leads the topic, and otherwise forwards writes."""
     registry = Registry()
     broker = start_broker(arguments=["--brokers", "3", *registry.arguments])
     settings = {"cleanup.policy": "compact"}
@@ -176,7 +176,7 @@ def test_no_id_is_given_twice_while_leaders_change(start_broker, admin_of):
     assert {one["subject"]: one["id"] for one in registry.must("GET", "/schemas")} == given
 
 
-def test_ids_are_answered_while_the_topic_has_no_leader(start_broker, admin_of):
+def test_ids_resolve_while_the_topic_has_no_leader(start_broker, admin_of):
     registry = Registry()
     broker = start_broker(arguments=["--brokers", "2", *registry.arguments])
     settings = {"cleanup.policy": "compact"}
@@ -190,7 +190,7 @@ def test_ids_are_answered_while_the_topic_has_no_leader(start_broker, admin_of):
     assert registry.register("b", avro("b")) == known + 1
 
 
-def test_a_mirrored_registry_is_read_only_until_the_cut(start_broker):
+def test_mirrored_registry_is_read_only_until_the_cutover(start_broker):
     there, registry = Registry(), Registry()
     source = start_broker(arguments=there.arguments)
     first = there.register("a", avro("a"))
@@ -206,8 +206,8 @@ def test_a_mirrored_registry_is_read_only_until_the_cut(start_broker):
         assert wait.until(lambda: registry.register("c", avro("c")), "a write here") == second + 1
 
 
-def test_a_topic_demands_schemas_of_its_subject(start_broker, admin_of):
-    """The topic's leader is not the broker that registers, and has to find out what is new."""
+def test_validation_requires_a_schema_of_the_topics_subject(start_broker, admin_of):
+    """Schemas are registered on a broker other than the topic's leader, so the leader has to refresh its copy."""
     registry = Registry()
     broker = start_broker(arguments=["--brokers", "2", *registry.arguments])
     settings = {"confluent.value.schema.validation": "true"}
@@ -216,7 +216,7 @@ def test_a_topic_demands_schemas_of_its_subject(start_broker, admin_of):
     with wire.Connection(broker.addresses[1]) as connection:
 
         def produce(*values):
-            """Again, as clients do, where the broker could not read the registry in time."""
+            """Produces, and retries as clients do if the broker could not read the registry in time."""
 
             def attempt():
                 answer = connection.produce_once("orders", 0, wire.batch(values))
@@ -234,7 +234,7 @@ def test_a_topic_demands_schemas_of_its_subject(start_broker, admin_of):
         wait.until(lambda: produce(framed(own)) == INVALID_RECORD, "a deleted schema to be refused")
 
 
-def test_keys_headers_tombstones_and_compression_under_a_demand(shared, name):
+def test_validation_of_keys_headers_tombstones_and_compressed_batches(shared, name):
     broker, registry = shared
     admin = Admin(broker.bootstrap)
     admin.create(name, confluent_key_schema_validation="true", confluent_value_schema_validation="true")
@@ -248,8 +248,8 @@ def test_keys_headers_tombstones_and_compression_under_a_demand(shared, name):
     assert refused.value.code == INVALID_RECORD and offset(broker, name) == len(good)
 
 
-def test_a_transaction_passes_a_demand(shared, name):
-    """Its first batch waits twice: for its coordinator, and for a look at the registry."""
+def test_transaction_passes_validation(shared, name):
+    """The first batch waits for both the transaction coordinator and a registry lookup."""
     broker, registry = shared
     admin = Admin(broker.bootstrap)
     admin.create(name, confluent_value_schema_validation="true")
@@ -260,7 +260,7 @@ def test_a_transaction_passes_a_demand(shared, name):
 
 
 class Guarded(Secured):
-    """With rights: alice may write to topics that begin with `orders`."""
+    """Adds authorization: alice may write to topics that start with `orders`."""
 
     def objects(self, open_port):
         self.registry = wait.free_ports()
@@ -295,7 +295,7 @@ def guarded(tmp_path_factory):
 
 
 @pytest.mark.parametrize("way", ["password", "token", "token-as-password", "certificate"])
-def test_a_client_logs_in_as_at_a_listener_and_has_the_rights_of_its_topics(guarded, way):
+def test_registry_uses_listener_authentication_and_topic_acls(guarded, way):
     token = guarded.tokens.token()
     alice = {
         "password": guarded.client(basic("alice", PASSWORD)),
@@ -314,19 +314,19 @@ def test_a_client_logs_in_as_at_a_listener_and_has_the_rights_of_its_topics(guar
     guarded.broker.says(f"registry/subjects/orders-{way}-value/versions", 'refused principal="User:alice"')
 
 
-def test_wrong_credentials_are_refused_and_none_are_anonymous(guarded, tmp_path):
+def test_wrong_credentials_are_rejected_and_missing_ones_are_anonymous(guarded, tmp_path):
     for authorization in (basic("alice", "guess"), f"Bearer {guarded.tokens.token(aud='others')}"):
         assert guarded.client(authorization).refusal("GET", "/subjects") == 401
     assert "guess" not in guarded.broker.says("audit: login refused")
     stranger = issuer.certificate(tmp_path, "alice", issuer.authority(tmp_path), "/O=Shop/CN=alice")
     with pytest.raises(OSError):
         guarded.client(certificate=stranger).ask("GET", "/subjects")
-    # Without TLS only the open listener counts, which knows no users.
+    # Without TLS, only the unauthenticated listener applies, so credentials are ignored.
     for anonymous in (guarded.client(), Registry(guarded.registry, Authorization=basic("admin", PASSWORD))):
         assert anonymous.refusal("POST", "/subjects/orders-value/versions", avro("Order")) == 40301
 
 
-def test_a_named_listener_is_the_only_way_in(guarded):
+def test_only_the_configured_listener_authenticates(guarded):
     guarded.broker.env["MILENA_SCHEMAS_LISTENER"] = "scramsha512"
     guarded.broker.restart()
     try:

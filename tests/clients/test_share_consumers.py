@@ -1,4 +1,4 @@
-"""Records of share groups: the same requests to Milena and to Apache Kafka 4.4, real clients, and kills."""
+"""Share consumers: the same requests against Milena and Apache Kafka 4.4, real clients, and kills."""
 
 import json
 import os
@@ -44,7 +44,7 @@ def milena():
 
 @pytest.fixture(scope="module", params=["Milena", pytest.param("Kafka", marks=long)])
 def server(request):
-    """Tests that take this expect the same answers of both."""
+    """Milena or Apache Kafka. Tests that use this fixture expect the same responses from both."""
     if request.param == "Milena":
         yield request.getfixturevalue("milena")
         return
@@ -62,7 +62,7 @@ def start_worker():
 
 
 def share_partitions(queue):
-    """What Milena tells of the group's records in flight."""
+    """Returns Milena's report of the group's in-flight records."""
     group = {"ResourceType": shares.GROUP, "ResourceName": queue.name, "ConfigurationKeys": ["milena.share.partitions"]}
     answer = shares.call(queue.bootstrap, "DescribeConfigs", 4, Resources=[group])
     return json.loads(answer["Results"][0]["Configs"][0]["Value"])
@@ -86,7 +86,7 @@ def test_records_are_accepted_released_and_rejected(server, name):
     assert queue.start_offset() == 10
 
 
-def test_new_records_come_in_ranges_of_the_batch_size_and_within_the_bytes(server, name):
+def test_acquired_ranges_respect_batch_size_and_max_bytes(server, name):
     queue = Queue(server.bootstrap, name).begin()
     queue.produce(*[3] * 8)
     member = Member(queue)
@@ -94,7 +94,7 @@ def test_new_records_come_in_ranges_of_the_batch_size_and_within_the_bytes(serve
     assert member.fetch(count=13, BatchSize=5) == [(3, 8, 1), (9, 14, 1), (15, 17, 1)]
 
 
-def test_wrong_acknowledgements_change_nothing(server, name):
+def test_invalid_acknowledgments_change_nothing(server, name):
     queue = Queue(server.bootstrap, name).begin()
     queue.produce(4, 4)
     one, other = Member(queue), Member(queue)
@@ -114,7 +114,7 @@ def test_wrong_acknowledgements_change_nothing(server, name):
     assert one.acknowledge((0, 3, ACCEPT), topic_id=uuid.uuid4()) == UNKNOWN_TOPIC_ID
     assert one.fetch_once((4, 4, ACCEPT))["AcknowledgeErrorCode"] == INVALID_RECORD_STATE
     assert one.acknowledge((0, 3, ACCEPT)) == 0
-    assert one.acknowledge((0, 3, RELEASE)) == 0, "what lies before the start offset is passed over"
+    assert one.acknowledge((0, 3, RELEASE)) == 0, "offsets below the start offset are ignored"
     assert other.acknowledge((4, 8, ACCEPT)) == INVALID_REQUEST
 
 
@@ -135,7 +135,7 @@ def test_sessions(server, name):
     assert code("ShareFetch", GroupId=None) == INVALID_REQUEST
     assert member.fetch() == [(0, 1, 1)]
     assert [code("ShareFetch", epoch=999), code("ShareAcknowledge", epoch=999)] == [INVALID_SESSION_EPOCH] * 2
-    assert member.fetch_once() is None, "a partition without news is left out"
+    assert member.fetch_once() is None, "a partition without new records is omitted"
     assert code("ShareFetch", (0, 1, RENEW), MaxRecords=1) == INVALID_REQUEST
     forgotten = [{"TopicId": queue.id, "Partitions": [0]}]
     queue.produce(1)
@@ -147,13 +147,13 @@ def test_sessions(server, name):
 
 
 @pytest.mark.parametrize("leave", [lambda member: member.acknowledge(epoch=-1), Member.hang_up], ids=["closes", "dies"])
-def test_records_of_a_consumer_that_has_gone_come_again(server, name, leave):
+def test_records_of_a_departed_consumer_are_redelivered(server, name, leave):
     queue = Queue(server.bootstrap, name).begin()
     queue.produce(3)
     one, other = Member(queue), Member(queue)
     assert (one.fetch(), other.poll()) == ([(0, 2, 1)], [])
     with ThreadPoolExecutor() as threads:
-        # Kafka does not wake a fetch that waits.
+        # Kafka does not wake a pending fetch.
         waiting = threads.submit(other.fetch, MaxWaitMs=290_000 if isinstance(server, Broker) else 100)
         leave(one)
         assert waiting.result() == [(0, 2, 2)]
@@ -198,20 +198,20 @@ def test_partitions_with_a_backlog_take_turns(milena, name):
         answer = member.send("ShareFetch", Topics=both, MaxWaitMs=100, MaxRecords=1, **RECORD_LIMIT)
         found = [partition for topic in answer["Responses"] for partition in topic["Partitions"]]
         served.extend(partition["PartitionIndex"] for partition in found if partition["AcquiredRecords"])
-        # The session's epoch goes on by two in each round.
+        # Each round advances the session epoch by 2.
         member.acknowledge()
         return served[-4:] == [0, 1, 0, 1]
 
     wait.until(serve, "turns")
 
 
-def test_a_lock_ends_unless_it_is_renewed(server, name):
+def test_lock_expires_unless_it_is_renewed(server, name):
     queue = Queue(server.bootstrap, name).begin()
     queue.produce(4)
     one, other = Member(queue), Member(queue)
     assert one.fetch() == [(0, 3, 1)]
     assert one.poll((0, 3, RENEW), count=0, MaxBytes=0, MinBytes=0, MaxWaitMs=0) == []
-    # A renewal begins a lock anew, as long as the setting says by then.
+    # A renewal restarts the lock with the currently configured duration.
     queue.configure(share_record_lock_duration_ms=1000)
     assert one.send("ShareAcknowledge", [(0, 1, RENEW)])["AcquisitionLockTimeoutMs"] == 1000
     assert other.fetch()[0][::2] == (0, 2)
@@ -221,7 +221,7 @@ def test_a_lock_ends_unless_it_is_renewed(server, name):
     assert one.acknowledge((2, 3, ACCEPT)) == 0
 
 
-def test_records_that_fail_often_come_in_halves_and_then_no_more(server, name):
+def test_repeatedly_released_records_are_split_and_finally_archived(server, name):
     queue = Queue(server.bootstrap, name).begin()
     queue.produce(4)
     member, seen = Member(queue), []
@@ -242,7 +242,7 @@ def test_no_more_records_are_in_flight_than_the_limit(server, name):
     assert member.fetch() == [(120, 179, 1)]
 
 
-def test_deleted_records_are_passed_over(server, name):
+def test_deleted_records_are_skipped(server, name):
     queue = Queue(server.bootstrap, name).begin()
     queue.produce(2, 2, 4)
     member = Member(queue)
@@ -308,7 +308,7 @@ def test_dead_letters(server, name, copies):
     assert member.poll() == []
 
 
-def test_dead_letters_fit_their_topic_and_need_its_consent(milena, name):
+def test_dead_letters_respect_the_size_limit_and_opt_in_of_their_topic(milena, name):
     settings = {"errors_deadletterqueue_topic_name": f"dlq.{name}", "errors_deadletterqueue_copy_record_enable": "true"}
     queue = Queue(milena.bootstrap, name, **settings).begin()
     queue.create(f"dlq.{name}", errors_deadletterqueue_group_enable="true", max_message_bytes=2000)
@@ -325,7 +325,7 @@ def test_dead_letters_fit_their_topic_and_need_its_consent(milena, name):
     wait.until(lambda: queue.start_offset() == 4, "the queue to go on")
 
 
-def test_records_that_the_bucket_alone_has_are_delivered_and_copied_to_dead_letters(start_broker, tmp_path, name):
+def test_tiered_records_are_delivered_and_copied_to_dead_letters(start_broker, tmp_path, name):
     tiering = {"remote.log.manager.task.interval.ms": 200, "milena.remote.segment.ms": 300}
     broker = start_broker(config=shares.SETTINGS | tiering, arguments=["--object-storage", f"file://{tmp_path}"])
     settings = {"errors_deadletterqueue_topic_name": f"dlq.{name}", "errors_deadletterqueue_copy_record_enable": "true"}
@@ -388,7 +388,7 @@ def test_the_share_coordinator(server, name):
     assert (ask("DeleteShareGroupState")["ErrorCode"], summary()) == (0, [0, 0, -1, -1])
 
 
-def test_a_reset_counts_though_a_session_has_stayed(milena, name):
+def test_offset_reset_applies_despite_an_open_session(milena, name):
     queue = Queue(milena.bootstrap, name).begin()
     queue.produce(2, 2, 2)
     stuck = Member(queue)
@@ -399,7 +399,7 @@ def test_a_reset_counts_though_a_session_has_stayed(milena, name):
     assert Member(queue).fetch() == [(1, 5, 1)]
 
 
-def test_what_is_in_flight_is_shown(milena, name):
+def test_in_flight_records_are_reported(milena, name):
     queue = Queue(milena.bootstrap, name).begin()
     queue.produce(3)
     member = Member(queue)
@@ -414,7 +414,7 @@ def test_what_is_in_flight_is_shown(milena, name):
     }
 
 
-def test_a_killed_broker_remembers_what_was_acknowledged_and_where_a_group_began(start_broker, name):
+def test_acknowledgments_and_start_offsets_survive_a_kill(start_broker, name):
     pruning = {
         "share.coordinator.snapshot.update.records.per.snapshot": 200,
         "share.coordinator.state.topic.prune.interval.ms": 1000,
@@ -499,7 +499,7 @@ def test_records_stay_in_flight_while_their_dead_letter_topic_is_unavailable(sta
     wait.until(lambda: queue.start_offset() == 1, "the record to be archived")
     assert metric(http, "milena_share_lost_dead_letters_total") == 0
 
-    # Only a change of the group's config gives a dead letter up.
+    # A dead letter is only dropped if the group's config changes.
     reject_while_unavailable(1)
     config = {"Name": "errors.deadletterqueue.topic.name", "Value": ""}
     group = {"ResourceType": shares.GROUP, "ResourceName": name, "Configs": [config]}
@@ -539,7 +539,7 @@ def test_the_console_share_consumer(milena, name):
 
 @long
 @pytest.mark.parametrize("library", ["librdkafka", "Java", "franz-go"])
-def test_with_consumers_and_brokers_killed_each_record_comes_and_none_after_a_clean_end(
+def test_kills_lose_no_record_and_a_clean_close_redelivers_none(
     start_broker, name, start_worker, library
 ):
     seed = int(os.environ.get("MILENA_TEST_SEED") or random.randrange(1 << 32))

@@ -1,4 +1,4 @@
-"""Members and offsets of share groups: what Kafka 4.4 answers, its tool, and what stays over a restart."""
+"""Share group members and offsets: responses compared with Kafka 4.4, Kafka's tool, and restarts."""
 
 import json
 import uuid
@@ -13,9 +13,9 @@ from harness.shares import ACCEPT, Member, Queue
 
 pytestmark = pytest.mark.own_broker
 
-# What Kafka 4.4 has answered to `converse`; the long test holds it against the real one.
+# Kafka 4.4's recorded responses to `converse`. The long test checks them against a real Kafka.
 KAFKA_ANSWERS = Path(__file__).with_name("share_group_answers.json")
-# No session or lock ends on a slow machine.
+# Sessions and locks must not expire on a slow machine.
 SETTINGS = {
     "offsets.topic.num.partitions": 3,
     "share.coordinator.state.topic.num.partitions": 3,
@@ -28,7 +28,7 @@ A, B = "member-a", "member-b"
 
 
 def comparable(answer):
-    """Without what differs between two runs: ids, and the order of lists."""
+    """Removes what differs between runs: IDs and list order."""
     if isinstance(answer, dict):
         return {name: comparable(value) for name, value in answer.items() if name != "ThrottleTimeMs"}
     if isinstance(answer, list):
@@ -37,13 +37,13 @@ def comparable(answer):
 
 
 def without_epochs(answer):
-    """How many epochs a new topic takes in Kafka depends on time."""
+    """Removes epochs, because the number of epoch bumps for a new topic depends on timing in Kafka."""
     members = {"Members": list(map(without_epochs, answer["Members"]))} if "Members" in answer else {}
     return {name: value for name, value in answer.items() if not name.endswith("Epoch")} | members
 
 
 def converse(queue):
-    """Each step's name and its answer."""
+    """Runs all steps and returns their responses by name."""
     said = {}
     group, nobody = ShareGroup(queue), ShareGroup(queue, "nobody")
     queue.create("mail", 2)
@@ -120,7 +120,7 @@ def commit(group):
 
 
 def as_another_kind(group):
-    """What consumers of other protocols hear of a share group."""
+    """Returns the responses that consumers of other protocols get for a share group."""
     call, name = group.client.call, group.name
     times = {"SessionTimeoutMs": 10_000, "RebalanceTimeoutMs": 10_000}
     protocols = {"ProtocolType": "consumer", "Protocols": [{"Name": "range"}]}
@@ -145,12 +145,12 @@ def differences(answers):
     return {step: (answers.get(step), expected.get(step)) for step in steps if answers.get(step) != expected.get(step)}
 
 
-def test_answers_are_those_of_kafka(start_broker):
+def test_responses_match_kafka(start_broker):
     assert differences(converse(Queue(start_broker(config=SETTINGS).bootstrap, "jobs"))) == {}
 
 
 @pytest.mark.long
-def test_kafka_still_answers_so_and_each_reads_the_groups_of_the_other(start_broker):
+def test_recorded_responses_are_current_and_groups_are_interchangeable_with_kafka(start_broker):
     kafka = Kafka(node=0, release=tools.NEWEST)
     try:
         kafka.start()
@@ -178,7 +178,7 @@ def test_kafka_still_answers_so_and_each_reads_the_groups_of_the_other(start_bro
 
 
 @pytest.mark.long
-def test_the_tool_of_kafka(start_broker):
+def test_kafka_share_groups_tool(start_broker):
     broker = start_broker(config=SETTINGS)
 
     def tool(*arguments):
@@ -200,7 +200,7 @@ def test_the_tool_of_kafka(start_broker):
     assert group.describe()["ErrorCode"] == 69
 
 
-def test_a_group_goes_on_after_a_kill_and_takes_settings_of_its_own(start_broker):
+def test_group_survives_a_kill_and_accepts_group_configs(start_broker):
     broker = start_broker(config=SETTINGS, arguments=["--brokers", "3"])
     queue = Queue(broker.addresses[0], "jobs", brokers=[[0, 1], [1, 2], [2, 0]] * 2)
     group = ShareGroup(queue)

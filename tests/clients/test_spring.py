@@ -1,4 +1,4 @@
-"""Spring for Apache Kafka: transactions that are taken back, that fail, and that nobody ends."""
+"""Spring for Apache Kafka: transactions that are rolled back, fail, or are abandoned."""
 
 import pytest
 
@@ -14,7 +14,7 @@ def squares(partition):
 
 
 def is_through(admin, name):
-    """Whether the group has committed all numbers: their squares are in the same transactions."""
+    """Returns whether the group has committed all numbers. Their squares are in the same transactions."""
     numbers = admin.read_all(f"{name}-numbers", range(PARTITIONS))
     last = {record.partition: record.offset for record in numbers}
     return len(numbers) >= COUNT and all(

@@ -7,13 +7,13 @@ import pytest
 from harness import streams, wait
 from harness.clients import BY_NAME
 
-# What an instance leaves behind when it is killed ends as soon as Kafka lets it.
+# The session and transactions of a killed instance expire as soon as Kafka allows.
 SOON = {"consumer_session_timeout_ms": 6000, "producer_transaction_timeout_ms": 10000}
 INPUTS = 200
 
 
 def written(admin, name, output):
-    """Every committed record of an output, with how often it is there."""
+    """Counts the committed records of an output topic."""
     seen = admin.read_all(f"{name}-{output}", range(streams.PARTITIONS))
     return Counter((record.key.decode(), record.value.decode()) for record in seen)
 
@@ -24,7 +24,7 @@ def send(admin, name, first, count):
 
 
 def await_outputs(admin, name, count, instances, is_done):
-    """Waits until each output has what `count` inputs lead to."""
+    """Waits until each output has the expected records for `count` inputs."""
     for output, wanted in streams.expected(count).items():
 
         def done(output=output, wanted=wanted):
@@ -61,7 +61,7 @@ def test_instances_are_killed_and_added(broker, admin, name, guarantee, is_done)
     try:
         send(admin, name, 0, INPUTS // 2)
         wait.until(lambda: written(admin, name, "words"), "the first counts")
-        # In the middle of its work, and of a transaction.
+        # Kill an instance while it is processing, in the middle of a transaction.
         send(admin, name, INPUTS // 2, INPUTS // 2)
         instances.pop(0).kill()
         instances.append(start())

@@ -1,4 +1,4 @@
-"""Streams groups: what Kafka 4.4 answers, its tool, and Kafka Streams with `group.protocol=streams`."""
+"""Streams groups: responses compared with Kafka 4.4, Kafka's tool, and Streams with `group.protocol=streams`."""
 
 import contextlib
 import json
@@ -15,10 +15,11 @@ from test_streams import INPUTS, await_outputs, nothing_missing_nothing_twice, s
 
 pytestmark = pytest.mark.own_broker
 
-# What Kafka 4.4 has answered to `converse`. The long test holds it against the real one, and writes it if it is gone.
+# Kafka 4.4's recorded responses to `converse`. The long test checks them against a real Kafka, and writes the file if
+# it is missing.
 KAFKA_ANSWERS = Path(__file__).with_name("streams_group_answers.json")
 PLUGIN = "org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin"
-# Nothing is delayed, and no session ends on a slow machine.
+# Assignments are not delayed, and sessions do not expire on a slow machine.
 SETTINGS = {
     "offsets.topic.num.partitions": 3,
     "transaction.state.log.num.partitions": 3,
@@ -28,7 +29,7 @@ SETTINGS = {
     "group.streams.session.timeout.ms": 1800000,
     "group.streams.topology.description.plugin.class": PLUGIN,
 }
-# For the real Kafka Streams: a member that is killed is soon given up.
+# For tests with real Kafka Streams: a killed member expires quickly.
 QUICK = SETTINGS | {
     "group.streams.min.heartbeat.interval.ms": 500,
     "group.streams.heartbeat.interval.ms": 500,
@@ -42,7 +43,7 @@ AWAY = -2
 
 
 def comparable(answer):
-    """Without the order of lists, which differs between two runs."""
+    """Normalizes list order, which differs between runs."""
     if isinstance(answer, dict):
         return {name: comparable(value) for name, value in answer.items() if name != "ThrottleTimeMs"}
     return sorted(map(comparable, answer), key=json.dumps) if isinstance(answer, list) else answer
@@ -116,7 +117,7 @@ def internal_topics(server):
 
 def members(server):
     group = StreamsGroup(server, "app", subtopology(sources=["four"], changelogs=["counts"]))
-    # Kafka answers UNKNOWN_SERVER_ERROR to a first member that has an endpoint and gets its tasks at once.
+    # Kafka returns UNKNOWN_SERVER_ERROR to a first member that has an endpoint and gets its tasks immediately.
     yield "first member", group.join(A, RackId="r")
     yield "its endpoint", group.beat(A, UserEndpoint={"Host": "a", "Port": 1})
     first = group.told[A]["MemberEpoch"]
@@ -252,8 +253,8 @@ def conversions(server):
 
 
 def converse(server):
-    """Each step's name and its answer."""
-    # Kafka's coordinators hear of topics later than its clients do. These are made before the first coordinator is.
+    """Runs all steps and returns their responses by name."""
+    # Kafka's coordinators learn of topics later than clients do, so create these before any coordinator exists.
     StreamsGroup(server.bootstrap, "").create_topics(two=2, three=3, four=4, counts=4)
     talks = (bad_requests, bad_topologies, members, internal_topics, static_members, conversions)
     return {step: comparable(answer) for talk in talks for step, answer in talk(server.bootstrap)}
@@ -265,12 +266,12 @@ def check_answers(answers):
     assert not different, "\n".join(f"{step}:\n {answers.get(step)}\n {expected.get(step)}" for step in different)
 
 
-def test_answers_are_those_of_kafka(start_broker):
+def test_responses_match_kafka(start_broker):
     check_answers(converse(start_broker(config=SETTINGS)))
 
 
 @pytest.mark.long
-def test_kafka_still_answers_so_and_each_reads_the_groups_of_the_other(start_broker):
+def test_recorded_responses_are_current_and_groups_are_interchangeable_with_kafka(start_broker):
     more = "".join(f"{name}={value}\n" for name, value in SETTINGS.items())
     with contextlib.closing(Kafka(node=0, release=tools.NEWEST, more=more)) as kafka:
         kafka.start()
@@ -303,7 +304,7 @@ def test_kafka_still_answers_so_and_each_reads_the_groups_of_the_other(start_bro
     assert '"partitions":[2,3],"assignmentEpochs":[4,4]' in dumped, dumped
 
 
-def test_a_group_goes_on_after_a_kill(start_broker):
+def test_group_survives_a_kill(start_broker):
     broker = start_broker(config=SETTINGS, arguments=["--brokers", "3"])
     group = StreamsGroup(broker.addresses[0], "app", subtopology(sources=["two"], changelogs=["state"]))
     group.create_topics(two=2)
@@ -311,12 +312,12 @@ def test_a_group_goes_on_after_a_kill(start_broker):
     group.await_tasks(A, 2)
     epoch = group.told[A]["MemberEpoch"]
     broker.restart(kill=True)
-    # It has missed the last answer.
+    # Simulate a member that missed the last response.
     answer = group.beat(A, ActiveTasks=[])
     assert (answer["ErrorCode"], answer["MemberEpoch"], task_ids(answer["ActiveTasks"])) == (0, epoch, ["0_0", "0_1"])
 
 
-def test_an_application_hears_why_its_topics_are_not_made_and_no_description_is_kept_unasked(start_broker):
+def test_topic_creation_failure_is_reported_and_descriptions_are_off_by_default(start_broker):
     changelog = {"Name": "state", "ReplicationFactor": 3}
     broker = start_broker(config={"offsets.topic.num.partitions": 1})
     group = StreamsGroup(broker.bootstrap, "app", subtopology(sources=["two"], changelogs=[changelog]))
@@ -357,7 +358,7 @@ def test_a_downgrade_switches_groups_off_until_the_next_upgrade(start_broker):
     assert (levels(), errors()) == ((1, 1), [0, 0, GROUP_ID_NOT_FOUND])
 
 
-def test_a_mirror_passes_members_on_and_they_join_anew_after_the_cut_and_the_way_back(start_broker):
+def test_mirror_proxies_members_and_they_rejoin_after_cutover_and_failback(start_broker):
     source = start_broker(config=SETTINGS)
     parts = [subtopology(sources=["two"], changelogs=["state"])]
     there = StreamsGroup(source.bootstrap, "app", *parts)
@@ -386,7 +387,7 @@ def test_a_mirror_passes_members_on_and_they_join_anew_after_the_cut_and_the_way
 
 @contextlib.contextmanager
 def application(server, name, release=tools.NEWEST):
-    """Makes the topics of drivers/java/Streaming.java; yields its instances, and a function that starts one more."""
+    """Creates the topics of Streaming.java. Yields the group, its instances, and a function that starts another."""
     group, instances = StreamsGroup(server.bootstrap, name), []
     group.create_topics(**{f"{name}-{topic}": streams.PARTITIONS for topic in (*streams.INPUTS, *streams.OUTPUTS)})
     BY_NAME["Java client 4.3"].produce(server.bootstrap, f"{name}-customers", streams.customers())
@@ -408,7 +409,7 @@ def application(server, name, release=tools.NEWEST):
 
 
 def roles(group):
-    """Of each process the tasks in each role."""
+    """Returns the tasks of each process by role."""
     found = {}
     for member in group.describe()["Members"]:
         own = found.setdefault(member["ProcessId"], {role: [] for role in ROLES})
@@ -508,7 +509,7 @@ def test_a_static_instance_restarts_and_disturbs_no_other(start_broker, name):
 
 
 @pytest.mark.long
-def test_an_application_changes_its_protocol_and_goes_through_a_cut(start_broker, name):
+def test_application_changes_its_protocol_and_survives_a_cutover(start_broker, name):
     source, step = start_broker(config=QUICK), INPUTS // 4
     with application(source, name) as (group, instances, start), mirror.Mirroring(source, config=QUICK) as here:
         start(group_protocol="classic", consumer_session_timeout_ms=6000)

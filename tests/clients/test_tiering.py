@@ -1,4 +1,4 @@
-"""Tiered storage with a folder as the bucket: old records leave the disks, and are still there for every client."""
+"""Tiered storage with a directory as the bucket: old records leave the disks and stay readable by every client."""
 
 import contextlib
 import glob
@@ -39,7 +39,7 @@ QUICK = {
     "offsets.topic.num.partitions": 1,
     "transaction.state.log.num.partitions": 1,
 }
-# Nothing stays on disk that the bucket has.
+# Uploaded segments are deleted from disk immediately.
 TIERED = {"remote.storage.enable": "true", "local.retention.bytes": "0", "retention.ms": "-1"}
 LATEST, EARLIEST, MAX_TIMESTAMP, EARLIEST_LOCAL, LATEST_TIERED, PENDING_UPLOAD = range(-1, -7, -1)
 FETCH, LIST_OFFSETS, DELETE_RECORDS, ALTER_REASSIGNMENTS = 1, 2, 21, 45
@@ -47,17 +47,17 @@ INVALID_CONFIG, OFFSET_NOT_AVAILABLE = 40, 78
 
 
 def compact(text):
-    """A short string of the flexible versions."""
+    """Encodes a short compact string, as in flexible API versions."""
     return bytes([len(text) + 1]) + text.encode()
 
 
 def files(folder, pattern):
-    """Unlike Path.glob, it does not mind folders that go meanwhile."""
+    """Like `Path.glob`, but tolerates directories that are deleted concurrently."""
     return [Path(found) for found in glob.glob(f"{folder}/{pattern}", recursive=True)]
 
 
 class Cluster:
-    """Brokers with a bucket, and the first partition of a topic."""
+    """Brokers with a bucket, and helpers for the first partition of a topic."""
 
     def __init__(self, brokers, admin, bucket, figures, topic):
         self.brokers, self.admin, self.bucket, self.figures, self.topic = brokers, admin, bucket, figures, topic
@@ -84,7 +84,7 @@ class Cluster:
         return wire.Connection(wait.until(find, "a leader"))
 
     def ask_offset(self, timestamp):
-        """(error code, offset) of ListOffsets 11."""
+        """Sends ListOffsets v11 and returns (error code, offset)."""
         place = b"\2" + compact(self.topic) + b"\2" + struct.pack(">iiq", 0, -1, timestamp) + b"\0\0"
         ask = b"\0" + struct.pack(">ib", -1, 0) + place + struct.pack(">i", wait.PATIENCE * 1000) + b"\0"
         with self.leader() as leader:
@@ -101,7 +101,7 @@ class Cluster:
         self.until_offset(EARLIEST_LOCAL, self.offset(LATEST))
 
     def delete_records(self, offset):
-        """(low watermark, error code) of DeleteRecords 0."""
+        """Sends DeleteRecords v0 and returns (low watermark, error code)."""
         ask = struct.pack(">i", 1) + wire.string(self.topic) + struct.pack(">iiqi", 1, 0, offset, wait.PATIENCE * 1000)
         with self.leader() as leader:
             return struct.unpack(">qh", leader.ask(DELETE_RECORDS, 0, ask)[-10:])
@@ -135,13 +135,13 @@ class Cluster:
         return [record.value for record in self.admin.read_all(self.topic)]
 
     def unavailable(self):
-        """The causes for which `milena health` reports tiered records as unavailable."""
+        """Returns the reasons for which `milena health` reports tiered records as unavailable."""
         report = milena("-b", self.brokers.bootstrap, "health", "-o", "json", check=False).stdout
         ailing = json.loads(report)["ailing"]
         return " ".join(why for one in ailing if one["condition"] == "remote-unavailable" for why in one["reasons"])
 
     def fetch_error(self, offset):
-        """The error code of Fetch 0."""
+        """Sends Fetch v0 and returns the error code."""
         place = wire.string(self.topic) + struct.pack(">iiqi", 1, 0, offset, 1 << 20)
         with self.leader() as leader:
             response = leader.ask(FETCH, 0, struct.pack(">iiii", -1, 0, 0, 1) + place)
@@ -180,7 +180,7 @@ class Cluster:
         return [name for name in names if (there / name).is_file()]
 
     def tier(self, records, **options):
-        """Writes records, and waits until the bucket alone has them."""
+        """Produces records and waits until only the bucket has them."""
         self.admin.produce(self.topic, records, **options)
         self.until_off_the_disks()
         return [record.value for record in records]
@@ -214,7 +214,7 @@ def test_old_records_are_read_and_searched_in_the_bucket(cluster):
     one.brokers.restart(kill=True)
     assert [one.offset(at) for at in (EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, PENDING_UPLOAD)] == [0, 300, 299, 300]
     assert [one.offset(at) for at in (0, times[50], times[200], MAX_TIMESTAMP, now + 1)] == [0, 50, 70, 70, -1]
-    # Fetch 0, which is converted, and would not wait by itself.
+    # Fetch v0 needs down-conversion, and this request has no wait time.
     place = wire.string(one.topic) + struct.pack(">iiqi", 1, 0, 0, 1 << 20)
     with one.leader() as leader:
         assert written[0] in leader.ask(FETCH, 0, struct.pack(">iiii", -1, 0, 0, 1) + place)
@@ -252,7 +252,7 @@ def test_a_new_replica_copies_only_what_is_local_and_knows_the_producers(cluster
     assert three.values() == written
     wait.until(lambda: files(log, "*.snapshot"), "the producers")
     with three.leader() as leader:
-        assert leader.produce(three.topic, 0, batch) == (0, 0), "it is known as a repeat"
+        assert leader.produce(three.topic, 0, batch) == (0, 0), "the retry is deduplicated"
 
 
 def test_deleted_records_and_topics_leave_the_bucket(cluster):
@@ -272,7 +272,7 @@ def test_deleted_records_and_topics_leave_the_bucket(cluster):
     wait.until(lambda: not files(two.bucket, "topics/*/*/manifest.json"), "the manifest to go")
 
 
-def test_settings_mean_what_they_do_in_kafka(cluster, admin, name):
+def test_tiering_configs_behave_as_in_kafka(cluster, admin, name):
     one = cluster(log_remote_storage_enable="true")
     one.admin.create(name, local_retention_ms=1)
     one.tier(numbered(5))
@@ -301,7 +301,7 @@ def test_a_compacted_topic_is_compacted_in_the_bucket(cluster):
     one.tier([Record(b"new", b"0"), Record(None, b"1")])
 
     def keys():
-        # Only a later cleaning takes a tombstone.
+        # A tombstone is only removed by a later cleaning.
         one.tier([Record(b"again", b"3")])
         return [(record.key, record.value) for record in one.admin.read_all(one.topic)]
 
@@ -309,7 +309,7 @@ def test_a_compacted_topic_is_compacted_in_the_bucket(cluster):
     assert one.offset(EARLIEST) == 0
 
 
-def test_disks_hold_more_while_the_bucket_is_gone(cluster):
+def test_records_stay_on_disk_while_the_bucket_is_unavailable(cluster):
     one = cluster()
     one.create()
     old = one.tier(numbered(5, "old"))
@@ -329,7 +329,7 @@ def test_disks_hold_more_while_the_bucket_is_gone(cluster):
     assert one.figure("remote_copy_lag_bytes") == 0
 
 
-def test_a_partition_goes_on_from_the_bucket_after_its_only_disk_is_lost(cluster):
+def test_partition_recovers_from_the_bucket_after_its_only_disk_is_lost(cluster):
     two = cluster(brokers=2)
     two.create([[1]], unclean_leader_election_enable="true")
     old = two.tier(numbered(5, "old"))
@@ -502,15 +502,15 @@ def test_a_broker_without_tiered_replicas_does_not_claim_a_wrong_prefix_after_an
 
 
 @pytest.mark.long
-def test_a_disk_that_is_nearly_full_keeps_nothing_that_the_bucket_has(cluster, tmp_path):
-    # Less than the reserve is left above the reserve.
+def test_nearly_full_disk_deletes_uploaded_segments(cluster, tmp_path):
+    # The free space above the reserve is smaller than the reserve itself.
     one = cluster(log_dir_reserved_bytes=shutil.disk_usage(tmp_path).free * 2 // 3)
     one.create(local_retention_bytes=-1)
     assert one.tier(numbered(5)) == one.values()
 
 
 @pytest.mark.long
-def test_a_copy_reads_in_place_and_goes_on_by_itself(cluster):
+def test_copy_reads_in_place_and_continues_independently(cluster):
     origin = cluster(brokers=2)
     origin.create([[0, 1]])
     origin.order("stop", 0)
@@ -550,7 +550,7 @@ def test_kafka_get_offsets(cluster):
 
 
 class Updates(threading.Thread):
-    """Writes and deletes a few keys, and knows what was acknowledged."""
+    """Writes and deletes a few keys, and tracks the acknowledged state."""
 
     def __init__(self, driver, topic):
         super().__init__(daemon=True)
@@ -579,7 +579,7 @@ def test_every_record_is_accounted_for_while_leaders_are_killed(cluster, faults)
         flood.call("flood", name="flood", topic=three.topic, partitions=3, pause=0.002)
         updates.start()
         for number in range(faults):
-            # As soon as the bucket changes: an object has come or gone, and its manifest may not say so yet.
+            # Strike right after an object is added or deleted, when the manifest may not reflect it yet.
             for _ in range(chance.randint(1, 4)):
                 before = three.objects()
                 wait.until(lambda before=before: three.objects() != before, "a change in the bucket", every=0.001)
@@ -589,7 +589,7 @@ def test_every_record_is_accounted_for_while_leaders_are_killed(cluster, faults)
                 three.order("start", broker)
             else:
                 three.brokers.restart(kill=True)
-            # Across the place where records leave the disks.
+            # Read across the boundary between tiered and local records.
             so_far = three.admin.consume(three.topic, count=three.offset(LATEST))
             assert [record.offset for record in so_far] == list(range(len(so_far)))
         acknowledged = flood.call("flood_stop", name="flood")["acked"]
@@ -602,7 +602,7 @@ def test_every_record_is_accounted_for_while_leaders_are_killed(cluster, faults)
     three.until_off_the_disks()
     read = three.admin.read_all(three.topic, range(3))
     at = {(record.partition, record.offset): record.value.decode() for record in read}
-    assert acknowledged and len(set(at.values())) == len(read), "a record is there twice"
+    assert acknowledged and len(set(at.values())) == len(read), "a record is duplicated"
     assert not [place for place in acknowledged if at.get((place[1], place[2])) != place[0]]
     state = {record.key: record.value for record in three.admin.read_all(keyed)}
     assert {key: state.get(key) for key in updates.state} == updates.state

@@ -17,8 +17,8 @@ RELEASED = os.environ.get("MILENA_RELEASED_BIN")
 pytestmark = [
     pytest.mark.long,
     pytest.mark.own_broker,
-    pytest.mark.skipif(not RELEASED, reason="MILENA_RELEASED_BIN names no folder with a released broker and operator"),
-    pytest.mark.skipif(not control_plane.is_installed(), reason="KUBEBUILDER_ASSETS names no folder with Kubernetes"),
+    pytest.mark.skipif(not RELEASED, reason="MILENA_RELEASED_BIN has no released broker and operator"),
+    pytest.mark.skipif(not control_plane.is_installed(), reason="KUBEBUILDER_ASSETS has no Kubernetes binaries"),
 ]
 
 OPERATOR = os.environ.get("MILENA_OPERATOR") or BINARY.with_name("milena-operator")
@@ -56,7 +56,7 @@ class Cluster:
 
     def __init__(self, plane):
         self.plane, self.port, self.internal_port = plane, wait.free_ports(), wait.free_ports()
-        # Of each partition, the acknowledged values by offset.
+        # The acknowledged values of each partition, by offset.
         self.acknowledged = [{} for _ in PARTITIONS]
 
     def replace(self, name, program, **variables):

@@ -1,4 +1,4 @@
-"""TLS: every client, certificates that change under load, and what those are told who speak something else."""
+"""TLS with every client, certificate renewal under load, and errors for clients that use the wrong protocol."""
 
 import json
 import shutil
@@ -20,12 +20,12 @@ LIBRARIES = [one for one in clients.CLIENTS if isinstance(one, clients.Library) 
 
 
 def encrypted(broker: Broker) -> str:
-    """Where the broker speaks TLS."""
+    """Returns the address of the TLS listener."""
     return f"localhost:{broker.port + 1}"
 
 
 def with_authority(**options) -> Broker:
-    """A broker with an authority of its own, and room for the port behind its first."""
+    """Returns a broker with a self-generated CA, and reserves the next port for TLS."""
     return Broker(arguments=["--tls"], port=wait.free_ports(2), **options)
 
 
@@ -42,7 +42,7 @@ def trusting(client: clients.Library, broker: Broker) -> clients.Library:
 
 
 @pytest.mark.parametrize("client", clients.parameters(LIBRARIES))
-def test_records_are_written_and_read_by(client, shared, name):
+def test_client_produces_and_consumes_over_tls(client, shared, name):
     one = trusting(client, shared)
     records = numbered(200)
     try:
@@ -54,7 +54,7 @@ def test_records_are_written_and_read_by(client, shared, name):
 
 
 @pytest.mark.parametrize("version", ["TLSv1.2", "TLSv1.3"])
-def test_kafkas_tools_speak(version, shared, name, tmp_path):
+def test_kafka_tools_connect_over_tls(version, shared, name, tmp_path):
     settings = tmp_path / "client.properties"
     settings.write_text(
         f"security.protocol=SSL\nssl.enabled.protocols={version}\nssl.truststore.type=PEM\n"
@@ -67,7 +67,7 @@ def test_kafkas_tools_speak(version, shared, name, tmp_path):
     assert tools.must("console-consumer", *server, *read).split() == ["one", "two"]
 
 
-def test_who_speaks_something_else_is_told_at_once(start_broker):
+def test_protocol_mismatch_fails_immediately(start_broker):
     broker = start_broker(arguments=["--tls"], port=wait.free_ports(2))
     with socket.create_connection(("127.0.0.1", broker.port + 1)) as plain:
         plain.settimeout(wait.PATIENCE)
@@ -79,7 +79,7 @@ def test_who_speaks_something_else_is_told_at_once(start_broker):
     broker.says("sent plaintext, but this port expects TLS", "looks like a TLS hello")
 
 
-def test_a_client_that_does_not_trust_the_certificate_is_told_of(start_broker):
+def test_client_that_distrusts_the_certificate_is_logged(start_broker):
     broker = start_broker(arguments=["--tls"], port=wait.free_ports(2))
     context = ssl.create_default_context()
     address = "127.0.0.1", broker.port + 1
@@ -89,7 +89,7 @@ def test_a_client_that_does_not_trust_the_certificate_is_told_of(start_broker):
 
 
 def shown(broker: Broker) -> bytes:
-    """The certificate that new connections see."""
+    """Returns the certificate that the broker presents to new connections."""
     context = ssl.create_default_context()
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     with (
@@ -100,7 +100,7 @@ def shown(broker: Broker) -> bytes:
 
 
 def test_a_certificate_is_renewed_under_load(start_broker, name, tmp_path):
-    """A producer and a consumer go on as if nothing had happened; a file that cannot be used changes nothing."""
+    """A producer and a consumer are unaffected by the renewal, and an invalid file is ignored."""
     authority = issuer.authority(tmp_path)
     served = tmp_path / "served.crt", tmp_path / "served.key"
 
@@ -127,7 +127,7 @@ def test_a_certificate_is_renewed_under_load(start_broker, name, tmp_path):
         assert not outcome["failed"] and outcome["acked"], outcome["failed"][:3]
         seen = client.consume(encrypted(broker), name, count=len(outcome["acked"]))
         assert len(seen) == len(outcome["acked"])
-        # Nobody had to connect anew.
+        # No client had to reconnect.
         assert "SSL" not in driver.errors(), driver.errors()
     finally:
         driver.close()
@@ -135,7 +135,7 @@ def test_a_certificate_is_renewed_under_load(start_broker, name, tmp_path):
 
 
 @pytest.mark.parametrize("names", ["DNS:localhost", None], ids=["version-3", "version-1"])
-def test_kafkas_own_settings_do_the_same(names, start_broker, tmp_path, name):
+def test_kafka_ssl_configs_enable_tls(names, start_broker, tmp_path, name):
     authority = issuer.authority(tmp_path)
     server = issuer.certificate(tmp_path, "server", authority, "/CN=localhost", names)
     alice = issuer.certificate(tmp_path, "alice", authority, "/CN=alice", names)
@@ -165,7 +165,7 @@ def test_kafkas_own_settings_do_the_same(names, start_broker, tmp_path, name):
 
 
 def test_three_brokers_have_ports_of_their_own(start_broker, name, tmp_path):
-    """The listeners of a KafkaCluster, by the same object as in Kubernetes."""
+    """The listeners come from the same KafkaCluster resource as in Kubernetes."""
     first = wait.free_ports(6)
     cluster = tmp_path / "cluster.yaml"
     cluster.write_text(

@@ -13,7 +13,7 @@ from harness.wait import PATIENCE
 
 @pytest.fixture
 def tool(broker):
-    """Runs a tool that has to succeed, against the broker."""
+    """A function that runs a tool against the broker and asserts that it succeeds."""
     return lambda verb, *arguments, **more: tools.must(verb, "--bootstrap-server", broker.bootstrap, *arguments, **more)
 
 
@@ -64,7 +64,7 @@ def test_configs_of_brokers(own_broker):
     brokers = ["--entity-type", "brokers"]
     tool("--alter", *brokers, "--entity-default", "--add-config", "log.cleaner.threads=2")
     tool("--alter", *brokers, "--entity-name", 0, "--add-config", "log.cleaner.threads=3,log.retention.ms=60000")
-    # As Apache Kafka shows it.
+    # The same output as from Apache Kafka.
     shown = """Dynamic configs for broker 0 are:
   log.cleaner.threads=3 sensitive=false synonyms={DYNAMIC_BROKER_CONFIG:log.cleaner.threads=3, \
 DYNAMIC_DEFAULT_BROKER_CONFIG:log.cleaner.threads=2, DEFAULT_CONFIG:log.cleaner.threads=1}
@@ -91,7 +91,7 @@ def test_the_log_level_of_one_module_changes_while_the_broker_runs(start_broker)
     assert "milena_broker.api=DEBUG" in described and "milena_storage=INFO" in described
     host, port = broker.bootstrap.rsplit(":", 1)
     with socket.create_connection((host, int(port))) as client:
-        client.sendall(struct.pack(">ihhih", 10, 12, -1, 1, -1))  # Heartbeat, in no version that there is
+        client.sendall(struct.pack(">ihhih", 10, 12, -1, 1, -1))  # Heartbeat with an invalid version
         broker.says("DEBUG", "unsupported API or version")
     loggers("--alter", "--delete-config", "milena_broker.api")
     assert "milena_broker.api=INFO" in loggers("--describe")
@@ -118,7 +118,7 @@ def test_acls_without_an_authorizer(broker):
 
 
 def test_metadata_quorum(broker):
-    """Kafka 4 says the same of its own."""
+    """The output matches that of Kafka 4."""
 
     def describe(what):
         quorum = ["org.apache.kafka.tools.MetadataQuorumCommand", "--bootstrap-server", broker.bootstrap]
@@ -133,7 +133,7 @@ def test_metadata_quorum(broker):
 
 
 def test_features(broker):
-    """Each is where it can be: to ask for that succeeds, so that scripts for upgrades go on."""
+    """Requesting a feature's current level succeeds, so that upgrade scripts keep working."""
 
     def features(*arguments):
         command = ["org.apache.kafka.tools.FeatureCommand", "--bootstrap-server", broker.bootstrap]
@@ -151,7 +151,7 @@ def test_features(broker):
 
 def test_groups(tool, admin, name):
     def groups(*arguments):
-        # Five seconds without this.
+        # The default timeout is 5 seconds.
         return tool("groups", "--timeout", PATIENCE * 1000, *arguments)
 
     admin.create(name, partitions=1)
@@ -211,7 +211,7 @@ def test_dump_log_reads_the_segments(own_broker, admin_of, name):
     admin.create(name)
     admin.produce(name, numbered(10), codec="zstd")
     admin.produce(name, numbered(5, "plain"))
-    for _ in range(8):  # so much that the indexes have entries
+    for _ in range(8):  # enough data for index entries
         admin.produce(name, numbered(1, "x" * 2000))
     own_broker.stop()
     segment = own_broker.segments(name)[0]

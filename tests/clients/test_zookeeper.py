@@ -1,4 +1,4 @@
-"""Old tools that look for Kafka in ZooKeeper (--zookeeper-listen), and other clients, beside a real ZooKeeper."""
+"""The ZooKeeper emulation (--zookeeper-listen), with old Kafka tools and compared with a real ZooKeeper."""
 
 import json
 import re
@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.own_broker, pytest.mark.xdist_group("zookeeper")]
 
 
 class Room(Broker):
-    """A broker that answers ZooKeeper's clients, too."""
+    """A broker that also serves ZooKeeper clients."""
 
     def __init__(self) -> None:
         self.address = f"127.0.0.1:{wait.free_ports()}"
@@ -43,12 +43,12 @@ def zookeeper() -> Iterator[ZooKeeper]:
 
 
 def topics(server: Room | ZooKeeper, *arguments: str) -> subprocess.CompletedProcess[str]:
-    """kafka-topics.sh of 2018."""
+    """Runs kafka-topics.sh of Kafka 1.1.0."""
     return tools.run("1.1.0", "kafka.admin.TopicCommand", "--zookeeper", server.address, *arguments)
 
 
 def configs(server: Room | ZooKeeper, *arguments: str) -> str:
-    """kafka-configs.sh of 2018."""
+    """Runs kafka-configs.sh of Kafka 1.1.0."""
     return tools.run("1.1.0", "kafka.admin.ConfigCommand", "--zookeeper", server.address, *arguments).stdout
 
 
@@ -64,7 +64,7 @@ def test_kafka_topics(room: Room, admin_of, name: str) -> None:
     assert f"Topic '{name}' already exists" in topics(room, "--create", "--partitions", "1", *one).stdout
     grown = topics(room, "--alter", "--partitions", "3", "--topic", name)
     assert "Adding partitions succeeded!" in grown.stdout
-    # What came of it is a topic like any other.
+    # The result is an ordinary topic.
     admin = admin_of(room)
     assert len(admin.partitions(name)) == 3
     admin.produce(name, numbered(3))
@@ -89,7 +89,7 @@ def test_kafka_configs(room: Room, admin_of, name: str) -> None:
 
 @pytest.mark.long
 def test_the_old_console_consumer(room: Room, admin_of, name: str) -> None:
-    """Its members, offsets and watches are all in ZooKeeper."""
+    """The old consumer keeps its members, offsets and watches in ZooKeeper."""
     admin_of(room).create(name, partitions=2)
     admin_of(room).produce(name, numbered(5))
     command = ["1.1.0", "kafka.tools.ConsoleConsumer", "--zookeeper", room.address, "--topic", name]
@@ -97,8 +97,8 @@ def test_the_old_console_consumer(room: Room, admin_of, name: str) -> None:
     assert sorted(line for line in read.splitlines() if re.fullmatch(r"r\d", line)) == [f"r{i}" for i in range(5)]
 
 
-def test_pykafka_shares_out_partitions(room: Room, admin_of, name: str) -> None:
-    """A balanced consumer keeps its members in ZooKeeper: they share, and take over when one ends without a word."""
+def test_pykafka_balances_partitions(room: Room, admin_of, name: str) -> None:
+    """Balanced consumers coordinate through ZooKeeper. They share partitions and take over from a killed member."""
     admin = admin_of(room)
     admin.create(name, partitions=4)
     driver = [venvs.python("pykafka-2.8.0"), DRIVERS / "pykafka_driver.py"]
@@ -106,7 +106,7 @@ def test_pykafka_shares_out_partitions(room: Room, admin_of, name: str) -> None:
     kazoo = Driver([venvs.python("kazoo-2.11.0"), DRIVERS / "kazoo_driver.py"], room.address)
 
     def owners() -> list[str]:
-        # On Python 3 it writes the topic's name as Python shows bytes.
+        # On Python 3, PyKafka writes the topic name as a bytes literal.
         return kazoo.call("data_below", path=f"/consumers/g/owners/b'{name}'")
 
     def share(count: int) -> None:
@@ -117,7 +117,7 @@ def test_pykafka_shares_out_partitions(room: Room, admin_of, name: str) -> None:
             one = Driver(driver, room.bootstrap, zookeeper=room.address)
             one.call("join", name=str(number), group="g", topics=[name])
             members.append(Member(one, str(number)))
-            # One that comes while another begins may give up: it tries five times.
+            # Start members one at a time, because PyKafka gives up a contended rebalance after 5 attempts.
             share(number + 1)
         for partition in range(4):
             admin.produce(name, numbered(5, f"{partition}-", partition=partition))
@@ -138,7 +138,7 @@ SCENARIOS = ["nodes", "rights", "transactions", "watches", "locks", "gatherings"
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS)
-def test_kazoo_sees_what_zookeeper_shows(room: Room, zookeeper: ZooKeeper, scenario: str) -> None:
+def test_kazoo_results_match_a_real_zookeeper(room: Room, zookeeper: ZooKeeper, scenario: str) -> None:
     def told_by(server: Room | ZooKeeper) -> list:
         driver = Driver([venvs.python("kazoo-2.11.0"), DRIVERS / "kazoo_driver.py"], server.address)
         try:
@@ -149,7 +149,7 @@ def test_kazoo_sees_what_zookeeper_shows(room: Room, zookeeper: ZooKeeper, scena
     assert told_by(room) == told_by(zookeeper)
 
 
-def test_who_speaks_no_zookeeper_is_sent_away(room: Room) -> None:
+def test_invalid_zookeeper_request_closes_the_connection(room: Room) -> None:
     def told(sent: bytes) -> bytes:
         with socket.create_connection(("127.0.0.1", int(room.address.split(":")[1])), wait.PATIENCE) as connection:
             connection.sendall(sent)
@@ -160,7 +160,7 @@ def test_who_speaks_no_zookeeper_is_sent_away(room: Room) -> None:
     assert told(b"ruok") == b"imok"
 
 
-def test_sessions_are_over_when_the_broker_starts_anew() -> None:
+def test_sessions_expire_when_the_broker_restarts() -> None:
     broker = Room()
     broker.start()
     driver = Driver([venvs.python("kazoo-2.11.0"), DRIVERS / "kazoo_driver.py"], broker.address)
@@ -174,7 +174,7 @@ def test_sessions_are_over_when_the_broker_starts_anew() -> None:
         broker.close()
 
 
-def test_a_kafka_cluster_asks_for_it(start_broker, tmp_path) -> None:
+def test_kafka_cluster_enables_the_emulation(start_broker, tmp_path) -> None:
     port = wait.free_ports()
     cluster = tmp_path / "cluster.yaml"
     cluster.write_text(f"""\
@@ -188,8 +188,8 @@ spec: {{brokers: 1, storage: {{size: 1Gi}}, zookeeper: {{port: {port}}}}}
     assert listed.returncode == 0, listed.stdout
 
 
-def test_a_login_is_not_gone_by(start_broker, tmp_path) -> None:
-    """Where Kafka's clients have to log in, tools that cannot are answered only if the KafkaCluster says so."""
+def test_emulation_does_not_bypass_authentication(start_broker, tmp_path) -> None:
+    """If Kafka clients must authenticate, ZooKeeper clients are only served if the KafkaCluster allows it."""
     for allowed in (False, True):
         first = wait.free_ports(3)
         cluster = tmp_path / f"{allowed}.yaml"

@@ -15,7 +15,7 @@ import images
 # Testcontainers reads these when it is imported.
 os.environ |= {
     "TESTCONTAINERS_RYUK_DISABLED": "true",
-    # Published ports are on this machine, also where that is a container itself.
+    # Published ports are on localhost, even if the tests run in a container.
     "TESTCONTAINERS_HOST_OVERRIDE": "127.0.0.1",
     "TESTCONTAINERS_CONNECTION_MODE": "docker_host",
 }
@@ -29,9 +29,9 @@ def engine() -> Iterator[docker.DockerClient]:
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="milena-engine-")))
         patch = stack.enter_context(pytest.MonkeyPatch.context())
-        # Testcontainers would take an engine that the user's own settings name before DOCKER_HOST.
+        # Testcontainers prefers an engine in the user's configuration to DOCKER_HOST.
         patch.setattr("testcontainers.core.config.testcontainers_config.tc_properties", {})
-        # Without the user's logins at registries.
+        # Hides the user's registry credentials.
         patch.setenv("DOCKER_CONFIG", str(folder))
         for name in ("DOCKER_CONTEXT", "DOCKER_AUTH_CONFIG"):
             patch.delenv(name, raising=False)

@@ -1,4 +1,4 @@
-"""A client on this machine, which reaches brokers through published ports."""
+"""A client on the host, which reaches brokers through published ports."""
 
 import contextlib
 import os
@@ -14,12 +14,12 @@ PATIENCE = int(os.environ.get("MILENA_TEST_PATIENCE") or 300)
 def wait_until(is_so: Callable[[], object], what: str) -> None:
     end = time.monotonic() + PATIENCE
     while not is_so():
-        assert time.monotonic() < end, f"waited in vain for {what}"
+        assert time.monotonic() < end, f"timed out waiting for {what}"
         time.sleep(0.2)
 
 
 def broker_ports(address: str) -> dict[int, int]:
-    """Of those that serve, by id; none where nobody answers yet."""
+    """Returns the ports of the unfenced brokers by ID, or nothing if no broker responds yet."""
     with contextlib.suppress(KafkaError), contextlib.closing(KafkaAdminClient(bootstrap_servers=address)) as admin:
         brokers = admin.describe_cluster()["brokers"]
         return {broker["broker_id"]: broker["port"] for broker in brokers if not broker["is_fenced"]}
@@ -33,7 +33,7 @@ def write(address: str, topic: str, values: list[str]) -> None:
 
 
 def read(address: str, topic: str, count: int, group: str) -> list[str]:
-    """So many values, sorted. The group goes on behind them the next time."""
+    """Consumes `count` values and returns them sorted. The group's next read continues after them."""
     settings = {"group_id": group, "auto_offset_reset": "earliest", "enable_auto_commit": False}
     values: list[str] = []
     with contextlib.closing(KafkaConsumer(topic, bootstrap_servers=address, **settings)) as consumer:

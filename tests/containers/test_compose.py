@@ -1,4 +1,4 @@
-"""Compose, with files in the shapes that people have."""
+"""Docker Compose, with typical Compose files."""
 
 import contextlib
 import json
@@ -21,7 +21,7 @@ FIRST, SECOND = [f"a{n}" for n in range(9)], [f"b{n}" for n in range(9)]
 
 
 def free_ports(count: int) -> list[int]:
-    """Below those that the system gives to connections."""
+    """Returns free ports below the ephemeral range."""
     found = []
     for port in random.sample(range(10_000, 30_000), 1000):
         with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
@@ -32,7 +32,7 @@ def free_ports(count: int) -> list[int]:
 
 
 class Project:
-    """A file of the folder `compose`, which publishes PORT_1 to PORT_3."""
+    """A Compose project for a file in `compose/`, which publishes PORT_1 to PORT_3."""
 
     def __init__(self, name: str) -> None:
         file = Path(__file__).with_name("compose") / f"{name}.yml"
@@ -59,12 +59,12 @@ class Project:
         return self.run("exec", "-T", service, "sh", "-c", line)
 
     def exit_code(self, service: str) -> int:
-        """Once it has ended."""
+        """Waits for the service to exit and returns its exit code."""
         wait_until(lambda: self.run("ps", "--quiet", "--status", "exited", service), f"the end of {service}")
         return int(json.loads(self.run("ps", "--all", "--format", "json", service))["ExitCode"])
 
     def wait_for_brokers(self, *ids: int) -> None:
-        """They have the ports in that order."""
+        """Waits until these brokers are up, on the project's ports in the same order."""
         expected = dict(zip(ids, self.ports, strict=False))
         wait_until(lambda: broker_ports(self.addresses[0]) == expected, f"the brokers {expected}")
 
@@ -79,7 +79,7 @@ def project() -> Iterator[Open]:
         def open_project(name: str) -> Project:
             made = Project(name)
             stack.callback(made.run, "down", "--volumes", "--timeout", "0")
-            # Shown where the test has failed.
+            # pytest shows this output if the test fails.
             stack.callback(lambda: print(made.run("logs")))
             return made
 
@@ -124,7 +124,7 @@ def test_bitnamis_scripts_run_once_and_its_volume_outlives_the_container(project
     assert files.exec("kafka", "cat /bitnami/starts") == "once\n"
 
 
-def test_tools_log_in_by_variables_or_the_jaas_file(project: Open) -> None:
+def test_tools_authenticate_with_variables_or_the_jaas_file(project: Open) -> None:
     files = project("logins")
     files.run("up", "--detach", "--pull", "never")
     assert files.exit_code("topics") == 0
@@ -145,7 +145,7 @@ def test_containers_are_one_cluster(project: Open, name: str, ids: list[int]) ->
     files.wait_for_brokers(*ids)
     create = "--create --topic orders --partitions 6 --replication-factor 3"
     files.exec("kafka-3", f"kafka-topics --bootstrap-server kafka-3:19092 {create}")
-    # As the examples of Testcontainers count brokers.
+    # This is how the Testcontainers examples count brokers.
     assert files.exec("kafka-2", "kafka-metadata-shell --snapshot any.log ls /brokers").split() == list(map(str, ids))
     asked = f"--describe --topic-list orders --broker-list {ids[0]},{ids[2]}"
     told = json.loads(files.exec("kafka-2", f"kafka-log-dirs --bootstrap-server :19092 {asked} | tail -n 1"))
@@ -154,7 +154,7 @@ def test_containers_are_one_cluster(project: Open, name: str, ids: list[int]) ->
     keeps_records_and_offsets(files, ids, files.stop_and_start)
 
 
-def test_a_cluster_outlives_a_killed_container_and_each_being_made_anew(project: Open) -> None:
+def test_cluster_survives_killed_and_recreated_containers(project: Open) -> None:
     files = project("combined")
     files.up()
     files.wait_for_brokers(1, 2, 3)
@@ -189,13 +189,13 @@ def test_the_broker_of_a_paused_container_stops_and_comes_back(project: Open, en
     assert read(files.addresses[2], "orders", len(FIRST), "billing") == FIRST
 
 
-def test_brokers_and_tools_meet_at_zookeeper(project: Open, engine: docker.DockerClient, tmp_path: Path) -> None:
+def test_brokers_and_tools_connect_through_zookeeper(project: Open, engine: docker.DockerClient, tmp_path: Path) -> None:
     images.build_zookeeper(engine, tmp_path)
     files = project("zookeeper")
     files.run("up", "--detach", "--pull", "never")
     assert files.exit_code("topics") == 0
     assert "ReplicationFactor: 3" in files.exec("kafka-2", "kafka-topics --zookeeper zookeeper:2181 --describe")
-    # A container with a broker's variables and no broker changes the cluster that runs.
+    # A container that has a broker's variables but runs no broker can change the running cluster.
     tool = "kafka-configs --zookeeper zookeeper:2181 --entity-type users --entity-name bob"
     files.exec("tools", f"{tool} --alter --add-config SCRAM-SHA-256=[password=builder]")
     assert "SCRAM-SHA-256" in files.exec("kafka-1", f"{tool} --describe")

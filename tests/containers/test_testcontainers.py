@@ -28,7 +28,7 @@ def test_the_module_starts_a_broker_for_this_machine_and_for_other_containers(mo
             kafka.stop()
 
 
-def test_a_start_script_like_that_for_go_ends_at_sigterm() -> None:
+def test_go_module_start_script_exits_on_sigterm() -> None:
     script = ["source /etc/confluent/docker/bash-config", "/etc/confluent/docker/launch", "exit $?"]
     with DockerContainer(KAFKA).with_command(["bash", "-c", "\n".join(script)]) as kafka:
         container = kafka.get_wrapped_container()

@@ -49,7 +49,7 @@ ELSEWHERE = {
     "milena topics restore": "tests/cluster/test_e_deletion.py",
     "cp 00000000000000004711": "not tested: it only gives the file a name that Kafka's tool accepts",
     "kafka-dump-log.sh --files /tmp/": "the standalone walk, with a local segment",
-    "kafka-acls.sh": "tests/clients/test_rights.py",
+    "kafka-acls.sh": "tests/clients/test_acls.py",
     "milena-broker --tls": "tests/clients/test_tls.py",
 }
 

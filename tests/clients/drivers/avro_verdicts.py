@@ -1,4 +1,4 @@
-"""Reads pairs of a writer's and a reader's schema, and prints for each whether Avro's own library lets them resolve."""
+"""Reads (writer, reader) schema pairs and prints whether the Avro library considers each compatible."""
 
 import json
 import sys

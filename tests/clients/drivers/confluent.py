@@ -1,4 +1,4 @@
-"""confluent-kafka (librdkafka) as a driver (see lines.py), and the suite's own administrator."""
+"""The confluent-kafka (librdkafka) driver (see lines.py), which is also the suite's admin client."""
 
 import threading
 import time
@@ -16,7 +16,7 @@ from confluent_kafka.admin import (
 )
 from lines import PATIENCE, Flood, Member, decode, encode, serve
 
-# Where the server is, and how to log in there, in librdkafka's settings.
+# librdkafka configs for the server address and authentication.
 SERVER = {}
 PRODUCERS = {}
 TRANSACTIONAL = {}
@@ -39,7 +39,7 @@ def producer(acks, codec, idempotent):
         config = {
             **SERVER,
             "compression.type": codec,
-            # What is given together goes out together, however slow this machine is: flush() waits for no linger.
+            # Keeps the records of one call in one batch, even on a slow machine. flush() ignores the linger.
             "linger.ms": 500,
             "message.timeout.ms": PATIENCE * 1000,
         }
@@ -53,7 +53,7 @@ def producer(acks, codec, idempotent):
 
 def produce(topic, records, acks=None, codec="none", idempotent=None):
     sender, done = producer(acks, codec, idempotent), [None] * len(records)
-    # Records of a topic that librdkafka does not know yet go out as it hands them to partitions, one by one.
+    # Fetch metadata first. Otherwise librdkafka sends the records one by one as it assigns them to partitions.
     sender.list_topics(topic, PATIENCE)
     for index, record in enumerate(records):
 
@@ -76,7 +76,7 @@ def produce(topic, records, acks=None, codec="none", idempotent=None):
 
 
 def transaction(id, topic, records, offsets, commit=None):
-    """One transaction, with offsets of groups: [group, topic, partition, offset]. Without `commit` it stays open."""
+    """Runs a transaction. Each offset is [group, topic, partition, offset]. It stays open if `commit` is None."""
     if id not in TRANSACTIONAL:
         TRANSACTIONAL[id] = Producer({**SERVER, "transactional.id": id, "linger.ms": 0})
         TRANSACTIONAL[id].init_transactions(PATIENCE)
@@ -96,7 +96,7 @@ def transaction(id, topic, records, offsets, commit=None):
 
 
 def flood(name, topic, partitions, pause):
-    """Idempotent and acks=all."""
+    """Starts an idempotent producer with acks=all."""
     sender = Producer(
         {
             **SERVER,
@@ -117,12 +117,12 @@ def flood(name, topic, partitions, pause):
 
 
 def patiently(step):
-    """Takes a step of a transaction, again and again where the library says that this may help."""
+    """Runs a transaction step, retrying on retriable errors."""
     end = time.monotonic() + PATIENCE
     while True:
         try:
-            # Briefly: a batch that fails during an abort is queued again but never sent, and only the next call
-            # purges it. One long call would wait until the transaction has timed out.
+            # Use a short timeout: a batch that fails during an abort is queued again but never sent, and only the next
+            # call purges it. One long call would wait until the transaction has timed out.
             return step(3)
         except KafkaException as error:
             if not error.args[0].retriable() or time.monotonic() > end:
@@ -130,7 +130,7 @@ def patiently(step):
 
 
 class Transactions:
-    """One after the other for each id, until stopped. A third of them is given up with what is on its way."""
+    """Runs transactions for each ID until stopped. A third of them are aborted with records in flight."""
 
     def __init__(self, topic, partitions, ids):
         self.committed, self.aborted, self.dead = {}, [], []
@@ -140,7 +140,7 @@ class Transactions:
             thread.start()
 
     def _begin(self, id):
-        # It hears nothing after a second, and sends again a second later: meanwhile a transaction may be given up.
+        # Requests time out after 1 second and are retried 1 second later, so an abort can happen in between.
         impatient = {"socket.timeout.ms": 1000, "retry.backoff.ms": 1000, "retry.backoff.max.ms": 1000}
         sender = Producer({**SERVER, **impatient, "transactional.id": id, "linger.ms": 0})
         patiently(sender.init_transactions)
@@ -161,7 +161,7 @@ class Transactions:
             number += 1
 
     def _transact(self, sender, name, records, commit):
-        """Whether it was committed."""
+        """Runs one transaction and returns whether it was committed."""
         sender.begin_transaction()
         try:
             for record in range(records * self._partitions):
@@ -171,14 +171,14 @@ class Transactions:
                 patiently(sender.commit_transaction)
                 return True
         except KafkaException as error:
-            # `produce` says _STATE in a transaction that has to be aborted.
+            # `produce` raises _STATE in a transaction that has to be aborted.
             if not error.args[0].txn_requires_abort() and error.args[0].code() != confluent_kafka.KafkaError._STATE:
                 raise
         patiently(sender.abort_transaction)
         return False
 
     def stop(self):
-        """Records of each committed one in a partition, those that were aborted, and why producers have ended."""
+        """Returns the per-partition record counts of committed transactions, the aborted ones, and fatal errors."""
         self._going = False
         for thread in self._threads:
             thread.join()
@@ -213,7 +213,7 @@ def poll(consumer, timeout=0.1):
 
 
 def open_reader(topic, partitions, start, **config):
-    """A consumer of these partitions, which does not look for their leaders half a second later."""
+    """Returns a consumer of these partitions. Fetching metadata first avoids a 500 ms leader lookup delay."""
     common = {**SERVER, "group.id": "unused", "enable.auto.commit": False, "check.crcs": True}
     consumer = Consumer({**common, **config})
     consumer.list_topics(topic, PATIENCE)
@@ -233,19 +233,22 @@ def consume(topic, partitions, start, count):
         consumer.close()
 
 
-# OFFSET_NOT_AVAILABLE, which old releases have no name for, and what comes while the leader is not known.
+# OFFSET_NOT_AVAILABLE, which old releases have no name for, and the errors while the leader is unknown.
 END_UNKNOWN = (78, KafkaError.LEADER_NOT_AVAILABLE, KafkaError.NOT_LEADER_FOR_PARTITION, KafkaError._TRANSPORT)
 
 
 def is_leaderless(consumer, code, topic, partition):
-    """librdkafka calls a partition without a leader unknown, and keeps to that until it is made to ask again."""
+    """Refreshes metadata, because librdkafka reports a leaderless partition as unknown until then."""
     if code != KafkaError._UNKNOWN_PARTITION:
         return False
     return partition in consumer.list_topics(topic, timeout=PATIENCE).topics[topic].partitions
 
 
 def wait_for_ends(topic, partitions):
-    """A new leader's fetches end too early until it has heard from its followers. Only ListOffsets says so."""
+    """Waits for valid end offsets.
+
+    A new leader's fetches end early until its followers have fetched, which only ListOffsets reports.
+    """
     consumer, deadline = open_reader(topic, [], None), time.time() + PATIENCE
     try:
         for partition in partitions:
@@ -254,7 +257,7 @@ def wait_for_ends(topic, partitions):
                     consumer.get_watermark_offsets(TopicPartition(topic, partition), timeout=PATIENCE)
                     break
                 except KafkaException as error:
-                    # Of any other error the reader tells.
+                    # The reader reports any other error.
                     code = error.args[0].code()
                     if code not in END_UNKNOWN and not is_leaderless(consumer, code, topic, partition):
                         break
@@ -264,7 +267,7 @@ def wait_for_ends(topic, partitions):
 
 
 def read_all(topic, partitions):
-    """Every record up to the end of each partition, of which the consumer tells once a fetch brings nothing more."""
+    """Returns all records, reading each partition until the consumer reports its end."""
     wait_for_ends(topic, partitions)
     ends = {"enable.partition.eof": True, "fetch.wait.max.ms": 10}
     consumer = open_reader(topic, partitions, confluent_kafka.OFFSET_BEGINNING, **ends)
@@ -300,7 +303,7 @@ def offsets(topic, partition, at):
 
 
 def join(name, group, topics, session_ms=10000, auto_commit=True, protocol="classic"):
-    # In the other protocol the broker says these.
+    # With the consumer protocol, the broker sets these.
     timeouts = {"session.timeout.ms": session_ms, "heartbeat.interval.ms": 500} if protocol == "classic" else {}
 
     def opened():
@@ -336,7 +339,7 @@ def commit(name, offsets, metadata=""):
 
 
 def commit_alone(group, topic, partition, offset):
-    """A commit by a consumer that is in no group, with generation -1."""
+    """Commits an offset without joining the group, with generation -1."""
     if group not in LONERS:
         LONERS[group] = Consumer({**SERVER, "group.id": group})
     answer = LONERS[group].commit(offsets=[TopicPartition(topic, partition, offset)], asynchronous=False)[0]
@@ -356,7 +359,7 @@ def committed(group, topic, partition):
 
 
 def admin():
-    """One for all calls: its futures end with it."""
+    """Returns the shared admin client. Its futures fail if it is destroyed."""
     if "admin" not in ADMIN:
         ADMIN["admin"] = AdminClient({**SERVER})
     return ADMIN["admin"]
@@ -368,7 +371,7 @@ def results(futures):
 
 
 def create_topic(topic, partitions, replicas=None, assignment=None, config=None, validate_only=False):
-    """With so many replicas, or on the brokers that `assignment` lists for each partition."""
+    """Creates a topic with a replication factor or an explicit replica assignment."""
     where = {"replication_factor": replicas} if assignment is None else {"replica_assignment": assignment}
     new = NewTopic(topic, num_partitions=partitions, config=config or {}, **where)
     results(admin().create_topics([new], validate_only=validate_only))
@@ -388,7 +391,7 @@ def list_topics():
 
 
 def describe_topic(topic):
-    """[leader, replicas, ISR] of each partition."""
+    """Returns [leader, replicas, ISR] of each partition."""
     found = admin().list_topics(topic, timeout=PATIENCE).topics[topic].partitions
     return [[one.leader, one.replicas, sorted(one.isrs)] for _, one in sorted(found.items())]
 
@@ -411,7 +414,7 @@ def describe_config(topic):
 
 
 def describe_group(group):
-    """The group as the broker sees it; assignments are lists of [topic, partition]."""
+    """Describes the group. Assignments are lists of [topic, partition]."""
     found = results(admin().describe_consumer_groups([group]))[group]
     return {
         "state": found.state.name,

@@ -10,12 +10,12 @@ from kafka.structs import OffsetAndMetadata
 from lines import PATIENCE, Flood, Member, decode, encode, serve
 
 BOOTSTRAP = None
-# How to log in.
+# Authentication configs.
 LOGIN = {}
 PRODUCERS = {}
 MEMBERS = {}
 FLOODS = {}
-# How long it looks for the brokers and their versions, in old releases and new ones: two seconds were some of them.
+# Bootstrap timeouts in old and new releases. Some default to only 2 seconds.
 CONNECTING = ["api_version_auto_timeout_ms", "bootstrap_timeout_ms"]
 # Kafka's error code.
 REBALANCE_IN_PROGRESS = 27
@@ -30,7 +30,7 @@ def hello(bootstrap, login=None):
 
 
 def login_options(mechanism, ca, user=None, password=None, token=None, certificate=None, key=None):
-    """What the constructors take."""
+    """Returns the constructor arguments for authentication."""
     found = {"security_protocol": ("SASL_" if mechanism else "") + ("SSL" if ca else "PLAINTEXT")}
     found.update({"ssl_cafile": ca, "ssl_certfile": certificate, "ssl_keyfile": key, "sasl_mechanism": mechanism})
     if token:
@@ -41,7 +41,7 @@ def login_options(mechanism, ca, user=None, password=None, token=None, certifica
 
 
 def token_provider(path):
-    """Reads the token from a file each time; the class has moved from release to release."""
+    """Returns a provider that rereads the token file each time. Its base class has moved between releases."""
     for module in ("kafka.net.sasl.oauth", "kafka.sasl.oauth", "kafka.oauth.abstract"):
         try:
             base = importlib.import_module(module).AbstractTokenProvider
@@ -58,12 +58,12 @@ def token_provider(path):
 
 
 def options(known, **wanted):
-    """Only what this release knows."""
+    """Returns only the options that this release supports."""
     return {name: value for name, value in wanted.items() if name in known}
 
 
 def open_producer(**config):
-    """What is sent arrives, however slow this machine is."""
+    """Returns a producer with timeouts long enough for a slow machine."""
     patient = dict.fromkeys(["max_block_ms", "delivery_timeout_ms", *CONNECTING], PATIENCE * 1000)
     return KafkaProducer(
         **options(KafkaProducer.DEFAULT_CONFIG, bootstrap_servers=BOOTSTRAP, **LOGIN, **patient, **config)
@@ -88,7 +88,7 @@ def produce(topic, records, acks=None, codec="none", idempotent=None):
 
 
 def transaction(id, topic, records, offsets, commit):
-    """One transaction, as 3.x has them. It commits no offsets."""
+    """Runs a transaction without offsets. Needs kafka-python 3.x."""
     if id not in PRODUCERS:
         PRODUCERS[id] = open_producer(transactional_id=id)
         PRODUCERS[id].init_transactions()
@@ -99,7 +99,7 @@ def transaction(id, topic, records, offsets, commit):
 
 
 def send(sender, topic, records):
-    """Sends them, and waits until all are acknowledged; where they are."""
+    """Sends the records, waits for all acknowledgments, and returns their partitions and offsets."""
     futures = []
     for record in records:
         more = {}
@@ -120,7 +120,7 @@ def send(sender, topic, records):
 
 
 def flood(name, topic, partitions, pause):
-    """Idempotent and acks=all, as 3.x does by default."""
+    """Starts an idempotent producer with acks=all, the default in 3.x."""
     sender = open_producer(linger_ms=5, reconnect_backoff_max_ms=500)
 
     def send(value, partition, done):
@@ -205,8 +205,7 @@ def join(name, group, topics, session_ms=10000, auto_commit=True):
         for topic in topics:
             consumer.partitions_for_topic(topic)
         consumer.subscribe(topics)
-        # Metadata of the subscription before it joins: 3.0.12 takes those that come later for a change, joins again,
-        # and may hang for ever in doing so.
+        # Fetch metadata before joining. 3.0.12 treats later metadata as a change and rejoins, which can hang forever.
         consumer.topics()
         return consumer
 
@@ -228,7 +227,8 @@ def commit(name, offsets, metadata=""):
         try:
             return MEMBERS[name].run(task)
         except Exception as error:
-            # During a rebalance: poll, which a member does all the time, and commit again, as the client asks for.
+            # During a rebalance, the client requires a poll before the next commit. The member polls continuously, so
+            # retry.
             if getattr(error, "errno", None) != REBALANCE_IN_PROGRESS or time.time() > deadline:
                 raise
             time.sleep(0.1)

@@ -1,4 +1,4 @@
-// KafkaJS as a driver: one JSON request a line in, one JSON answer a line out (see lines.py).
+// The KafkaJS driver. Reads one JSON request and writes one JSON response per line (see lines.py).
 'use strict'
 
 const fs = require('node:fs')
@@ -7,7 +7,7 @@ const { Kafka, logLevel, CompressionTypes, CompressionCodecs, Partitioners } = r
 
 CompressionCodecs[CompressionTypes.Snappy] = require('kafkajs-snappy')
 
-// A connection with nothing to send would look at its queue a thousand times a second.
+// Without this patch, an idle connection checks its queue 1,000 times per second.
 const RequestQueue = require('kafkajs/src/network/requestQueue')
 const scheduleCheck = RequestQueue.prototype.scheduleCheckPendingRequests
 RequestQueue.prototype.scheduleCheckPendingRequests = function () {
@@ -41,7 +41,7 @@ const messages = (records) =>
     headers: headersOf(record.headers),
   }))
 
-// A name that comes twice has a list of values.
+// A repeated header name maps to a list of values.
 function headersOf(pairs) {
   const headers = {}
   for (const [name, value] of pairs) {
@@ -141,7 +141,7 @@ const operations = {
       compression: CODECS[codec],
       timeout: PATIENCE,
     })
-    // It tells of each partition where the first record is.
+    // KafkaJS only returns the base offset of each partition.
     const next = new Map(sent.map(({ partition, baseOffset }) => [partition, Number(baseOffset)]))
     return records.map(({ partition }) => {
       const offset = next.get(partition)
@@ -150,7 +150,7 @@ const operations = {
     })
   },
 
-  // It has consumers in groups alone.
+  // KafkaJS only has group consumers.
   async consume({ topic, partitions, start, count }) {
     const member = new Member({ group: `reader-${process.pid}-${Math.random()}`, session_ms: 30000 })
     await member.start({ topics: [topic], auto_commit: false })
@@ -169,7 +169,7 @@ const operations = {
       if (at === 'earliest') return Number(limits.low)
       if (at === 'latest') return Number(limits.high)
       const found = (await admin.fetchTopicOffsetsByTimestamp(topic, at)).find((one) => one.partition === partition)
-      // It gives the end where nothing is as new as that.
+      // KafkaJS returns the end offset if no record has such a late timestamp.
       return found.offset === limits.high ? null : Number(found.offset)
     }),
 
@@ -191,7 +191,7 @@ const operations = {
   async join({ name, ...options }) {
     const member = new Member(options)
     members.set(name, member)
-    // It waits for the first assignment, and tests go on meanwhile.
+    // Not awaited, because it blocks until the first assignment.
     member.start(options).catch((error) => (member.error = String(error)))
     return null
   },

@@ -1,4 +1,4 @@
-"""Kazoo 2.11 as a driver (see lines.py). A scenario tells what ZooKeeper's clients see, the same on every server."""
+"""The Kazoo 2.11 driver (see lines.py). Each scenario returns results that must be equal on every server."""
 
 import threading
 import time
@@ -22,7 +22,7 @@ def hello(bootstrap):
 
 @contextmanager
 def client(**options):
-    """A client with a session, which ends with the block."""
+    """Yields a client whose session ends with the `with` block."""
     one = KazooClient(hosts=HOSTS[0], timeout=PATIENCE, **options)
     one.start(timeout=PATIENCE)
     try:
@@ -41,7 +41,7 @@ def until(check):
 
 
 def outcome(call, *arguments, **more):
-    """What a call returns, or the name of its exception."""
+    """Returns the result of a call, or the name of its exception."""
     try:
         return call(*arguments, **more)
     except KazooException as error:
@@ -49,12 +49,12 @@ def outcome(call, *arguments, **more):
 
 
 def numbers(stat):
-    """Those of a node's numbers that are the same on every server."""
+    """Returns the stat fields that do not depend on the server."""
     return [stat.version, stat.cversion, stat.aversion, stat.dataLength, stat.numChildren, stat.ephemeralOwner != 0]
 
 
 def nodes():
-    """Making, reading, writing and deleting nodes, and what is refused."""
+    """Tests creating, reading, writing and deleting nodes, including errors."""
     told = []
     with client() as one, client() as other:
 
@@ -91,7 +91,7 @@ def nodes():
 
 
 def rights():
-    """Access lists, with and without a name."""
+    """Tests ACLs with an anonymous and an authenticated client."""
     told = []
     with client() as anybody, client(auth_data=[("digest", "me:secret")]) as me:
         told.append(outcome(me.create, "/r", b"1", acl=[make_digest_acl("me", "secret", all=True)]))
@@ -109,7 +109,7 @@ def rights():
 
 
 def transactions():
-    """All or nothing."""
+    """Tests that multi-operation transactions are atomic."""
     told = []
 
     def result(all_of_them):
@@ -136,7 +136,7 @@ def transactions():
 
 
 def watches():
-    """What those who watch are told, in order."""
+    """Returns the watch events, in order."""
     told = []
 
     def tell(event):
@@ -178,7 +178,7 @@ def watches():
 
 
 def locks():
-    """Lock, semaphore and election: one after the other."""
+    """Tests mutual exclusion with the lock, semaphore and election recipes."""
     inside, order = [], []
 
     def work(number, enter):
@@ -211,7 +211,7 @@ def locks():
 
 
 def gatherings():
-    """Barriers, parties, queues, counters and partitions that are shared out."""
+    """Tests the barrier, party, queue, counter and partitioner recipes."""
     with client() as one, client() as other:
         told, passed, inside = [], [], threading.Barrier(2)
 
@@ -219,7 +219,7 @@ def gatherings():
             barrier = DoubleBarrier(member, "/g/double", 2)
             barrier.enter()
             passed.append("in")
-            # A member that leaves takes away the nodes that the other may not have seen yet.
+            # A leaving member deletes nodes that the other member may not have seen yet.
             inside.wait(PATIENCE)
             barrier.leave()
 
@@ -257,7 +257,7 @@ def gatherings():
 
 
 def sessions():
-    """A session outlives its connection, and what goes with it does not outlive the session."""
+    """Tests that a session survives its connection, and that ephemeral nodes end with the session."""
     told = []
     with client() as one, client() as other:
         states = []
@@ -269,7 +269,7 @@ def sessions():
         one._connection._socket.shutdown(2)
         until(lambda: states[-2:] == [KazooState.SUSPENDED, KazooState.CONNECTED])
         told += [one.client_id == before, one.exists("/s").ephemeralOwner == before[0], gone.is_set()]
-        # Or it would connect again, and take its session back before the twin has ended it.
+        # Otherwise the client would reconnect and reclaim its session before the twin has closed it.
         one.add_listener(lambda _: gone.wait(PATIENCE))
         twin = KazooClient(hosts=HOSTS[0], timeout=PATIENCE, client_id=before)
         twin.start(timeout=PATIENCE)
@@ -288,14 +288,14 @@ KEPT, STATES = [], []
 
 
 def begin():
-    """Begins a session that is kept, and notes its states."""
+    """Starts a long-lived session and records its state changes."""
     KEPT.append(KazooClient(hosts=HOSTS[0], timeout=10))
     KEPT[0].add_listener(lambda state: STATES.append(str(state)))
     KEPT[0].start(timeout=PATIENCE)
 
 
 def data_below(path):
-    """The data of a node's children."""
+    """Returns the data of a node's children."""
     with client() as one:
         children = one.get_children(path) if one.exists(path) else []
         found = [outcome(one.get, f"{path}/{child}") for child in children]

@@ -1,7 +1,7 @@
-"""The loop that every Python driver runs: one JSON request a line in, one JSON answer a line out.
+"""The main loop of every Python driver, which reads one JSON request and writes one JSON response per line.
 
-A request is {"op": name, ...arguments}; an answer is {"ok": result} or {"error": class, "code": Kafka's
-error code or null, "message": text}. Runs on Python 3.6 and later, because old clients do.
+A request is {"op": name, ...arguments}. A response is {"ok": result} or {"error": class, "code": Kafka error code or
+null, "message": text}. This module supports Python 3.6, because old clients need it.
 """
 
 import base64
@@ -16,12 +16,12 @@ import threading
 import time
 import traceback
 
-# Seconds that a library waits for anything before it gives up (harness/wait.py).
+# Timeout in seconds for every wait in a client library (harness/wait.py).
 PATIENCE = int(os.environ["MILENA_TEST_PATIENCE"])
 
 
 def encode(data):
-    """Bytes as base64 text; None stays None."""
+    """Encodes bytes as base64 text. None stays None."""
     return None if data is None else base64.b64encode(bytes(data)).decode("ascii")
 
 
@@ -31,12 +31,12 @@ def decode(text):
 
 
 def serve(ops, code_of):
-    """Answers requests from stdin until it closes. `code_of(exception)` gives Kafka's error code, or None."""
+    """Serves requests from stdin until it closes. `code_of(exception)` returns the Kafka error code, or None."""
     if os.environ.get("MILENA_TEST_LOG"):
         logging.basicConfig(level=os.environ["MILENA_TEST_LOG"], format="%(asctime)s %(name)s %(message)s")
-    faulthandler.register(signal.SIGUSR1, all_threads=True)  # asked for where no answer comes in time
+    faulthandler.register(signal.SIGUSR1, all_threads=True)  # the harness sends this when a call times out
     answers = os.fdopen(os.dup(1), "w")
-    os.dup2(2, 1)  # what a library prints must not look like an answer
+    os.dup2(2, 1)  # keeps library output out of the responses
     for line in sys.stdin:
         request = json.loads(line)
         try:
@@ -46,7 +46,7 @@ def serve(ops, code_of):
             answer = {"error": type(error).__name__, "code": code_of(error), "message": str(error)}
         answers.write(json.dumps(answer) + "\n")
         answers.flush()
-    os._exit(0)  # members left open do not get to say goodbye: tests that want that ask for `leave`
+    os._exit(0)  # open members do not leave their groups unless a test calls `leave`
 
 
 class Member:
@@ -94,21 +94,21 @@ class Member:
         return value
 
     def leave(self):
-        """Closes the consumer; returns what it had read until then."""
+        """Closes the consumer and returns the records that were not drained yet."""
         self.run(None)
         return self.drain()
 
     def drain(self):
-        """Records since the last call, and what ended the member, if anything did."""
+        """Returns the records since the last call, and the member's fatal error, if any."""
         with self._lock:
             records, self.records = self.records, []
         return {"records": records, "error": self.error}
 
 
 class Flood:
-    """Produces numbered records, one partition after the other, until stopped, and keeps what was acknowledged.
+    """Produces numbered records round-robin until stopped, and tracks the acknowledged ones.
 
-    `send(value, partition, done)` starts one and calls done(error, offset) when its outcome is known.
+    `send(value, partition, done)` sends one record and calls `done(error, offset)` with the outcome.
     """
 
     def __init__(self, send, flush, prefix, partitions, pause):
@@ -131,13 +131,13 @@ class Flood:
 
             try:
                 self._send(value.encode(), partition, done)
-            except Exception as error:  # a full queue while the broker is away
+            except Exception as error:  # the queue fills up while the broker is down
                 self.failed.append([value, str(error)])
             self.sent += 1
             time.sleep(self._pause)
 
     def stop(self):
-        """Waits for what is under way; returns what was acknowledged and what failed."""
+        """Waits for in-flight records, and returns the acknowledged and the failed ones."""
         self._going = False
         self._thread.join()
         self._flush()

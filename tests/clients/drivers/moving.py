@@ -1,6 +1,6 @@
-"""One application of those that move between clusters, until its input ends: `moving.py ROLE BOOTSTRAP TOPIC NAME`.
+"""An application for migration tests, which runs until stdin closes: `moving.py ROLE BOOTSTRAP TOPIC NAME`.
 
-Prints a line of JSON for each thing that it is told, `[TIME, KIND, …]`, and `error` for all that its library does not hide.
+Prints one JSON line `[TIME, KIND, ...]` per event. KIND is `error` for every error that the library reports.
 """
 
 import itertools
@@ -16,7 +16,8 @@ role, bootstrap, topic, name = sys.argv[1:]
 PARTITIONS = 3
 PATIENCE = int(os.environ["MILENA_TEST_PATIENCE"])
 CLIENT = {"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 200, "retry.backoff.max.ms": 200, "log_level": 2}
-# All brokers of a cluster restart at once here. If librdkafka bootstraps anew, it may wait for a connection that it has ended.
+# These tests restart all brokers at once. If librdkafka bootstraps again, it may hang on a connection that it has
+# closed.
 CLIENT["metadata.recovery.strategy"] = "none"
 stop = threading.Event()
 
@@ -53,8 +54,8 @@ def patiently(step):
 
 
 def write_transactions():
-    """Each has one record in every partition, and every fourth is aborted."""
-    # The next instance of the application has the same id.
+    """Writes transactions with one record per partition, and aborts every fourth."""
+    # The application's next instance uses the same transactional ID.
     identity = {"transactional.id": f"{topic}-{name.partition('.')[0]}", "transaction.timeout.ms": 900_000}
     producer = Producer({**CLIENT, **identity})
     patiently(producer.init_transactions)
@@ -77,7 +78,7 @@ def write_transactions():
 
 
 def read(protocol):
-    """As a member of the group of that protocol, which commits what it has read."""
+    """Consumes and commits as a member of the group for this protocol."""
     group = {"group.id": f"{topic}-{protocol}", "group.protocol": protocol, "enable.auto.commit": False}
     if protocol == "classic":
         group["heartbeat.interval.ms"] = 300

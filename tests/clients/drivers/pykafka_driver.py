@@ -20,13 +20,13 @@ MEMBERS = {}
 
 
 def hello(bootstrap, broker_version=None, zookeeper=None, login=None):
-    """`zookeeper`: where it looks for brokers, and where members of a group find each other."""
+    """Configures the client. With `zookeeper`, it finds brokers and coordinates groups through ZooKeeper."""
     if zookeeper:
         OPTIONS["zookeeper_hosts"] = zookeeper
     else:
         OPTIONS["hosts"] = bootstrap
     if login and login["ca"]:
-        # It knows no other way.
+        # PyKafka supports TLS but not SASL.
         files = {"certfile": login.get("certificate"), "keyfile": login.get("key")}
         OPTIONS["ssl_config"] = pykafka.SslConfig(login["ca"], **files)
     if broker_version:
@@ -35,7 +35,7 @@ def hello(bootstrap, broker_version=None, zookeeper=None, login=None):
 
 
 def topic_of(name):
-    """Topics hold their client weakly, so it is kept."""
+    """Returns a topic. The client is kept alive, because topics only hold a weak reference to it."""
     if not CLIENTS:
         CLIENTS.append(pykafka.KafkaClient(**OPTIONS))
     return CLIENTS[0].topics[name.encode()]
@@ -98,7 +98,7 @@ def consume(topic, partitions, start, count):
     )
     try:
         if isinstance(start, int):
-            # It takes the last offset consumed, and goes on with the next one.
+            # PyKafka expects the last consumed offset and continues with the next one.
             consumer.reset_offsets([(partition, start - 1) for partition in wanted])
         seen, deadline = [], time.time() + PATIENCE
         while len(seen) < count and time.time() < deadline:
@@ -148,7 +148,7 @@ def join(name, group, topics, session_ms=10000, auto_commit=True):
 
 
 def simple_group(group, topic, count):
-    """A simple consumer that goes on from the group's committed offset and commits what it has read."""
+    """Reads with a simple consumer that resumes from the group's committed offset, and commits."""
     consumer = topic_of(topic).get_simple_consumer(
         consumer_group=group.encode(), consumer_timeout_ms=200, auto_offset_reset=OffsetType.EARLIEST
     )

@@ -1,1 +1,1 @@
-"""What the tests stand on: the broker under test, the clients, and waiting with a deadline."""
+"""The test harness: the broker under test, the clients, and polling with a deadline."""

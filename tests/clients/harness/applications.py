@@ -1,4 +1,4 @@
-"""Applications in Java that come with a framework: a folder of drivers/ with a pom.xml."""
+"""Java applications built on a framework. Each is a directory in drivers/ with a pom.xml."""
 
 import subprocess
 
@@ -6,12 +6,12 @@ from . import clients, wait
 from .driver import DRIVERS
 from .outputs import text_of
 
-# Classes and libraries, in one folder.
+# Puts the classes and their dependencies into one directory.
 BUILD = ("mvn", "-q", "-B", "compile", "dependency:copy-dependencies")
 
 
 class Application:
-    """One process of such an application, with the release of the framework that its pom.xml names, or another one."""
+    """One application process. `release` overrides the framework version in its pom.xml."""
 
     def __init__(self, folder, main, *arguments, log, release=None, options=()):
         files = tuple(sorted((DRIVERS / folder).iterdir()))
@@ -32,7 +32,7 @@ class Application:
         return text_of(self.log)
 
     def until(self, check, what):
-        """Waits as long as the application runs."""
+        """Waits for `check`, and fails if the application exits with an error first."""
 
         def checked():
             assert self.process.poll() in (None, 0), self.output()[-6000:]
@@ -47,6 +47,6 @@ class Application:
         self.until(lambda: self.process.poll() == 0, "the application to end")
 
     def kill(self):
-        """kill -9: it leaves its group and its transactions as they are."""
+        """Sends SIGKILL, so the application neither leaves its group nor ends its transactions."""
         self.process.kill()
         self.process.wait()

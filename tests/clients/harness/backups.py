@@ -1,4 +1,4 @@
-"""What tests of buckets share: brokers that tier at once, and `milena`, the broker's program under that name."""
+"""Helpers for object storage tests: configs for immediate tiering, and the broker binary run as the `milena` CLI."""
 
 import json
 import os
@@ -20,7 +20,7 @@ TIERED = {
 
 
 def milena(*arguments, env=None, check=True):
-    """What it printed, or the whole outcome where it may fail."""
+    """Runs the CLI and returns its output, or the completed process if `check` is false."""
     done = subprocess.run(
         ["milena", *map(str, arguments)],
         executable=BINARY,
@@ -40,7 +40,7 @@ def moments(url, env=None):
 
 
 def next_moment(url, env=None):
-    """A moment that began after this call."""
+    """Waits for a restore point that was started after this call, and returns it."""
     for _ in range(2):
         last = wait.until(lambda: moments(url, env), "a moment")[-1]["moment"]
         found = wait.until(lambda last=last: (now := moments(url, env)[-1])["moment"] > last and now, "the next moment")
@@ -48,7 +48,7 @@ def next_moment(url, env=None):
 
 
 def wait_in_bucket(broker, topic, end, partition=0):
-    """Until the disks have none of the records below `end`: the manifest names them by then."""
+    """Waits until no record below `end` is on local disk, which implies that the manifest lists them all."""
 
     def have_left():
         files = broker.segments(topic, partition)
@@ -58,7 +58,7 @@ def wait_in_bucket(broker, topic, end, partition=0):
 
 
 def metric(port, name):
-    """The sum of the series of that name."""
+    """Returns the sum of all series of a metric."""
     with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=wait.PATIENCE) as answer:
         lines = answer.read().decode().splitlines()
     return sum(float(line.split()[-1]) for line in lines if line.startswith((f"{name} ", f"{name}{{")))

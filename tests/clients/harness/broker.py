@@ -1,4 +1,4 @@
-"""The broker under test: the real binary, with a data directory of its own and free ports."""
+"""The broker under test: the real binary, with its own data directory and free ports."""
 
 import os
 import re
@@ -12,8 +12,8 @@ from . import wait, wire
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 BINARY = Path(os.environ.get("MILENA_BROKER") or REPOSITORY / "target/release/milena-broker")
-# A rebalance at once rather than after Kafka's three seconds for the first of a group. Members of the consumer protocol
-# are told by the broker how often to send a heartbeat, and how long they may be silent.
+# Skips Kafka's 3-second delay of a group's first rebalance. With the consumer protocol, the heartbeat interval and the
+# session timeout are broker configs.
 QUICK_GROUPS = {
     "group.initial.rebalance.delay.ms": 0,
     "group.consumer.heartbeat.interval.ms": 500,
@@ -22,14 +22,14 @@ QUICK_GROUPS = {
 
 
 class Broker:
-    """One process, of one broker or several. Its output is kept in `log`, for the report of a failed test."""
+    """A process with one or more brokers. Its output goes to `log`, for the report of a failed test."""
 
     def __init__(self, config=None, arguments=(), data_dir=None, port=None, env=None):
         self.config = {**QUICK_GROUPS, **(config or {})}
         self.arguments = list(arguments)
         self.root = Path(tempfile.mkdtemp(prefix="milena-test-"))
         self.data_dir = Path(data_dir) if data_dir else self.root / "data"
-        # One for each broker of the process.
+        # The process needs one port per broker.
         self.count = int(arguments[arguments.index("--brokers") + 1]) if "--brokers" in arguments else 1
         self.port = port or wait.free_ports(self.count)
         self.env = env or {}
@@ -57,7 +57,7 @@ class Broker:
         ]
 
     def start(self):
-        """Starts it and waits for the first answer of each broker."""
+        """Starts the process and waits until each broker responds."""
         assert wait.is_free(self.port), f"another program listens on port {self.port}"
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
@@ -66,7 +66,7 @@ class Broker:
         try:
             wait.until(self._serves, f"the broker on {self.bootstrap}", every=0.002)
         except BaseException:
-            # Who asked for it has nothing yet to end it by.
+            # The caller has no handle yet with which to clean up.
             self.kill()
             raise
 
@@ -82,12 +82,12 @@ class Broker:
             return False
 
     def kill(self):
-        """kill -9."""
+        """Sends SIGKILL and waits for the process to exit."""
         self.process.kill()
         self.process.wait()
 
     def stop(self, number=signal.SIGTERM):
-        """Ends it in order; returns the exit status."""
+        """Shuts the process down cleanly and returns its exit status."""
         self.process.send_signal(number)
         return self.process.wait(wait.PATIENCE)
 
@@ -99,7 +99,7 @@ class Broker:
         return self.log.read_text(errors="replace") if self.log.exists() else ""
 
     def says(self, *texts):
-        """What it has put out, once these are in it: its log is written after the answers that it tells of."""
+        """Waits until the output contains all `texts`, and returns it. Log lines can lag behind responses."""
         return wait.until(lambda: (said := self.output()) and all(text in said for text in texts) and said, texts)
 
     def close(self):
@@ -108,7 +108,7 @@ class Broker:
         shutil.rmtree(self.root, ignore_errors=True)
 
     def segments(self, topic, partition=0):
-        """The partition's segment files, oldest first. The folder's name may carry more than Kafka's."""
+        """Returns the partition's segment files, oldest first."""
         found = [
             path
             for path in self.data_dir.rglob("*.log")
@@ -118,7 +118,7 @@ class Broker:
 
 
 class External:
-    """A server that runs already (MILENA_TEST_BOOTSTRAP), Apache Kafka for example."""
+    """A server that is already running (MILENA_TEST_BOOTSTRAP), such as Apache Kafka."""
 
     def __init__(self, bootstrap):
         self.bootstrap = bootstrap

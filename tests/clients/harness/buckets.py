@@ -1,5 +1,7 @@
-"""Real servers of object storage on the loopback interface, installed at their first use, and a proxy in front of
-them that fails as a test says. No request leaves this machine."""
+"""Real object storage servers on the loopback interface, and a proxy that injects faults.
+
+Servers are installed on first use. No request leaves this machine.
+"""
 
 import base64
 import email.utils
@@ -29,7 +31,7 @@ BUCKET = "records"
 
 
 def installed(name, program, command):
-    """The path of a server's program; `command` gives the command line that installs it into a folder."""
+    """Returns the path of a server binary. `command` returns the command line that installs it into a directory."""
     home = venvs.CACHE / "buckets" / name
     home.parent.mkdir(parents=True, exist_ok=True)
     with (home.parent / f"{name}.lock").open("w") as lock:
@@ -44,7 +46,7 @@ def from_conda_forge(package):
 
 
 class Server:
-    """A server with the empty bucket `records`. `credentials` are the variables by which a broker may use it."""
+    """A server with the empty bucket `records`. `credentials` has the environment variables to access it."""
 
     path, ports = "", 1
 
@@ -122,7 +124,7 @@ class Minio(Server):
 
 
 class SecureMinio(Minio):
-    """Behind HTTPS. Its certificate is of the authority in `authority`, and names 127.0.0.1 alone."""
+    """MinIO with HTTPS. Its certificate is signed by the CA in `authority` and is valid only for 127.0.0.1."""
 
     def prepare(self):
         signer = issuer.authority(self.root)
@@ -140,7 +142,7 @@ class SecureMinio(Minio):
 
 
 class LockedMinio(Minio):
-    """With S3 Object Lock and a default retention."""
+    """MinIO with S3 Object Lock and a default retention."""
 
     def prepare(self):
         prepared = super().prepare()
@@ -225,7 +227,7 @@ class SeaweedFs(Server):
         key = dict(zip(("accessKey", "secretKey"), self.credentials.values(), strict=True))
         actions = ["Read", "Write", "List"]
         identities = [{"name": "tester", "credentials": [key], "actions": actions}]
-        # The tests sign nothing when they make the bucket.
+        # The tests create the bucket with an unsigned request.
         identities.append({"name": "anonymous", "actions": [f"Admin:{BUCKET}"]})
         (self.root / "s3.json").write_text(json.dumps({"identities": identities}))
         names = [f"{part}.port{kind}" for part in ("s3", "master", "volume", "filer") for kind in ("", ".grpc")]
@@ -241,7 +243,7 @@ class SeaweedFs(Server):
 class Azurite(Server):
     scheme, path = "az", "/tester"
     KEY = b"only-for-tests"
-    # The second is the account that UseDevelopmentStorage=true means.
+    # The second account is the one that UseDevelopmentStorage=true selects.
     KEYS = {
         "tester": KEY,
         "devstoreaccount1": base64.b64decode(
@@ -307,12 +309,15 @@ class Request:
 
 
 class Reset(Exception):
-    """Ends the connection without an answer, or after these first bytes of one."""
+    """Closes the connection without a response, or after the given first bytes of the response."""
 
 
 class Proxy:
-    """Stands in front of a server. `fault(request, forward)` answers in its place where it is set: with status,
-    headers and body. Brokers ask it for credentials, too, in the place of a cloud's metadata server."""
+    """A fault-injecting proxy for a server.
+
+    If `fault(request, forward)` is set, it produces the response: status, headers and body. The proxy also stands in
+    for the cloud metadata server from which brokers request credentials.
+    """
 
     def __init__(self, server):
         self.server, self.fault, self.requests = server, None, []
@@ -328,12 +333,12 @@ class Proxy:
         return f"{self.server.scheme}://{BUCKET}/{prefix}"
 
     def env(self, credentials=None):
-        """For a broker or the command line."""
+        """Returns the environment for a broker or the CLI."""
         return {
             **{name: "" for name in os.environ if name.startswith(("AWS_", "AZURE_", "GOOGLE_", "STORAGE_"))},
             **dict.fromkeys(("AWS_METADATA_ENDPOINT", "IDENTITY_ENDPOINT"), f"http://{self.address}"),
             **dict.fromkeys(("GCE_METADATA_HOST", "GCE_METADATA_IP"), self.address),
-            # Google's credentials of whoever runs the tests lie there.
+            # Hides the user's own Google credentials, which are under HOME.
             "HOME": str(self.server.root),
             "MILENA_OBJECT_STORAGE_ENDPOINT": self.endpoint,
             **(self.server.credentials if credentials is None else credentials),
@@ -377,7 +382,7 @@ def head(status, headers, length):
 
 
 def refusal(status, code, only=lambda _: True):
-    """A fault: the answer that S3 gives for that code, to the requests that `only` chooses."""
+    """Returns a fault that responds with this S3 error to the requests that `only` selects."""
     body = f"<Error><Code>{code}</Code><Message>as the test says</Message></Error>".encode()
     return lambda request, forward: (status, [], body) if only(request) else forward(request)
 

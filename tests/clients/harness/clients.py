@@ -16,7 +16,7 @@ from .logins import Login
 from .records import Seen
 from .wait import SESSION_MS, is_free
 
-# Column of the matrix -> what is shown when it is green.
+# Maps each feature to its column heading in the matrix.
 FEATURES = {
     "records": "records, in order",
     "keys": "keys",
@@ -32,23 +32,23 @@ FEATURES = {
     "idempotent": "idempotent producer",
     "limits": "offsets: earliest, latest",
     "by-time": "offsets by time",
-    "resume": "group goes on from its commit",
+    "resume": "group resumes from committed offset",
     "rebalance": "group: join, leave, kill",
     "metadata": "commit metadata",
-    "auto-create": "automatic creation",
-    "cross": "reads what the others wrote",
+    "auto-create": "automatic topic creation",
+    "cross": "reads other clients' records",
 }
 EVERYTHING = frozenset(FEATURES)
 
 
 class Member:
-    """A group member in a driver process, alone there unless said otherwise."""
+    """A group member in a driver process. It has the process to itself unless `alone` is false."""
 
     def __init__(self, driver, name, alone=True):
         self.driver, self.name, self.alone = driver, name, alone
 
     def drain(self):
-        """Records since the last call."""
+        """Returns the records received since the last call."""
         return self._records(self.driver.call("drain", name=self.name))
 
     def _records(self, answer):
@@ -59,7 +59,7 @@ class Member:
         self.driver.call("commit", name=self.name, offsets=offsets, metadata=metadata)
 
     def leave(self):
-        """Leaves the group in order; returns what it had read until then."""
+        """Leaves the group cleanly and returns the records that were not drained yet."""
         records = self._records(self.driver.call("leave", name=self.name))
         if self.alone:
             self.driver.close()
@@ -80,12 +80,12 @@ class Library:
         self.name, self._command, self._hello, self.long = name, command, hello, long
         self.can = EVERYTHING - frozenset(lacks)
         self.survives_outage, self.protocol = survives_outage, protocol
-        # Makes settings of a login, for a library that needs no more.
+        # Converts a `Login` to client configs, for libraries that need nothing else to authenticate.
         self.settings, self._login = settings, None
         self._drivers = {}
 
     def logged_in(self, login):
-        """The same client, which says who it is."""
+        """Returns a copy of this client that authenticates with `login`."""
         other = copy.copy(self)
         other._drivers, other._login = {}, login
         return other
@@ -105,13 +105,13 @@ class Library:
         return known
 
     def close(self, bootstrap=None):
-        """Ends the driver for one server, or all."""
+        """Stops the driver for one server, or all drivers."""
         for address in [bootstrap] if bootstrap else list(self._drivers):
             if address in self._drivers:
                 self._drivers.pop(address).close()
 
     def close_orphans(self):
-        """Ends the drivers whose server on this machine is gone: librdkafka would look for it without a pause."""
+        """Stops the drivers whose local server has exited, because librdkafka would reconnect in a busy loop."""
         for bootstrap in list(self._drivers):
             places = [address.rpartition(":") for address in bootstrap.split(",")]
             if not VIA and all(host == "127.0.0.1" and is_free(int(port)) for host, _, port in places):
@@ -123,7 +123,7 @@ class Library:
         )
 
     def consume(self, bootstrap, topic, partitions=(0,), start="earliest", count=1):
-        """At least `count` records, as soon as they are there."""
+        """Waits for at least `count` records and returns them."""
         answer = self.driver(bootstrap).call(
             "consume", topic=topic, partitions=list(partitions), start=start, count=count
         )
@@ -133,7 +133,7 @@ class Library:
         return self.driver(bootstrap).call("offsets", topic=topic, partition=partition, at=at)
 
     def committed(self, bootstrap, group, topic, partition):
-        """(offset, metadata) of the group's commit, or (None, None)."""
+        """Returns the group's committed (offset, metadata), or (None, None)."""
         return tuple(self.driver(bootstrap).call("committed", group=group, topic=topic, partition=partition))
 
     def member(self, bootstrap, name, group, topic, auto_commit=True, session_ms=SESSION_MS):
@@ -151,7 +151,7 @@ def python(environment, script):
 
 @functools.cache
 def compiled(release=tools.RELEASE):
-    """The Java driver's class path, compiled once a session and machine."""
+    """Returns the Java driver's class path, compiling the driver if it is not cached."""
     sources = sorted((DRIVERS / "java").glob("*.java"))
     fingerprint = hashlib.sha256(b"".join(source.read_bytes() for source in sources)).hexdigest()[:16]
     target = venvs.CACHE / "java" / f"{release}-{fingerprint}"
@@ -163,8 +163,8 @@ def compiled(release=tools.RELEASE):
         try:
             made.rename(target)
         except OSError:
-            shutil.rmtree(made)  # another worker was first
-    # In this order: the tools' classes lie ready for programs that begin as they do.
+            shutil.rmtree(made)  # another worker finished first
+    # The order matters: the tools' class archive only applies if the class path starts like theirs.
     return f"{tools.libs(release)}/*:{target}"
 
 
@@ -185,7 +185,7 @@ def newest_java():
 
 @functools.cache
 def built(folder, files, build):
-    """What `build` makes of a copy of the drivers' files, once a machine and for each content of them."""
+    """Runs `build` on a copy of `files` and returns the directory. The result is cached by content."""
     fingerprint = hashlib.sha256(b"".join(file.read_bytes() for file in files)).hexdigest()[:16]
     target = venvs.CACHE / folder / fingerprint
     if not target.exists():
@@ -197,7 +197,7 @@ def built(folder, files, build):
         try:
             made.rename(target)
         except OSError:
-            shutil.rmtree(made)  # another worker was first
+            shutil.rmtree(made)  # another worker finished first
     return target
 
 
@@ -212,15 +212,15 @@ def kafkajs():
 
 
 OLD_KAFKA_PYTHON = ("zstd", "idempotent")
-# PyKafka takes the attribute bit of LogAppendTime for a codec that it does not know, writes metadata of its own
-# with each commit, and finds offsets by time as those of segments (test_pykafka.py).
-# Its members end when a broker closes their connection.
+# PyKafka mistakes the LogAppendTime attribute bit for an unknown codec, writes its own metadata with each commit, and
+# looks up offsets by time only at segment granularity (test_pykafka.py). Its group members fail when a broker closes
+# their connection.
 PYKAFKA = ("headers", "zstd", "idempotent", "metadata", "by-time", "append-time")
-# Its codecs are other packages.
+# KafkaJS needs separate packages for these codecs.
 KAFKAJS = ("lz4", "zstd")
-# What the protocol of a group is about: all else is as in the client's own row.
+# Features that depend on the group protocol. The client's main row covers all others.
 GROUPS = {"resume", "rebalance", "metadata"}
-# One release of each client is tried on every change; those that are `long` belong to the complete run.
+# One release of each client runs on every change. Those marked `long` only run in the full suite.
 CLIENTS = [
     Library("kafka-python 3.0.12", python("kafka-python-3.0.12", "kafka_python.py")),
     Library("kafka-python 2.0.2", python("kafka-python-2.0.2", "kafka_python.py"), lacks=["idempotent"], long=True),
@@ -249,7 +249,7 @@ CLIENTS = [
     Library("Java client 4.3", java, settings=lambda login, _: login.java()),
     Library("Java client 4.4", newest_java, long=True, settings=lambda login, _: login.java()),
     Library("franz-go 1.22.3", go("franz")),
-    # It asks for what the Kafka of that version knows.
+    # `version` is the Kafka release whose API versions Sarama uses.
     Library("Sarama 1.50.3", go("sarama"), version="4.0.0"),
     Library("Sarama 1.50.3 (1.0.0)", go("sarama"), lacks=["zstd"], long=True, version="1.0.0"),
     Library("KafkaJS 2.2.4", kafkajs, lacks=KAFKAJS),
@@ -280,7 +280,7 @@ BY_NAME = {client.name: client for client in CLIENTS}
 
 
 def parameters(chosen):
-    """These clients as parameters of a test."""
+    """Returns the clients as pytest parameters."""
     return [
         pytest.param(client, id=client.name.replace(" ", "-"), marks=[pytest.mark.long] if client.long else [])
         for client in chosen

@@ -1,4 +1,4 @@
-"""Workers of Kafka Connect in distributed mode, and their REST interface."""
+"""Kafka Connect workers in distributed mode, and their REST API."""
 
 import json
 import subprocess
@@ -10,7 +10,7 @@ from .outputs import text_of
 
 
 class Worker:
-    """One worker; those with the same name are one cluster."""
+    """One worker. Workers with the same name form a cluster."""
 
     def __init__(self, bootstrap, name, home):
         self.port = wait.free_ports()
@@ -23,7 +23,7 @@ class Worker:
             "value.converter": "org.apache.kafka.connect.storage.StringConverter",
             "exactly.once.source.support": "enabled",
             "offset.flush.interval.ms": 200,
-            # What a killed worker leaves behind goes to the others as soon as Kafka lets it.
+            # Reassigns a killed worker's tasks as soon as Kafka allows.
             "session.timeout.ms": 6000,
             "heartbeat.interval.ms": 1000,
             "scheduled.rebalance.max.delay.ms": 0,
@@ -37,7 +37,7 @@ class Worker:
         self.process = subprocess.Popen(worker, stdin=subprocess.DEVNULL, stdout=self.log, stderr=self.log)
 
     def ask(self, method, path, body=None):
-        """What the REST interface answers; nothing while it is not ready, as during a rebalance."""
+        """Returns the REST response, or nothing while the worker is not ready, such as during a rebalance."""
         assert self.process.poll() is None, self.output()
         request = urllib.request.Request(
             f"http://127.0.0.1:{self.port}{path}",
@@ -60,7 +60,7 @@ class Worker:
         wait.until(lambda: self.ask("PUT", f"/connectors/{connector}/config", settings), f"{connector} to be taken")
 
     def works_at(self, connector):
-        """The worker that runs the connector's task, once it runs."""
+        """Waits until the connector's task is running, and returns its worker."""
 
         def running():
             status = self.ask("GET", f"/connectors/{connector}/status")
@@ -74,6 +74,6 @@ class Worker:
         return text_of(self.log)[-6000:]
 
     def kill(self):
-        """kill -9: it leaves its group and its transactions as they are."""
+        """Sends SIGKILL, so the worker neither leaves its group nor ends its transactions."""
         self.process.kill()
         self.process.wait()

@@ -16,12 +16,12 @@ from .wait import PATIENCE, SESSION_MS
 
 SEPARATOR = "\x1f"
 NULL = "\x1enull"
-# Kafka's console producers give up a request after 1.5 seconds, and a record after four.
+# By default, Kafka's console producers time out a request after 1.5 seconds and a record after 4.
 REQUEST_TIMEOUT = ["--request-timeout-ms", 60_000]
 
 
 class ProcessMember:
-    """A group member that is a program printing one record a line."""
+    """A group member backed by a program that prints one record per line."""
 
     def __init__(self, process, parse):
         self.process, self._parse = process, parse
@@ -40,10 +40,10 @@ class ProcessMember:
         return [self._parse(line) for line in lines]
 
     def leave(self):
-        """SIGTERM: these programs commit and leave the group; returns what they had read until then."""
+        """Sends SIGTERM, on which the program commits and leaves the group. Returns the remaining records."""
         self._signal(signal.SIGTERM)
         self._reader.join(PATIENCE)
-        assert not self._reader.is_alive(), "the program did not end after SIGTERM"
+        assert not self._reader.is_alive(), "the program did not exit after SIGTERM"
         self.process.wait(PATIENCE)
         return self.drain()
 
@@ -58,7 +58,7 @@ class ProcessMember:
 
 
 class Program:
-    """What the programs have in common."""
+    """Base class of clients that are command-line programs."""
 
     writes = frozenset()
     survives_outage = True
@@ -67,11 +67,11 @@ class Program:
         self.name, self.can, self.long = name, frozenset(can), long
 
     def close(self, bootstrap=None):
-        """Nothing stays open between two runs."""
+        """Does nothing, because no process stays open between calls."""
 
 
 def finish(process, wanted, parse):
-    """Reads `wanted` records from a program's output, then ends it. Fewer come back where no more come."""
+    """Reads `wanted` records from a program's output, then stops it. Returns fewer if it exits or times out."""
     member, seen, end = ProcessMember(process, parse), [], time.monotonic() + PATIENCE
     try:
         while len(seen) < wanted and time.monotonic() < end and (process.poll() is None or member._reader.is_alive()):
@@ -91,10 +91,10 @@ def data(shown):
 
 
 class Kcat(Program):
-    """kcat, which is librdkafka with a command line."""
+    """kcat, a command-line client built on librdkafka."""
 
     writes = frozenset({"null", "headers", "partition"})
-    survives_outage = False  # it ends when no broker can be reached
+    survives_outage = False  # kcat exits when no broker is reachable
 
     def _spawn(self, *arguments):
         return subprocess.Popen(
@@ -312,7 +312,7 @@ class Console43(Program):
 
 
 class Console11(Program):
-    """The console producer and consumer of Kafka 1.1.0, the release of the newcomer's page."""
+    """The console producer and consumer of Kafka 1.1.0, the release that the tutorial in test_tutorial.py uses."""
 
     def produce(self, bootstrap, topic, records, acks=None, codec="none", idempotent=None):
         settings = ["--compression-codec", codec] if codec != "none" else []

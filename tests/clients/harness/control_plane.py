@@ -1,4 +1,4 @@
-"""Kubernetes' control plane as processes, whose API server passes requests on to extension servers. No pod runs."""
+"""A Kubernetes control plane run as local processes, with API aggregation. No pods run."""
 
 import json
 import os
@@ -17,7 +17,7 @@ def is_installed():
 
 
 class ControlPlane:
-    """Its files and logs are in `root`. Processes that are started through it end with it."""
+    """A control plane with its files and logs in `root`. Closing it stops all processes that it spawned."""
 
     def __init__(self, root):
         self.root, self.processes = root, {}
@@ -63,7 +63,7 @@ class ControlPlane:
         wait.until(lambda: self.kubectl("get", "--raw=/readyz"), "the API server", every=0.5)
 
     def start_autoscalers(self):
-        """They have their own accounts' rights, look each second, and scale down at once."""
+        """Starts the autoscaling controllers with their own RBAC permissions, a 1 s period and no scale-down delay."""
         self.spawn(
             "kube-controller-manager",
             ASSETS / "kube-controller-manager",
@@ -77,7 +77,7 @@ class ControlPlane:
         )
 
     def certify(self, name, by=None):
-        """Writes NAME.crt and NAME.key: of an authority, or of a client that one has signed for."""
+        """Writes NAME.crt and NAME.key for a CA, or for a client signed by the CA `by`."""
         command = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
         command += ["-subj", f"/CN={name}", "-keyout", f"{name}.key", "-out", f"{name}.crt"]
         if by:

@@ -1,11 +1,11 @@
-"""Small file systems that a test mounts, and that fail when it says so."""
+"""Small file systems that a test can mount and make fail."""
 
 import fcntl
 import os
 import struct
 import subprocess
 
-# Linux: every later access to the file system is answered with an I/O error, as if its disk were gone.
+# Linux ioctl after which every access to the file system returns an I/O error, as if the disk had failed.
 EXT4_IOC_SHUTDOWN = 0x8004587D
 NO_LOG_FLUSH = 2
 
@@ -16,7 +16,7 @@ def run(*command):
 
 
 class Disk:
-    """An ext4 file system of so many megabytes, at `path`."""
+    """An ext4 file system of the given size, mounted at `path`."""
 
     def __init__(self, root, name, megabytes=64):
         self.image, self.path = root / f"{name.replace('/', '-')}.img", root / name
@@ -30,7 +30,7 @@ class Disk:
         run("mount", "-o", "loop", self.image, self.path)
 
     def fail(self):
-        """From now on every write, sync and look at a directory is an I/O error."""
+        """Makes every later write, sync and directory read fail with an I/O error."""
         directory = os.open(self.path, os.O_RDONLY)
         try:
             fcntl.ioctl(directory, EXT4_IOC_SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))
@@ -41,7 +41,7 @@ class Disk:
         run("umount", "-l", self.path)
 
     def mount_again(self):
-        """What was on it when it failed, on a new disk: containers that began meanwhile may hold the failed one."""
+        """Mounts a copy of the failed disk, because containers started in the meantime may hold on to the original."""
         failed, self.image = self.image, self.image.with_suffix(".again.img")
         run("cp", "--sparse=always", failed, self.image)
         self.mount()

@@ -1,4 +1,4 @@
-"""A client library in a process of its own, spoken to in lines of JSON (drivers/lines.py)."""
+"""Runs a client library in its own process and talks to it in JSON lines (drivers/lines.py)."""
 
 import json
 import os
@@ -14,15 +14,15 @@ from pathlib import Path
 from .wait import PATIENCE
 
 DRIVERS = Path(__file__).resolve().parents[1] / "drivers"
-# A program that runs drivers where the server is reached, if that is not here.
+# Command prefix that runs drivers on a host that can reach the server, if this one cannot.
 VIA = shlex.split(os.environ.get("MILENA_TEST_VIA", ""))
 
-# What a broker answers while it starts, and every client tries again: no leader or coordinator, or still loading.
+# Retriable errors of a starting broker: no leader, no coordinator, or coordinator still loading.
 RETRIABLE = {3, 5, 6, 14, 15, 16}
 
 
 class ClientError(Exception):
-    """What the client library raised: its class, Kafka's error code if it has one, and the message."""
+    """An error raised by the client library: its class, the Kafka error code if any, and the message."""
 
     def __init__(self, answer):
         super().__init__(f"{answer['error']} (code {answer['code']}): {answer['message']}")
@@ -30,7 +30,7 @@ class ClientError(Exception):
 
 
 class Driver:
-    """One driver process. Calls are answered in order; a call without an answer kills it."""
+    """One driver process. It handles calls in order, and is killed if a call times out."""
 
     def __init__(self, command, bootstrap, **hello):
         self._command = [str(part) for part in command]
@@ -46,30 +46,30 @@ class Driver:
         try:
             self.process.stdin.write(json.dumps(request).encode() + b"\n")
         except BrokenPipeError:
-            raise AssertionError(f"the driver is gone:\n{self.errors()}") from None
+            raise AssertionError(f"the driver has exited:\n{self.errors()}") from None
         answer = json.loads(self._line(op))
         if "error" in answer:
             raise ClientError(answer)
         return answer["ok"]
 
     def _line(self, op):
-        # The library gives up first, and tells why.
+        # Twice the library's timeout, so that the library fails first and reports the cause.
         end = time.monotonic() + 2 * PATIENCE
         while b"\n" not in self._rest:
             ready, _, _ = select.select([self.process.stdout], [], [], max(0.0, end - time.monotonic()))
             if not ready:
                 self._show_threads()
                 self.kill()
-                raise AssertionError(f"{op}: no answer:\n{self.errors()}")
+                raise AssertionError(f"{op}: no response:\n{self.errors()}")
             more = self.process.stdout.read(1 << 16)
             if not more:
-                raise AssertionError(f"{op}: the driver ended:\n{self.errors()}")
+                raise AssertionError(f"{op}: the driver exited:\n{self.errors()}")
             self._rest += more
         line, self._rest = self._rest.split(b"\n", 1)
         return line
 
     def _show_threads(self):
-        """Where each thread of a Python driver is, and what its connections hold, goes to what it printed."""
+        """Adds the thread stacks of a Python driver and the state of its sockets to its error output."""
         if "python" in self._command[0]:
             self.process.send_signal(signal.SIGUSR1)
         lines = []
@@ -83,13 +83,13 @@ class Driver:
         self._errors.flush()
 
     def errors(self, most=6000):
-        """The end of what the client library printed."""
+        """Returns the tail of the client library's output."""
         size = self._errors.seek(0, 2)
         self._errors.seek(max(0, size - most))
         return self._errors.read().decode(errors="replace")
 
     def kill(self):
-        """kill -9: members in it say no goodbye."""
+        """Sends SIGKILL, so the driver's members do not leave their groups."""
         self.process.kill()
         self.process.wait()
 

@@ -1,7 +1,7 @@
-"""Containers of the image that takes the place of Kafka's: `kafka.tar` in MILENA_IMAGES, run by buildah in a chroot.
+"""Containers of the drop-in Kafka image (`kafka.tar` in MILENA_IMAGES), run by buildah in a chroot.
 
-They have the image's files and variables, and the network of this machine: so their ports are free ones, and the
-name `kafka` is localhost.
+They have the image's files and environment, but the host's network. They therefore use free ports, and the name `kafka`
+resolves to localhost.
 """
 
 import contextlib
@@ -25,12 +25,12 @@ def buildah(*arguments):
 
 
 def load():
-    """The image's id."""
+    """Loads the image and returns its ID."""
     return buildah("pull", "--quiet", f"docker-archive:{ARCHIVE}")
 
 
 class Container:
-    """One container; `start` runs its command, and `exec` another one beside it."""
+    """One container. `start` runs its main command, and `exec` runs additional commands in it."""
 
     def __init__(self, image, environment, volumes=None, user=None):
         self.name = buildah("from", "--quiet", "--pull-never", "--add-host", "kafka:127.0.0.1", image)
@@ -44,7 +44,7 @@ class Container:
         return ["buildah", "run", "--isolation", "chroot", *self.options, self.name, "--", *words]
 
     def start(self, *words):
-        """Without words, the image's own command."""
+        """Starts the container with the command `words`, or with the image's default command."""
         words = words or buildah("inspect", "--format", "{{index .OCIv1.Config.Cmd 0}}", self.name).split()
         self.log_file.truncate(0)
         with open(self.log_file.name, "ab") as log:
@@ -60,7 +60,7 @@ class Container:
         def is_there():
             has_ended = self.process.poll() is not None
             if text not in self.log() and has_ended:
-                raise RuntimeError(f"it has ended without '{text}':\n{self.log()}")
+                raise RuntimeError(f"the container exited without logging '{text}':\n{self.log()}")
             assert text in self.log(), self.log()
             return True
 
@@ -68,7 +68,7 @@ class Container:
         return self
 
     def exec(self, line, stdin=""):
-        """A line of the shell, as a health check is."""
+        """Runs a shell command in the container, as a health check does."""
         command = self._command(["/bin/sh", "-c", line])
         return subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=wait.PATIENCE, check=False)
 
@@ -78,7 +78,7 @@ class Container:
         return done.stdout
 
     def put(self, path, text):
-        """A file that is there at once, and may be run."""
+        """Atomically creates an executable file in the container."""
         path = shlex.quote(path)
         self.must(f"cat > {path}.new && chmod 755 {path}.new && mv {path}.new {path}", text)
 
@@ -91,7 +91,7 @@ class Container:
         return found
 
     def stop(self):
-        """SIGTERM to the container's first program, as `docker stop` sends it; returns how that has ended."""
+        """Sends SIGTERM to the container's main process, as `docker stop` does, and returns its exit status."""
         first = next(pid for pid in self._descendants() if "buildah" not in Path(f"/proc/{pid}/exe").readlink().name)
         os.kill(first, signal.SIGTERM)
         return self.process.wait(wait.PATIENCE)

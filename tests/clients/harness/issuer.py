@@ -1,4 +1,4 @@
-"""An issuer of tokens: keys and certificates by openssl, and a small HTTPS server that tells where its keys are."""
+"""A token issuer: keys and certificates from openssl, and a small HTTPS server for discovery and JWKS."""
 
 import base64
 import functools
@@ -22,7 +22,7 @@ def b64(data):
 
 
 def authority(folder, name="authority"):
-    """A certificate authority: (certificate, key)."""
+    """Creates a CA and returns (certificate, key)."""
     certificate, key = folder / f"{name}.crt", folder / f"{name}.key"
     made = ["-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", 2]
     openssl("req", *made, "-subj", f"/CN={name}", "-keyout", key, "-out", certificate)
@@ -30,7 +30,7 @@ def authority(folder, name="authority"):
 
 
 def certificate(folder, name, issuer, subject, names="DNS:localhost,IP:127.0.0.1"):
-    """A certificate of that authority: (certificate, key). Without names it is of version 1."""
+    """Returns (certificate, key) signed by `issuer`. Without `names`, the certificate is X.509 version 1."""
     made, key, extensions = folder / f"{name}.crt", folder / f"{name}.key", folder / f"{name}.ext"
     openssl("genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256", "-out", key)
     request = openssl("req", "-new", "-key", key, "-subj", subject)
@@ -43,7 +43,7 @@ def certificate(folder, name, issuer, subject, names="DNS:localhost,IP:127.0.0.1
 
 
 class Issuer:
-    """Who it is stands in `uri`. It signs with its newest key, and tells all that it has."""
+    """A token issuer identified by `uri`. It signs with its newest key and publishes all of its keys."""
 
     def __init__(self, folder, issued_by):
         self.folder, self.keys, self.asked = folder, [], []
@@ -59,7 +59,7 @@ class Issuer:
         self.rotate()
 
     def rotate(self):
-        """Another key, by which all tokens are signed from now on. The old ones stay."""
+        """Adds a key that signs all future tokens. The old keys stay published."""
         path = self.folder / f"signing-{len(self.keys)}.pem"
         openssl("genpkey", "-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048", "-out", path)
         modulus = openssl("rsa", "-in", path, "-noout", "-modulus").decode().strip().partition("=")[2]
@@ -67,7 +67,7 @@ class Issuer:
         self.keys.append((path, {**public, "kid": f"key-{len(self.keys)}"}))
 
     def token(self, user="alice", lifetime=86400, **claims):
-        """A token of that user, which lasts for so many seconds."""
+        """Returns a token for `user` that is valid for `lifetime` seconds."""
         path, public = self.keys[-1]
         now = int(time.time())
         said = {"iss": self.uri, "sub": user, "aud": "kafka", "iat": now, "exp": now + lifetime, **claims}

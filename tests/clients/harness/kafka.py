@@ -1,4 +1,4 @@
-"""A real Apache Kafka on a data directory of the test's choice: one KRaft node, broker and controller in one."""
+"""A real Apache Kafka with a data directory that the test controls: one combined KRaft broker and controller."""
 
 import contextlib
 import os
@@ -9,7 +9,7 @@ from pathlib import Path
 
 from . import tools, wait
 
-# Transactions that a test leaves open stay so, however slow this machine is.
+# Transactions that a test leaves open must not time out, even on a slow machine.
 SETTINGS = """
 process.roles=broker,controller
 node.id={node}
@@ -38,7 +38,7 @@ class Kafka:
     """The server. Its output is kept in `log`."""
 
     def __init__(self, node=7, directories=("data",), more="", release=tools.RELEASE):
-        """`more`: further lines of server.properties."""
+        """`more` has additional lines for server.properties."""
         self.node, self.more, self.release = node, more, release
         self.root = Path(tempfile.mkdtemp(prefix="milena-kafka-"))
         self.data_dirs = [self.root / name for name in directories]
@@ -78,7 +78,7 @@ class Kafka:
         return wait.answers(self.bootstrap)
 
     def stop(self):
-        """SIGTERM, which it takes for a clean stop; ends once the last of its processes has."""
+        """Shuts Kafka down cleanly with SIGTERM, and waits until all of its processes have exited."""
         self._signal(signal.SIGTERM)
         self.process.wait(wait.PATIENCE)
         wait.until(lambda: not self._lives(), "the end of Apache Kafka", every=0.1)
@@ -100,5 +100,5 @@ class Kafka:
             self.process.wait()
 
     def errors(self):
-        """Lines of its output since the last start that tell of an error."""
+        """Returns the ERROR and FATAL lines logged since the last start."""
         return [line for line in self.output()[self.begun :].splitlines() if re.search(r" (ERROR|FATAL) ", line)]

@@ -1,6 +1,6 @@
-"""Karapace, another schema registry, and plain requests to any registry.
+"""Karapace, another schema registry, and helpers for plain requests to any registry.
 
-MILENA_KARAPACE names a program that becomes Karapace's registry, with the settings in its variables `KARAPACE_…`.
+MILENA_KARAPACE names a program that runs Karapace's registry, configured by `KARAPACE_*` variables.
 """
 
 import json
@@ -15,7 +15,7 @@ PROGRAM = os.environ.get("MILENA_KARAPACE")
 
 
 def ask(port, method, path, body=None):
-    """Status and JSON of the answer."""
+    """Returns the status and the JSON body of the response."""
     data = None if body is None else json.dumps(body).encode()
     headers = {"Content-Type": "application/vnd.schemaregistry.v1+json"}
     request = urllib.request.Request(f"http://127.0.0.1:{port}{path}", data, headers, method=method)
@@ -27,14 +27,14 @@ def ask(port, method, path, body=None):
 
 
 def answer(port, method, path, body=None):
-    """The JSON of an answer that must be a success."""
+    """Returns the JSON body of a request that must succeed."""
     status, said = ask(port, method, path, body)
     assert status == 200, f"{method} {path}: {status} {said}"
     return said
 
 
 class Karapace:
-    """One process, which keeps `_schemas` in the cluster at `bootstrap`."""
+    """A Karapace process that stores `_schemas` in the cluster at `bootstrap`."""
 
     def __init__(self, bootstrap, log):
         self.port, self.log = wait.free_ports(), log
@@ -53,9 +53,9 @@ class Karapace:
             )
 
     def says(self, path, field):
-        """Whether the answer has that field set; false while it does not listen."""
+        """Returns the field of the response, or False while Karapace is not listening."""
         if self.process.poll() is not None:
-            raise RuntimeError(f"Karapace has ended:\n{self.log.read_text()[-4000:]}")
+            raise RuntimeError(f"Karapace exited:\n{self.log.read_text()[-4000:]}")
         return wait.answers(f"127.0.0.1:{self.port}") and answer(self.port, "GET", path)[field]
 
     def wait_until_it_writes(self):

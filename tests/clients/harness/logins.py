@@ -1,11 +1,11 @@
-"""Ways to log in, in the settings of each client. docs/guides/security.md has the same ones."""
+"""Authentication configs for each client library. They match those in docs/guides/security.md."""
 
 from dataclasses import asdict, dataclass
 
 
 @dataclass(frozen=True)
 class Login:
-    """Files are named by their paths. Without a mechanism the certificate says who the client is."""
+    """Client credentials, with files given as paths. Without a mechanism, the client authenticates with mTLS."""
 
     mechanism: str | None = None
     ca: str | None = None
@@ -16,7 +16,7 @@ class Login:
     key: str | None = None
 
     def fields(self):
-        """For libraries that are told in their own language."""
+        """Returns the fields for drivers that configure authentication in code."""
         return {"mechanism": self.mechanism, "ca": self.ca, **{k: v for k, v in asdict(self).items() if v is not None}}
 
     def _protocol(self):

@@ -1,4 +1,4 @@
-"""The client matrix: one row a client, one column a feature, filled in by the tests that ran."""
+"""The client matrix: one row per client and one column per feature, filled in from test results."""
 
 from pathlib import Path
 
@@ -6,14 +6,14 @@ from . import clients
 
 HEADER = """# Client matrix
 
-Written by the tests in `tests/clients` (`tests/clients/run --matrix docs/reference/clients.md`): every cell is a test that
-drove the real client against the real broker. `yes`: passed. `no`: failed. `-`: the client cannot do it.
+Each cell is the result of testing the real client against a real broker: `yes` means passed, `no` means failed, and
+`-` means that the client does not support the feature. `tests/clients/run --matrix docs/reference/clients.md` generates this page.
 
 """
 
 
 class Recorder:
-    """A pytest plugin; with several workers it runs in the one that gathers the reports."""
+    """A pytest plugin that records results. With xdist, only the controlling process writes the matrix."""
 
     def __init__(self, path):
         self.path, self.cells = path, {}
@@ -30,7 +30,7 @@ class Recorder:
 
 
 def table(cells):
-    """The page. A cell whose test did not run says so, so that a partial run cannot pass for a whole one."""
+    """Renders the page. Cells whose test did not run are marked, so a partial run cannot pass for a full one."""
     rows = [["client", *clients.FEATURES.values()]]
     for client in clients.CLIENTS:
         row = [client.name]

@@ -1,7 +1,8 @@
-"""Any request in any version, written and read by Apache Kafka's own message definitions.
+"""Encodes and decodes any version of any API, using Apache Kafka's own message definitions.
 
-Messages are dictionaries with the definitions' field names; a field that is left out has its default, and one that the
-version lacks is not sent. Topic ids are `uuid.UUID`."""
+Messages are dictionaries keyed by the definitions' field names. Omitted fields get their defaults, and fields that the
+version lacks are not sent. Topic IDs are `uuid.UUID`.
+"""
 
 import functools
 import json
@@ -18,7 +19,7 @@ NUMBERS = {"bool": "?", "int8": "b", "int16": "h", "uint16": "H", "int32": "i", 
 
 @functools.cache
 def definitions():
-    """Of the newest Kafka, by name: `FetchRequest`, `FetchResponse` …"""
+    """Returns the message definitions of the newest Kafka by name, such as `FetchRequest`."""
     with zipfile.ZipFile(next(Path(tools.libs(tools.NEWEST)).glob("kafka-clients-*.jar"))) as jar:
         texts = [jar.read(name).decode() for name in jar.namelist() if re.fullmatch(r"common/message/\w+\.json", name)]
     found = [json.loads(re.sub(r"(?m)^\s*//.*$", "", text), strict=False) for text in texts]
@@ -26,7 +27,7 @@ def definitions():
 
 
 def versions(text):
-    """`1-3`, `2+`, `0` or `none` as a range."""
+    """Parses `1-3`, `2+`, `0` or `none` into a range."""
     if text == "none":
         return range(0)
     first, _, last = text.replace("+", "-32767").partition("-")
@@ -52,7 +53,7 @@ class Codec:
     def decode(self, data):
         self.data, self.at = data, 0
         message = self._read_structure(self.definition["fields"])
-        assert self.at == len(data), f"{len(data) - self.at} bytes follow {message}"
+        assert self.at == len(data), f"{len(data) - self.at} trailing bytes after {message}"
         return message
 
     def _present(self, fields):
@@ -75,7 +76,7 @@ class Codec:
 
     def _write_structure(self, fields, message):
         unknown = set(message) - {field["name"] for field in fields}
-        assert not unknown, f"there are no fields {unknown}"
+        assert not unknown, f"unknown fields: {unknown}"
         out, tagged = b"", []
         for field in self._present(fields):
             if "tag" not in field:
@@ -104,7 +105,7 @@ class Codec:
         return marker + self._write_structure(field.get("fields") or self.common[kind], value)
 
     def _take(self, length):
-        assert self.at + length <= len(self.data), "the message ends too early"
+        assert self.at + length <= len(self.data), "the message is truncated"
         self.at += length
         return self.data[self.at - length : self.at]
 
@@ -146,11 +147,11 @@ class Codec:
 
 
 class Client(wire.Connection):
-    """One connection: `client.call("Metadata", 13, Topics=[{"Name": "orders"}])` is the answer."""
+    """One connection. `client.call("Metadata", 13, Topics=[{"Name": "orders"}])` returns the response."""
 
     def call(self, api, version, **fields):
         request, response = Codec(f"{api}Request", version), Codec(f"{api}Response", version)
-        # A flexible header ends with tagged fields, but for that of the answer to ApiVersions.
+        # Flexible headers end with tagged fields, except in the ApiVersions response.
         tags = b"\0" if request.is_flexible else b""
         answer = self.ask(request.definition["apiKey"], version, tags + request.encode(fields))
         return response.decode(answer if api == "ApiVersions" else answer[len(tags) :])

@@ -1,6 +1,6 @@
-"""A Milena that mirrors a source, and Apache Kafka of several releases as that source.
+"""A Milena cluster that mirrors a source, and several Apache Kafka releases to use as the source.
 
-Any server with a `bootstrap` is a source: a `Broker`, or an `ApacheKafka`.
+Any server with a `bootstrap` attribute can be the source, such as a `Broker` or an `ApacheKafka`.
 
     with Mirroring(source, topics=["orders*"]) as here:
         here.has(source, "orders")
@@ -50,9 +50,11 @@ listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT
 
 
 class Mirroring(Broker):
-    """A Milena with one KafkaMirror. Keywords are fields of its spec; `client` is `source.config`.
+    """A Milena cluster with one KafkaMirror.
 
-    `secret`: the content of a Secret that the source names. `objects`: what else is applied."""
+    Keyword arguments are fields of its spec, and `client` is `source.config`. `secret` is the content of the Secret
+    that the source refers to. `objects` are additional resources to apply.
+    """
 
     def __init__(self, source, brokers=1, config=None, client=None, secret=None, objects=(), **spec):
         super().__init__(config=config, arguments=["--brokers", str(brokers)])
@@ -77,7 +79,7 @@ class Mirroring(Broker):
         self.close()
 
     def apply(self, annotations=None, **spec):
-        """Changes fields of the spec in the file that the broker follows; None takes one away."""
+        """Updates spec fields in the manifest that the broker watches. None removes a field."""
         self.annotations.update(annotations or {})
         self.spec = {name: value for name, value in {**self.spec, **spec}.items() if value is not None}
         metadata = {"name": NAME, "annotations": self.annotations}
@@ -87,18 +89,18 @@ class Mirroring(Broker):
         draft.replace(self.manifest)
 
     def status(self):
-        """The KafkaMirror's status; empty while it has none."""
+        """Returns the KafkaMirror's status, or an empty dictionary if it has none yet."""
         for path in self.data_dir.glob(f"__cluster_metadata-1/*irror*/{NAME}.yaml"):
             if (found := read_yaml(path.read_text())).get("kind") == "KafkaMirror":
                 return found.get("status") or {}
         return {}
 
     def set_serving(self, serving, without_source=False):
-        """Asks for the cut ("Here") or the way back ("Source"), and does not wait for it."""
+        """Requests a cutover ("Here") or a failback ("Source") without waiting for it."""
         self.apply({"milena.dev/cut-without-source": "true"} if without_source else {}, serving=serving)
 
     def serves(self, serving):
-        """Waits until the status says so."""
+        """Waits until `status.serving` has this value."""
         self._wait(lambda status: status.get("serving") == serving, f"serving: {serving}")
 
     def cut(self, without_source=False):
@@ -106,7 +108,7 @@ class Mirroring(Broker):
         self.serves("Here")
 
     def tells(self, *texts):
-        """Waits for a condition with all of these in its type, reason or message, and returns it."""
+        """Waits for a condition whose type, reason or message contains all `texts`, and returns it."""
 
         def find(status):
             conditions = status.get("conditions", [])
@@ -128,7 +130,7 @@ class Mirroring(Broker):
         return wait.until(check, what)
 
     def has(self, source, topic, partitions=(0,)):
-        """Waits until these partitions end here where they end at the source."""
+        """Waits until these partitions have the same end offsets as on the source."""
 
         def check():
             ends = [[offset(server, topic, partition) for partition in partitions] for server in (source, self)]
@@ -138,7 +140,7 @@ class Mirroring(Broker):
         wait.until(check, f"{topic} to be mirrored")
 
     def metric(self, name, **labels):
-        """The sum of the first broker's series with these labels; None where there is none."""
+        """Returns the sum of the first broker's series with these labels, or None if there are none."""
         with urllib.request.urlopen(f"http://{self.http}/metrics", timeout=wait.PATIENCE) as answer:
             lines = [line for line in answer.read().decode().splitlines() if re.match(rf"{name}[{{ ]", line)]
         found = [line for line in lines if all(f'{key}="{value}"' in line for key, value in labels.items())]
@@ -146,11 +148,11 @@ class Mirroring(Broker):
 
 
 def ask_leader(server, api, version, head, topic, body):
-    """What follows the error code in the answer of whichever broker has no error for the partition; else None."""
+    """Returns the response bytes after the error code from the first broker without an error, or None."""
     request = head + struct.pack(">i", 1) + wire.string(topic) + struct.pack(">i", 1) + body
     for address in server.bootstrap.split(","):
         with contextlib.suppress(OSError), wire.Connection(address) as connection:
-            # Behind the time of throttling, one topic and the number of one partition.
+            # Skips the throttle time, the topic name and the partition index.
             answer = connection.ask(api, version, request)[4 + 4 + 2 + len(topic) + 4 + 4 :]
             if answer[:2] == b"\0\0":
                 return answer[2:]
@@ -158,14 +160,14 @@ def ask_leader(server, api, version, head, topic, body):
 
 
 def offset(server, topic, partition=0, at=LATEST, committed=False):
-    """Where a partition ends or begins; None where no broker leads it."""
+    """Returns a partition's end or start offset, or None if it has no leader."""
     head = struct.pack(">ib", -1, committed)
     answer = ask_leader(server, LIST_OFFSETS, 2, head, topic, struct.pack(">iq", partition, at))
     return answer and struct.unpack_from(">qq", answer)[1]
 
 
 def batches(server, topic, partition=0):
-    """All batches of a partition as they are fetched, with zeros for their leader epochs. Not of zstd."""
+    """Fetches all batches of a partition and zeroes their leader epochs. Does not support zstd."""
     start, end = (
         wait.until(lambda at=at: (found := offset(server, topic, partition, at)) is not None and [found], "a leader")[0]
         for at in (EARLIEST, LATEST)
@@ -184,7 +186,7 @@ def batches(server, topic, partition=0):
 
 
 def read_yaml(text):
-    """JSON, or YAML as the broker writes it: maps and lists in blocks, and scalars."""
+    """Parses JSON, or the YAML subset that the broker writes: block maps, block lists and scalars."""
     if text.startswith("{"):
         return json.loads(text)
     lines = []
@@ -231,13 +233,13 @@ def _scalar(text, lines, indent):
 
 
 def new_cluster_id():
-    """Any 16 bytes in Base64 are one."""
+    """Returns a random cluster ID: 16 bytes in Base64."""
     return os.urandom(11).hex()[:21] + "A"
 
 
 @contextlib.contextmanager
 def three_apache_kafkas(release):
-    """The brokers of one cluster with KRaft. The first is its controller, too."""
+    """Yields the 3 brokers of a KRaft cluster. The first is also the controller."""
     replicated = "offsets.topic.replication.factor=3\ntransaction.state.log.replication.factor=3\n"
     brokers, cluster = [ApacheKafka(release, replicated) for _ in range(3)], new_cluster_id()
     first = brokers[0]
@@ -253,9 +255,10 @@ def three_apache_kafkas(release):
 
 
 class ApacheKafka(kafka.Kafka):
-    """One broker of a release, or of the tools' own, that keeps its port when it starts again.
+    """A broker of the given Kafka release (by default that of the tools), which keeps its port across restarts.
 
-    `more`: further lines of server.properties, in which {port}, {controller} and {spare} are free ports."""
+    `more` has additional lines for server.properties, in which {port}, {controller} and {spare} are free ports.
+    """
 
     def __init__(self, release=None, more=""):
         super().__init__(more=more)
@@ -291,15 +294,15 @@ class ApacheKafka(kafka.Kafka):
         wait.until(self._serves, "Apache Kafka", every=0.2)
 
     def _serves(self):
-        """With ZooKeeper it answers before there is a controller, for which librdkafka then waits in vain."""
+        """Also waits for a controller. With ZooKeeper, Kafka responds before it has one, and librdkafka then hangs."""
         if not super()._serves():
             return False
         with wire.Connection(self.bootstrap) as connection:
-            # The controller's id, before an empty list of topics.
+            # The controller ID precedes the empty topic list.
             return struct.unpack(">i", connection.ask(wire.METADATA, 1, bytes(4))[-8:-4])[0] >= 0
 
     def _spawn(self, *arguments):
-        # The maps of its cleaner alone take 128 MB by default.
+        # The log cleaner's offset maps alone take 128 MB by default.
         options = tools.SHORT_LIVED.replace("-Xmx256m", "-Xmx512m")
         env = {**tools.choosing("1.1.0" if self.zookeeper else self.release or tools.RELEASE), "KAFKA_OPTS": options}
         command = [tools.kafka_tools(), "1.1.0" if self.zookeeper else "java", *map(str, arguments)]
@@ -307,7 +310,7 @@ class ApacheKafka(kafka.Kafka):
             return subprocess.Popen(command, stdout=log, stderr=log, env=env, start_new_session=True)
 
     def kill(self):
-        """kill -9."""
+        """Sends SIGKILL and waits until the port is free."""
         self._signal(signal.SIGKILL)
         self.process.wait()
         wait.until(lambda: wait.is_free(self.port), "the end of Apache Kafka")

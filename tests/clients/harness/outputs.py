@@ -1,9 +1,9 @@
-"""What a program that runs has written to a file that it was given."""
+"""Reads the output file of a running process."""
 
 import os
 from typing import IO
 
 
 def text_of(file: IO[str]) -> str:
-    """All of it. The program shares the file's offset, and would write over the beginning after a `seek(0)`."""
+    """Returns the whole file without seeking: the process shares the file offset and would overwrite the start."""
     return os.pread(file.fileno(), os.fstat(file.fileno()).st_size, 0).decode(errors="replace")

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 
 @dataclass(frozen=True)
 class Record:
-    """What a test produces: bytes or None, headers as pairs, the timestamp in ms since 1970."""
+    """A record to produce. Key and value are bytes or None, headers are pairs, the timestamp is in epoch ms."""
 
     value: bytes | None
     key: bytes | None = None
@@ -15,7 +15,7 @@ class Record:
     partition: int | None = 0
 
     def wire(self):
-        """As the drivers take it."""
+        """Returns the record in the drivers' JSON format."""
         return {
             "value": encode(self.value),
             "key": encode(self.key),
@@ -27,7 +27,7 @@ class Record:
 
 @dataclass(frozen=True)
 class Seen(Record):
-    """What a client read."""
+    """A record that a client consumed."""
 
     offset: int = -1
     topic: str = ""
@@ -48,17 +48,17 @@ class Seen(Record):
 
 
 def contents(records, *fields):
-    """The named fields of each record, for comparing what was written with what was read."""
+    """Returns the named fields of each record, for comparing produced with consumed records."""
     return [tuple(getattr(record, field) for field in fields) for record in records]
 
 
 def in_order(seen):
-    """Sorted by partition, keeping each partition's order as it was read."""
+    """Sorts records by partition, keeping the order within each partition."""
     return sorted(seen, key=lambda record: record.partition)
 
 
 def numbered(count, prefix="r", **fields):
-    """`count` records with values r0, r1, …"""
+    """Returns `count` records with the values r0, r1 and so on."""
     return [replace(Record(f"{prefix}{i}".encode()), **fields) for i in range(count)]
 
 

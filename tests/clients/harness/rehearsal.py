@@ -1,4 +1,4 @@
-"""Runs Kafka's server, tools and Java client once, so that their JVMs list the classes that they load (tools.py)."""
+"""Runs Kafka's server, tools and Java client once, to list the classes for the JVM class archive (tools.py)."""
 
 import contextlib
 import shutil

@@ -1,6 +1,6 @@
-"""Data directories as released brokers have left them: `released/<format>-<how it ended>.tar.xz`.
+"""Data directories written by released brokers: `released/<format>-<killed or stopped>.tar.xz`.
 
-`python -m harness.released FOLDER`, with MILENA_BROKER naming the released binary, writes those of its format.
+`python -m harness.released FOLDER` writes the archives for the format of the released binary in MILENA_BROKER.
 """
 
 import sys
@@ -19,7 +19,7 @@ GROUP, COMMITTED = "readers", 17
 
 
 def orders():
-    """Large ones, so that there are segments enough; by partition in their order."""
+    """Returns the records of `orders`, which are large enough to fill several segments."""
     return [
         Record(f"{codec}-{i}-".encode() + b"." * 9000, b"k%d" % i, (("n", b"%d" % i),), 1_767_225_600_000 + i, i % 3)
         for codec in CODECS
@@ -32,7 +32,7 @@ def states():
 
 
 def write(admin):
-    """What a test finds again: a topic in every codec, a compacted one, a commit; and one that was deleted."""
+    """Writes the test data: a topic with every codec, a compacted topic, a committed offset and a deleted topic."""
     settings = {"segment.bytes": "1048576", "retention.ms": "-1", "min.insync.replicas": "2"}
     admin.call("create_topic", topic="orders", partitions=PARTITIONS, replicas=3, config=settings)
     admin.call("create_topic", topic="States.v1", partitions=1, replicas=3, config={"cleanup.policy": "compact"})

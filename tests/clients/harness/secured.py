@@ -1,4 +1,4 @@
-"""A broker with a listener for each way to log in, where alice is known."""
+"""A broker with one listener per authentication method, and the user alice."""
 
 import json
 import os
@@ -10,7 +10,7 @@ from .broker import Broker
 from .logins import Login
 
 PASSWORD = "secret, of alice="
-# What a listener asks for, and the mechanism that clients name.
+# Maps each listener authentication type to the SASL mechanism that clients use.
 WAYS = {
     "plain": "PLAIN",
     "scram-sha-256": "SCRAM-SHA-256",
@@ -26,7 +26,7 @@ def secret(name, **content):
 
 
 class Elsewhere:
-    """A server that runs already. MILENA_TEST_LOGINS names a file with the address and the login of each way."""
+    """An external server. MILENA_TEST_LOGINS names a file with the address and credentials for each method."""
 
     FILE = os.environ.get("MILENA_TEST_LOGINS")
 
@@ -44,7 +44,7 @@ class Elsewhere:
 
 
 class Secured:
-    """All of it is in `folder`: certificates, keys, the objects that are applied."""
+    """A secured broker. Its certificates, keys and manifests are in `folder`."""
 
     def __init__(self, folder):
         self.folder = folder
@@ -60,7 +60,7 @@ class Secured:
         self.token.write_text(self.tokens.token())
         manifest = folder / "cluster.yaml"
         manifest.write_text("\n---\n".join(json.dumps(one) for one in self.objects(first)))
-        # Its first port is in plain text, for everybody.
+        # The first port is plaintext and needs no authentication.
         self.broker = Broker(arguments=["--apply", str(manifest), "--http-listen", figures], port=first)
         self.broker.start()
 
@@ -90,7 +90,7 @@ class Secured:
         }
 
     def login(self, way, **changes):
-        """How alice logs in."""
+        """Returns alice's credentials for this authentication method."""
         shown = {
             "oauth": {"token": str(self.token)},
             "tls": {"certificate": str(self.alice[0]), "key": str(self.alice[1])},

@@ -1,15 +1,15 @@
-"""Kafka's segment files, read and written without any of the project's code."""
+"""Reads and writes Kafka segment files independently of Milena's code."""
 
 import gzip
 import struct
 import zlib
 
 HEADER = struct.Struct(">qiibIhiqqqhii")  # KIP-98: base offset … record count
-LENGTH_AT = 12  # base offset and length come before what the length counts
+LENGTH_AT = 12  # the batch length excludes the base offset and length fields
 
 
 class Batch:
-    """One record batch: where it lies in the file and which offsets it holds."""
+    """One record batch: its position in the file and its offsets."""
 
     def __init__(self, position, fields):
         self.position = position
@@ -20,7 +20,7 @@ class Batch:
 
 
 def batches(path):
-    """The complete batches from the file's start to where none follows: zeros, or the end."""
+    """Returns the complete batches at the start of the file, up to zero padding or the end of the file."""
     data, found, position = path.read_bytes(), [], 0
     while position + HEADER.size <= len(data):
         batch = Batch(position, HEADER.unpack_from(data, position))
@@ -32,20 +32,20 @@ def batches(path):
 
 
 def cut(path, size):
-    """Ends the file there."""
+    """Truncates the file to `size` bytes."""
     with path.open("r+b") as file:
         file.truncate(size)
 
 
 def overwrite(path, position, data):
-    """Writes over what lies there, or after the end."""
+    """Writes `data` at `position`, which may be past the end of the file."""
     with path.open("r+b") as file:
         file.seek(position)
         file.write(data)
 
 
 def flip(path, position):
-    """Turns one bit."""
+    """Flips one bit."""
     with path.open("r+b") as file:
         file.seek(position)
         byte = file.read(1)[0]
@@ -54,7 +54,7 @@ def flip(path, position):
 
 
 def message(magic, offset, timestamp, key, value, codec=0):
-    """A message as Kafka wrote it before 0.11 (magic 0 and 1)."""
+    """Encodes a message in the format before Kafka 0.11 (magic 0 and 1)."""
     body = struct.pack(">bb", magic, codec) + (struct.pack(">q", timestamp) if magic else b"")
     for field in (key, value):
         body += struct.pack(">i", -1) if field is None else struct.pack(">i", len(field)) + field
@@ -62,9 +62,9 @@ def message(magic, offset, timestamp, key, value, codec=0):
 
 
 def messages(magic, first, timestamp, records, compressed=False):
-    """Keys and values in messages from the offset `first` on, or in one that holds them all."""
+    """Encodes keys and values as messages starting at offset `first`, or as one compressed wrapper message."""
     if not compressed:
         return b"".join(message(magic, first + at, timestamp, *record) for at, record in enumerate(records))
-    # Offsets within one of magic 1 are relative.
+    # With magic 1, inner offsets are relative.
     inner = messages(magic, 0 if magic else first, timestamp, records)
     return message(magic, first + len(records) - 1, timestamp, None, gzip.compress(inner), codec=1)

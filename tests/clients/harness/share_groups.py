@@ -1,8 +1,8 @@
-"""Members and offsets of a share group, request by request."""
+"""Manages the members and offsets of a share group with raw protocol requests."""
 
 from . import messages, wait
 
-# The coordinator is not ready, or is another broker.
+# Retriable errors: the coordinator is not ready or has moved.
 PASSING = {14, 15, 16}
 
 
@@ -10,13 +10,13 @@ class ShareGroup:
     """One group, and a connection to its coordinator."""
 
     def __init__(self, queue, name=None):
-        """The group of a `shares.Queue`, or another one in its cluster."""
+        """Uses the group of a `shares.Queue`, or the group `name` in the same cluster."""
         self.name, self.epochs = name or queue.name, {}
         self.client = messages.Client(queue.coordinator(self.name))
         self.describe()
 
     def ask(self, api, version, inside=None, **fields):
-        """The answer, or the one element of its list `inside`, once the coordinator is ready."""
+        """Returns the response, or the only element of its list `inside`. Retries until the coordinator is ready."""
 
         def once():
             answer = self.client.call(api, version, **fields)
@@ -26,7 +26,7 @@ class ShareGroup:
         return wait.until(once, api)
 
     def beat(self, member, epoch=None, topics=None, **more):
-        """A heartbeat, in the member's last epoch unless one is named."""
+        """Sends a heartbeat, by default with the member's last epoch."""
         epoch = self.epochs.get(member, 0) if epoch is None else epoch
         fields = {"GroupId": self.name, "MemberId": member, "MemberEpoch": epoch, "SubscribedTopicNames": topics}
         answer = self.ask("ShareGroupHeartbeat", 1, **fields | more)
@@ -35,7 +35,7 @@ class ShareGroup:
         return answer
 
     def join(self, member, topics, count):
-        """Sends heartbeats until the member has so many partitions; returns the last answer."""
+        """Sends heartbeats until the member has `count` partitions, and returns the last response."""
 
         def has_them():
             answer = self.beat(member, topics=topics)
@@ -54,7 +54,7 @@ class ShareGroup:
         return self.ask("DescribeShareGroupOffsets", version, "Groups", Groups=[asked])
 
     def standing(self):
-        """Start offset and lag by topic and partition."""
+        """Returns the start offset and lag by topic and partition."""
         return {
             (topic["TopicName"], one["PartitionIndex"]): (one["StartOffset"], one["Lag"])
             for topic in self.offsets()["Topics"]
@@ -62,7 +62,7 @@ class ShareGroup:
         }
 
     def reset(self, **topics):
-        """`orders={0: 7}` has partition 0 begin at offset 7."""
+        """Resets start offsets. For example, `orders={0: 7}` sets partition 0 to offset 7."""
         asked = [
             {"TopicName": name, "Partitions": [{"PartitionIndex": at, "StartOffset": to} for at, to in offsets.items()]}
             for name, offsets in topics.items()

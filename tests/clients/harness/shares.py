@@ -1,4 +1,4 @@
-"""Share consumers: request by request, and as programs of the client libraries."""
+"""Share consumers, driven by raw protocol requests or run as client library programs."""
 
 import base64
 import struct
@@ -10,7 +10,7 @@ from . import clients, messages, tools, venvs, wait, wire
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
 TOPIC, GROUP = 2, 32
-# Members hear of their partitions at once, and a lock may be short.
+# Members get their assignment quickly, and tests may use short lock durations.
 SETTINGS = {
     "group.share.min.heartbeat.interval.ms": 200,
     "group.share.heartbeat.interval.ms": 200,
@@ -33,7 +33,7 @@ def pairs(settings):
 
 
 class Queue:
-    """A topic, and a share group of the same name that reads it from its beginning."""
+    """A topic, and a share group of the same name that reads it from the earliest offset."""
 
     def __init__(self, bootstrap, name, partitions=1, brokers=None, topic=None, **group):
         self.bootstrap, self.name = bootstrap, name
@@ -41,7 +41,7 @@ class Queue:
         self.configure(**{"share_auto_offset_reset": "earliest", **group})
 
     def create(self, name, partitions=1, brokers=None, **settings):
-        """`brokers`: the replicas of each partition."""
+        """Creates a topic. `brokers` lists the replicas of each partition."""
         topic = {"Name": name, "NumPartitions": partitions, "ReplicationFactor": 1, "Configs": pairs(settings)}
         if brokers:
             assignments = [{"PartitionIndex": index, "BrokerIds": ids} for index, ids in enumerate(brokers)]
@@ -52,7 +52,7 @@ class Queue:
         return made["TopicId"]
 
     def configure(self, **settings):
-        """Sets settings of the group, and waits until every broker has them."""
+        """Sets group configs and waits until every broker has them."""
         resource = {"ResourceType": GROUP, "ResourceName": self.name}
         altered = call(
             self.bootstrap, "IncrementalAlterConfigs", 1, Resources=[{**resource, "Configs": pairs(settings)}]
@@ -72,10 +72,10 @@ class Queue:
                 return call(address, api, version, **fields)
             except OSError:
                 continue
-        raise AssertionError("no broker answers")
+        raise AssertionError("no broker responds")
 
     def leader(self, partition=0, topic=None):
-        """The address of a partition's leader."""
+        """Returns the address of a partition's leader."""
 
         def find():
             asked = [{"Name": topic or self.name}]
@@ -86,7 +86,7 @@ class Queue:
         return wait.until(find, "a leader")
 
     def produce(self, *batches, partition=0):
-        """Each batch is its values, or how many of them."""
+        """Produces batches, each given as a list of values or as a record count."""
         with wire.Connection(self.leader(partition)) as connection:
             for batch in batches:
                 values = [b"value"] * batch if isinstance(batch, int) else batch
@@ -105,7 +105,7 @@ class Queue:
         return self.coordinator(f"{self.name}:{topic_id}:{partition}", kind=2)
 
     def begin(self):
-        """A member joins, which has the group's state initialized, and leaves again."""
+        """Initializes the group's state by having a member join and leave."""
         member = {"GroupId": self.name, "MemberId": "first", "MemberEpoch": 0, "SubscribedTopicNames": [self.name]}
 
         def is_assigned():
@@ -118,7 +118,7 @@ class Queue:
         return self
 
     def start_offset(self, partition=0):
-        """As the share coordinator has it."""
+        """Returns the start offset that the share coordinator has stored."""
         topics = [{"TopicId": self.id, "Partitions": [{"Partition": partition}]}]
         answer = call(
             self.share_coordinator(partition), "ReadShareGroupStateSummary", 1, GroupId=self.name, Topics=topics
@@ -128,7 +128,7 @@ class Queue:
         return result["StartOffset"]
 
     def dead_letters(self, count):
-        """Of the first so many records of the topic `dlq.NAME`: the value, and the headers without their prefix."""
+        """Returns the value and the headers, without their prefix, of the first `count` records in `dlq.NAME`."""
         topic = f"dlq.{self.name}"
 
         def read():
@@ -142,7 +142,7 @@ class Queue:
 
 
 def records(data):
-    """Offset, value and headers of each record in batches that are not compressed."""
+    """Parses uncompressed batches into the offset, value and headers of each record."""
     at = 0
 
     def number():
@@ -191,14 +191,14 @@ class Member:
         return answer
 
     def fetch_once(self, *acknowledgements, count=500, **more):
-        """The partition's part of the answer, or None."""
+        """Sends one ShareFetch and returns the partition's part of the response, or None."""
         asked = {"MaxWaitMs": 100, "MinBytes": 1, "MaxRecords": count, "BatchSize": count, **more}
         answer = self.send("ShareFetch", acknowledgements, **asked)
         assert answer["ErrorCode"] == 0, answer
         return next((partition for topic in answer["Responses"] for partition in topic["Partitions"]), None)
 
     def poll(self, *acknowledgements, **more):
-        """What one fetch acquires: (first offset, last offset, delivery count) of each range."""
+        """Fetches once and returns (first offset, last offset, delivery count) of each acquired range."""
         found = self.fetch_once(*acknowledgements, **more)
         if not found:
             return []
@@ -208,14 +208,14 @@ class Member:
         return [(one["FirstOffset"], one["LastOffset"], one["DeliveryCount"]) for one in found["AcquiredRecords"]]
 
     def fetch(self, **more):
-        """The same, once there is something."""
+        """Polls until records are acquired, and returns their ranges."""
         return wait.until(lambda: self.poll(**more), "records", every=0)
 
     def acknowledge(self, *acknowledgements, **more):
-        """The error code."""
+        """Sends a ShareAcknowledge and returns the error code."""
         answer = self.send("ShareAcknowledge", acknowledgements, **more)
         codes = [partition["ErrorCode"] for topic in answer["Responses"] for partition in topic["Partitions"]]
-        # Kafka does not name a partition for which nothing was acknowledged.
+        # Kafka omits a partition from the response if nothing was acknowledged for it.
         return answer["ErrorCode"] or (codes[0] if acknowledgements else max(codes, default=0))
 
     def hang_up(self):
@@ -237,9 +237,11 @@ LIBRARIES = {
 
 
 class Worker:
-    """A share consumer as a program. It prints the value and the delivery count of each record; rejects those that
-    begin with `reject`, releases those that begin with `release` the first time, and accepts the others. It closes its
-    consumer when its input ends."""
+    """A share consumer process that prints the value and delivery count of each record.
+
+    It rejects values that start with `reject`, releases those that start with `release` on their first delivery, and
+    accepts all others. It closes its consumer when its standard input ends.
+    """
 
     def __init__(self, library, queue):
         command = [*map(str, LIBRARIES[library]()), queue.bootstrap, queue.name, queue.name]

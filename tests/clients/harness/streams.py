@@ -1,4 +1,4 @@
-"""Instances of the Kafka Streams application in drivers/java/Streaming.java, and what it has to write."""
+"""Instances of the Kafka Streams application in drivers/java/Streaming.java, and its expected output."""
 
 import shutil
 import subprocess
@@ -15,7 +15,8 @@ PARTITIONS = 3
 INPUTS = ("lines", "orders", "payments", "customers")
 OUTPUTS = ("words", "paid", "regions")
 WORDS = ["all", "streams", "lead", "to", "kafka", "hello", "kafka", "streams", "join", "kafka", "summit"]
-# A whole minute of today: what is older than a topic's retention would be deleted while a slow machine still reads it.
+# The start of the current minute. With older timestamps, retention could delete records while a slow machine still
+# reads them.
 BEGIN = int(time.time()) // 60 * 60_000
 
 
@@ -36,13 +37,13 @@ class Instance:
         return text_of(self.log)
 
     def kill(self):
-        """kill -9: it leaves its group and its transactions as they are."""
+        """Sends SIGKILL, so the instance neither leaves its group nor ends its transactions."""
         self.process.kill()
         self.process.wait()
         shutil.rmtree(self.state, ignore_errors=True)
 
     def close(self):
-        """Ends it in order. Its state directory stays for the next `start`."""
+        """Shuts the instance down cleanly and keeps its state directory for the next `start`."""
         self.process.stdin.close()
         self.process.wait(wait.PATIENCE)
 
@@ -59,7 +60,7 @@ def create_topics(server, name):
 
 
 def customers():
-    """The region of each. The table is joined by key, so the Java client has to choose the partitions."""
+    """Returns each customer's region. The table is joined by key, so the Java client must pick the partitions."""
     return [
         Record(f"r{number % 3}".encode(), key=f"c{number}".encode(), timestamp=BEGIN - 1000, partition=None)
         for number in range(7)
@@ -67,12 +68,12 @@ def customers():
 
 
 def by_order(number, value, at):
-    """Orders and payments with the same key are in the same partition."""
+    """Returns a record for an order or payment. Records with the same key go to the same partition."""
     return Record(value.encode(), key=f"o{number}".encode(), timestamp=BEGIN + at, partition=number % PARTITIONS)
 
 
 def inputs(first, count):
-    """Orders and lines from number `first` on; every fourth order is never paid, and every fifth paid too late."""
+    """Returns the input from number `first` on. Every 4th order is never paid, and every 5th is paid too late."""
     numbers = range(first, first + count)
     late = {number: 1_000 if number % 5 else 60_000 for number in numbers}
     return {
@@ -90,12 +91,12 @@ def inputs(first, count):
 
 
 def counted(keys):
-    """What a count writes: each key with 1, 2, 3 …, each of them once."""
+    """Returns the expected output of a count: each key with 1, 2, 3 and so on, exactly once."""
     return Counter((key, str(number + 1)) for key, count in Counter(keys).items() for number in range(count))
 
 
 def expected(count):
-    """By output every record, with how often it is there: once, where each input counts once."""
+    """Returns the expected records of each output topic if every input is processed exactly once."""
     paid = [number for number in range(count) if number % 4 and number % 5]
     minute = {number: BEGIN + (number * 500 + 1_000) // 60_000 * 60_000 for number in paid}
     return {

@@ -1,15 +1,15 @@
-"""Members of a Streams group, request by request."""
+"""Drives the members of a Streams group with raw protocol requests."""
 
 from . import messages, wait
 
-# The coordinator is not ready, or is another broker.
+# Retriable errors: the coordinator is not ready or has moved.
 PASSING = {14, 15, 16}
 ROLES = ("ActiveTasks", "StandbyTasks", "WarmupTasks")
 GROUP = 32
 
 
 def subtopology(number=0, sources=(), changelogs=(), sinks=(), repartitioned=(), **more):
-    """Internal topics are names, or what TopicInfo has."""
+    """Builds a subtopology. Internal topics are given as names or as TopicInfo dictionaries."""
 
     def infos(topics):
         return [{"Name": topic} if isinstance(topic, str) else topic for topic in topics]
@@ -25,17 +25,17 @@ def subtopology(number=0, sources=(), changelogs=(), sinks=(), repartitioned=(),
 
 
 def task_ids(tasks):
-    """`0_1` and so on, of a list of TaskIds."""
+    """Converts a list of TaskIds to sorted names such as `0_1`."""
     return sorted(f"{one['SubtopologyId']}_{partition}" for one in tasks for partition in one["Partitions"])
 
 
 class StreamsGroup:
-    """One group with one topology. Each request finds the coordinator anew."""
+    """One group with one topology. Each request looks up the coordinator again."""
 
     def __init__(self, bootstrap, name, *subtopologies):
         self.bootstrap, self.name = bootstrap, name
         self.topology = {"Epoch": 0, "Subtopologies": list(subtopologies)}
-        # By member: what it was told last.
+        # The last state that each member received.
         self.told = {}
 
     def call(self, api, version, address=None, **fields):
@@ -70,7 +70,7 @@ class StreamsGroup:
         wait.until(has_them, "the group's settings")
 
     def ask(self, api, version, inside=None, **fields):
-        """The coordinator's answer, or the one element of its list `inside`."""
+        """Returns the coordinator's response, or the only element of its list `inside`."""
 
         def once():
             (found,) = self.call("FindCoordinator", 6, CoordinatorKeys=[self.name])["Coordinators"]
@@ -83,7 +83,7 @@ class StreamsGroup:
         return wait.until(once, api)
 
     def send(self, member, epoch, version=1, **fields):
-        """A heartbeat with nothing but these fields."""
+        """Sends a heartbeat with only these fields."""
         known = self.told.get(member, {"EndpointInformationEpoch": -1} | {role: [] for role in ROLES})
         head = {"GroupId": self.name, "MemberId": member, "MemberEpoch": epoch}
         head["EndpointInformationEpoch"] = known["EndpointInformationEpoch"]
@@ -93,12 +93,12 @@ class StreamsGroup:
         return answer
 
     def join(self, member, version=1, **fields):
-        """Each member is a process of its own, unless it names one."""
+        """Joins the group. Each member has its own process ID unless `fields` sets one."""
         joining = {"RebalanceTimeoutMs": 1_800_000, "Topology": self.topology, "ProcessId": f"process-{member}"}
         return self.send(member, 0, version, **joining | {role: [] for role in ROLES} | fields)
 
     def beat(self, member, version=1, **fields):
-        """The member has done as it was told."""
+        """Sends a heartbeat that reports the member's last assignment as owned."""
         told = self.told[member]
         return self.send(member, told["MemberEpoch"], version, **{role: told[role] for role in ROLES} | fields)
 
@@ -106,14 +106,14 @@ class StreamsGroup:
         return task_ids(self.told[member][role])
 
     def await_tasks(self, member, count, **fields):
-        """Sends heartbeats until the member runs so many tasks."""
+        """Sends heartbeats until the member has `count` active tasks."""
         wait.until(lambda: self.beat(member, **fields) and len(self.tasks(member)) == count, f"{count} tasks")
 
     def describe(self, version=1, **fields):
         return self.ask("StreamsGroupDescribe", version, "Groups", **{"GroupIds": [self.name]} | fields)
 
     def commit(self, topic, partition, member="", epoch=-1, version=9, offset=1):
-        """The error code."""
+        """Commits an offset and returns the error code."""
         topics = [{"Name": topic, "Partitions": [{"PartitionIndex": partition, "CommittedOffset": offset}]}]
         fields = {"GroupId": self.name, "MemberId": member, "GenerationIdOrMemberEpoch": epoch, "Topics": topics}
 

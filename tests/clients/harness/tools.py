@@ -1,7 +1,7 @@
-"""Programs that are not libraries: kcat, and the command line tools of Apache Kafka 4 and 1.1.0.
+"""Command-line clients: kcat, and the tools of Apache Kafka 4 and 1.1.0.
 
-MILENA_KAFKA_TOOLS names a program with the verbs topics, configs, console-producer, java CLASS, 1.1.0 CLASS, libs …
-KAFKA_RELEASE tells it which release to run.
+MILENA_KAFKA_TOOLS names a program with subcommands such as topics, configs, console-producer, java CLASS, 1.1.0 CLASS
+and libs. KAFKA_RELEASE selects the release that it runs.
 """
 
 import fcntl
@@ -18,12 +18,12 @@ from . import venvs
 from .wait import PATIENCE
 
 USUAL, NEWEST = "4.3.1", "4.4.0"
-# The Kafka of tests that name none.
+# The Kafka release for tests that do not specify one.
 RELEASE = os.environ.get("KAFKA_RELEASE") or USUAL
-# A tool lives for a second: compilers would only keep a core busy.
+# Tools run for about a second, so the optimizing JIT compiler would only waste CPU.
 SHORT_LIVED = "-XX:TieredStopAtLevel=1 -XX:CompileThresholdScaling=3 -XX:+UseSerialGC -Xmx256m -Xlog:disable"
 REHEARSAL = Path(__file__).with_name("rehearsal.py")
-# Set for the rehearsal: the folder in which each JVM lists its classes.
+# Set while rehearsal.py runs: the directory in which each JVM lists its classes.
 CLASS_LISTS = "MILENA_TEST_CLASS_LISTS"
 
 
@@ -43,18 +43,18 @@ def kcat():
 
 @functools.cache
 def libs(release=RELEASE):
-    """The folder of that Kafka's jars."""
+    """Returns the directory with the jars of a Kafka release."""
     command = [kafka_tools(), "libs"]
     return subprocess.run(command, check=True, capture_output=True, text=True, env=choosing(release)).stdout.strip()
 
 
 def choosing(release):
-    """The environment in which the program runs that release; 1.1.0 is a verb of its own."""
+    """Returns the environment that selects a release. 1.1.0 is selected by a subcommand instead."""
     return {**os.environ, "KAFKA_RELEASE": USUAL if release == "1.1.0" else release}
 
 
 def cached(name, make):
-    """A file that `make(path)` writes once for each installation of Kafka and each text of the rehearsal."""
+    """Returns a file that `make(path)` writes once per Kafka installation and version of rehearsal.py."""
     origin = hashlib.sha256(REHEARSAL.read_bytes() + str(os.stat(libs(USUAL)).st_mtime_ns).encode()).hexdigest()[:16]
     path = venvs.CACHE / "java" / f"classes-{origin}" / name
     path.parent.mkdir(parents=True, exist_ok=True)
@@ -68,12 +68,12 @@ def cached(name, make):
 
 
 def list_classes(path):
-    """Writes the classes and lambdas that any JVM of the rehearsal has loaded."""
+    """Writes the list of classes and lambdas that the JVMs of rehearsal.py load."""
     with tempfile.TemporaryDirectory() as folder:
         command = [sys.executable, "-m", "harness.rehearsal"]
         variables = {**choosing(USUAL), CLASS_LISTS: folder, "MILENA_TEST_VIA": "", "MILENA_TEST_WITHOUT": ""}
         subprocess.run(command, cwd=REHEARSAL.parents[1], env=variables, check=True)
-        # A JVM that was killed may leave half a line, and newer ones number their classes.
+        # A killed JVM may leave a partial last line, and newer JVMs append class IDs.
         lines = [line for one in sorted(Path(folder).iterdir()) for line in one.read_text().split("\n")[:-1]]
         entries = dict.fromkeys(line.partition(" id: ")[0] for line in lines if " source: " not in line)
     path.write_text("".join(f"{entry}\n" for entry in entries))
@@ -81,7 +81,7 @@ def list_classes(path):
 
 @functools.cache
 def options(release=RELEASE):
-    """Of a JVM that begins with the classes of the rehearsal, read and verified: that is half of a tool's time."""
+    """Returns JVM options that use an archive of preverified classes, which halves a tool's run time."""
     if folder := os.environ.get(CLASS_LISTS):
         return f"{SHORT_LIVED} -XX:DumpLoadedClassList={folder}/%p"
 
@@ -103,7 +103,7 @@ def environment_of(arguments, release):
 
 
 def run(*arguments, stdin=None, release=RELEASE):
-    """Runs one of Kafka's tools to its end; the result has returncode, stdout and stderr as text."""
+    """Runs one of Kafka's tools and returns the completed process, with its output as text."""
     return subprocess.run(
         [kafka_tools(), *map(str, arguments)],
         input=stdin,
@@ -116,20 +116,20 @@ def run(*arguments, stdin=None, release=RELEASE):
 
 
 def must(*arguments, **more):
-    """Like run, and fails unless the tool succeeded; returns what it printed."""
+    """Like `run`, but asserts that the tool succeeded and returns its standard output."""
     done = run(*arguments, **more)
     assert done.returncode == 0, f"{arguments}: {done.returncode}\n{done.stdout}\n{done.stderr}"
     return done.stdout
 
 
 def transactions(bootstrap, *arguments):
-    """The rows that kafka-transactions.sh prints."""
+    """Returns the rows that kafka-transactions.sh prints."""
     command = ["org.apache.kafka.tools.TransactionsCommand", "--bootstrap-server", bootstrap]
     return [line.split() for line in must("java", *command, *arguments).splitlines()[1:] if line.strip()]
 
 
 def hanging_transactions(bootstrap, topic):
-    """Of each transaction that is open and that no coordinator knows: the partition and its first offset."""
+    """Returns the partition and first offset of each open transaction that no coordinator knows."""
     rows = transactions(bootstrap, "find-hanging", "--topic", topic, "--max-transaction-timeout", 0)
     return [(int(row[1]), int(row[5])) for row in rows]
 
@@ -140,6 +140,6 @@ def abort_transaction(bootstrap, topic, partition, offset):
 
 
 def spawn(*arguments, release=RELEASE, **more):
-    """Starts one of Kafka's tools in a process group of its own, so that all of it can be killed."""
+    """Starts one of Kafka's tools in its own process group, so that its children can be killed too."""
     command, env = [kafka_tools(), *map(str, arguments)], environment_of(arguments, release)
     return subprocess.Popen(command, text=True, env=env, start_new_session=True, **more)

@@ -1,4 +1,4 @@
-"""Each client library in a virtual environment of its own, made when first needed and kept in a cache."""
+"""One virtual environment per client library, created on first use and cached."""
 
 import fcntl
 import os
@@ -13,8 +13,8 @@ CODECS = ["lz4==4.4.5", "python-snappy==0.7.3", "cramjam==2.14.0"]
 # The last releases that still install on Python 3.6.
 OLD_CODECS = ["lz4==3.1.10", "python-snappy==0.6.1"]
 
-# name -> (interpreter, packages). kafka-python 1.3.5 and PyKafka 2.8 are of 2017 and 2018: the former names an
-# argument `async`, a keyword since Python 3.7, so both run on a Python of their time.
+# name -> (interpreter, packages). kafka-python 1.3.5 and PyKafka 2.8 date from 2017 and 2018, and run on Python 3.6.
+# The former has an argument named `async`, which is a keyword since Python 3.7.
 ENVIRONMENTS = {
     "kafka-python-3.0.12": (None, ["kafka-python==3.0.12", "zstandard==0.25.0", "crc32c==2.9.post0", *CODECS]),
     "kafka-python-2.0.2": (None, ["kafka-python==2.0.2", "zstandard==0.25.0", "crc32c==2.9.post0", *CODECS]),
@@ -26,12 +26,12 @@ ENVIRONMENTS = {
     "confluent-kafka-2.16.1": (None, ["confluent-kafka==2.16.1"]),
     "confluent-kafka-2.16.1-schemas": (None, ["confluent-kafka[avro,json,protobuf]==2.16.1", "fastavro==1.14.0"]),
 }
-# A pip that knows the wheels that the old packages were published as.
+# A pip version that supports the wheel formats of the old packages.
 OLD_PIP = "pip==21.3.1"
 
 
 def python(name):
-    """The interpreter of the environment, which is made if need be."""
+    """Returns the environment's interpreter, creating the environment if necessary."""
     interpreter, packages = ENVIRONMENTS[name]
     home = CACHE / "venvs" / name
     done, found = home / ".complete", home / "bin/python"
@@ -39,7 +39,7 @@ def python(name):
     home.parent.mkdir(parents=True, exist_ok=True)
     with (home.parent / f"{name}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        # The interpreter that it was made with may be gone.
+        # The interpreter that the environment links to may have been removed.
         if not found.exists() or not done.exists() or done.read_text() != wanted:
             make(home, interpreter, packages)
             done.write_text(wanted)

@@ -1,4 +1,4 @@
-"""Waiting for conditions: no test waits for a period, and none fails because a machine is slow."""
+"""Polling helpers. Tests wait for conditions instead of sleeping, so a slow machine does not fail them."""
 
 import os
 import random
@@ -6,21 +6,20 @@ import re
 import socket
 import time
 
-# Seconds until something is given up that should have come: a condition, an answer, the end of a program. Client
-# libraries get as much. They pass only where a test fails, so they are many.
+# Timeout in seconds for conditions, responses and process exits. Client libraries use it too. It only expires in
+# failing tests, so it is generous.
 PATIENCE = int(os.environ["MILENA_TEST_PATIENCE"])
 
-# How long a group keeps a member that says nothing: long enough for one that is only slow, and, for those that a test
-# kills, as short as Kafka takes it.
+# Session timeouts: a long one that tolerates slow members, and Kafka's minimum for members that a test kills.
 SESSION_MS, SHORT_SESSION_MS = 30_000, 6_000
 
 
 class Deadline(AssertionError):
-    """What was waited for did not come."""
+    """A wait timed out."""
 
 
 def until(check, what="the condition", every=0.05):
-    """Calls check() until it returns something true, and returns that. The last AssertionError is reported."""
+    """Calls `check` until it returns a true value, and returns it. A timeout reports the last AssertionError."""
     end, last = time.monotonic() + PATIENCE, None
     while True:
         try:
@@ -35,17 +34,17 @@ def until(check, what="the condition", every=0.05):
         time.sleep(every)
 
 
-# Below the ports that the kernel gives to outgoing connections: one of these may take a port that was free before
-# the broker that it is for is up, or between two starts of it.
+# Below the kernel's ephemeral range. An outgoing connection could otherwise take a broker's port before the broker
+# starts or while it restarts.
 FIRST_PORT, LAST_PORT = 12000, 28000
 WORKER_PORTS = 2000
 _next_port = None
 
 
 def free_ports(count=1):
-    """The first of `count` consecutive ports of the loopback interface that nothing listens on, each given out once.
+    """Reserves `count` consecutive free loopback ports and returns the first.
 
-    Tests that run at the same time draw from ranges of their own.
+    Each port is handed out once, and parallel workers use separate ranges.
     """
     global _next_port
     worker = int(re.sub(r"\D", "", os.environ.get("PYTEST_XDIST_WORKER", "")) or 0)
@@ -72,7 +71,7 @@ def is_free(port):
 
 
 def answers(address):
-    """Whether something accepts connections at host:port."""
+    """Returns whether host:port accepts connections."""
     host, port = address.rsplit(":", 1)
     try:
         with socket.create_connection((host, int(port)), timeout=PATIENCE):

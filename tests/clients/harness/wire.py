@@ -8,7 +8,7 @@ from . import wait
 from .driver import RETRIABLE
 
 PRODUCE, METADATA, API_VERSIONS, INIT_PRODUCER_ID, ALTER_REPLICA_LOG_DIRS = 0, 3, 18, 22, 34
-# The attribute of a batch that is part of a transaction.
+# The attribute bit of a transactional batch.
 TRANSACTIONAL = 0x10
 
 
@@ -34,7 +34,7 @@ def string(text):
 
 
 def varint(number):
-    """Zigzag, as in records."""
+    """Encodes a zigzag varint, as used in records."""
     number, out = (number << 1) ^ (number >> 63), b""
     while number > 0x7F:
         out += bytes([number & 0x7F | 0x80])
@@ -43,7 +43,7 @@ def varint(number):
 
 
 def batch(values, producer_id=-1, epoch=-1, sequence=-1, attributes=0):
-    """A record batch of magic 2 with these values, of now: a producer that was idle for a day is forgotten."""
+    """Builds a magic 2 record batch. It has the current time, because producer state expires after a day."""
     records, timestamp = b"", int(time.time() * 1000)
     for delta, value in enumerate(values):
         record = b"\0" + varint(0) + varint(delta) + varint(-1) + varint(len(value)) + value + varint(0)
@@ -58,9 +58,10 @@ def batch(values, producer_id=-1, epoch=-1, sequence=-1, attributes=0):
 
 
 class Connection:
-    """One connection, to the first broker that is named.
+    """A connection to the first bootstrap broker.
 
-    Requests have header version 1, so only inflexible versions can be asked."""
+    Requests use header version 1, so flexible API versions are not supported.
+    """
 
     def __init__(self, bootstrap, client_id="tests"):
         self.client_id = client_id
@@ -94,7 +95,7 @@ class Connection:
         return data
 
     def is_closed(self):
-        """Waits for the broker to close the connection; what it sends before is dropped."""
+        """Waits for the broker to close the connection, discarding any data."""
         try:
             while self.socket.recv(1 << 16):
                 pass
@@ -105,7 +106,7 @@ class Connection:
             return False
 
     def init_producer_id(self):
-        """(producer id, epoch)"""
+        """Returns a new (producer ID, epoch)."""
 
         def attempt():
             answer = self.ask(INIT_PRODUCER_ID, 0, string(None) + struct.pack(">i", 1000))
@@ -117,7 +118,7 @@ class Connection:
         return producer_id, epoch
 
     def produce(self, topic, partition, data, acks=-1):
-        """(error code, base offset) of Produce 3, sent again while the broker says that it is not ready."""
+        """Sends Produce v3, retrying on retriable errors, and returns (error code, base offset)."""
 
         def attempt():
             error, offset = self.produce_once(topic, partition, data, acks)
@@ -126,13 +127,13 @@ class Connection:
         return wait.until(attempt, "an answer to Produce")
 
     def alter_replica_log_dirs(self, path, topic, partition):
-        """The error code of AlterReplicaLogDirs 1."""
+        """Sends AlterReplicaLogDirs v1 and returns the error code."""
         ask = struct.pack(">i", 1) + string(path) + struct.pack(">i", 1) + string(topic)
         answer = self.ask(ALTER_REPLICA_LOG_DIRS, 1, ask + struct.pack(">ii", 1, partition))
         return struct.unpack(">h", answer[-2:])[0]
 
     def produce_once(self, topic, partition, data, acks=-1):
-        """(error code, base offset) of Produce 3."""
+        """Sends Produce v3 once and returns (error code, base offset)."""
         answer = self.ask(
             PRODUCE,
             3,

@@ -1,4 +1,4 @@
-"""A real ZooKeeper, the one that Kafka 1.1.0 came with."""
+"""A real ZooKeeper server, in the version shipped with Kafka 1.1.0."""
 
 import contextlib
 import os
@@ -20,7 +20,7 @@ maxClientCnxns=0
 
 
 class ZooKeeper:
-    """The server, on a port and in a folder of its own."""
+    """A server with its own port and directory."""
 
     def __init__(self) -> None:
         self.root = Path(tempfile.mkdtemp(prefix="milena-zookeeper-"))

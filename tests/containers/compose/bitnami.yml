@@ -1,4 +1,4 @@
-# Bitnami's variables, user and volume, an id from the host's name, and a script for the first start.
+# Bitnami's variables, user and volume, a node ID from the host name, and a first-start script.
 services:
   kafka:
     image: milena.dev/kafka:dev

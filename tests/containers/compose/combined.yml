@@ -1,4 +1,4 @@
-# Three containers, each of them broker and controller.
+# Three containers, each a combined broker and controller.
 x-broker: &broker
   image: milena.dev/kafka:dev
   healthcheck:

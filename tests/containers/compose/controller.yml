@@ -1,4 +1,4 @@
-# Three brokers that wait until a controller in a container of its own is healthy.
+# Three brokers that wait until a separate controller container is healthy.
 x-broker: &broker
   image: milena.dev/kafka:dev
   depends_on:

@@ -1,4 +1,5 @@
-# The first of three voters, alone: its controller's port is open for seconds before its broker, which asks for a login, serves.
+# The first of 3 voters, started alone. Its controller port opens seconds before its broker, which requires
+# authentication, is ready.
 services:
   kafka:
     image: milena.dev/kafka:dev

@@ -1,4 +1,5 @@
-# A broker that asks for a login. Tools have theirs in the JAAS file, or in variables as in Confluent's examples.
+# A broker that requires authentication. Tools get credentials from the JAAS file, or from variables as in Confluent's
+# examples.
 services:
   kafka:
     image: milena.dev/kafka:dev
@@ -8,7 +9,7 @@ services:
       KAFKA_SASL_ENABLED_MECHANISMS: PLAIN,SCRAM-SHA-256
       KAFKA_OPTS: -Djava.security.auth.login.config=/etc/kafka/jaas.conf
     volumes: ["./jaas.conf:/etc/kafka/jaas.conf:ro"]
-    # Bob is put into ZooKeeper before the broker starts.
+    # Creates the user bob in ZooKeeper before the broker starts.
     command: >-
       bash -c 'kafka-configs --zookeeper zookeeper:2181 --alter --entity-type users --entity-name bob
       --add-config SCRAM-SHA-256=[password=builder] && exec /etc/confluent/docker/run'

@@ -1,4 +1,4 @@
-# One broker, with a listener for containers and one for this machine. Its data is on the image's own volume.
+# One broker, with one listener for containers and one for the host. Its data is on the image's default volume.
 services:
   kafka:
     image: milena.dev/kafka:dev

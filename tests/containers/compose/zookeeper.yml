@@ -1,4 +1,4 @@
-# Three brokers that share a ZooKeeper, and a container that knows only that to make topics.
+# Three brokers that share a ZooKeeper, and a container that creates topics through ZooKeeper alone.
 x-broker: &broker
   image: milena.dev/kafka:dev
   depends_on: [zookeeper]

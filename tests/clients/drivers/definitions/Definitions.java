@@ -5,7 +5,7 @@ import org.apache.kafka.server.common.Feature;
 import org.apache.kafka.server.config.AbstractKafkaConfig;
 import org.apache.kafka.storage.internals.log.LogConfig;
 
-/** Prints the settings and features of the Kafka on the class path, one a line, with tabs between the fields. */
+/** Prints the configs and features of the Kafka on the class path, one per line, with tab-separated fields. */
 public class Definitions {
     public static void main(String[] arguments) {
         print("topic", LogConfig.configKeys());

@@ -17,11 +17,11 @@ import org.apache.flink.connector.kafka.source.enumerator.initializer.OffsetsIni
 import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 
 /**
- * A Flink job, in a cluster within this process, that copies records from one topic to another, each once. It fails, once, at
- * a record that says so.
+ * A Flink job, on an in-process cluster, that copies records between topics exactly once. It fails once, at the record
+ * "fail".
  *
- * <p>Arguments: the servers, the prefix of its topics, how its transactions are named, a folder for checkpoints, and the
- * checkpoint that it goes on from, if any.
+ * <p>Arguments: bootstrap servers, topic prefix, transaction naming strategy, checkpoint directory, and optionally the
+ * checkpoint to resume from.
  */
 public class Copy {
     static final AtomicBoolean HAS_FAILED = new AtomicBoolean();

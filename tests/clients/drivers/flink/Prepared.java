@@ -4,9 +4,10 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * The two halves of a transaction as Flink's sink has them, each in a process of its own. Arguments: the servers, the topic,
- * which is the transactional id, too, and a value to write; or, instead of that, the producer and the epoch whose transaction
- * is to be committed.
+ * Runs the two phases of a Flink sink transaction in separate processes.
+ *
+ * <p>Arguments: bootstrap servers, the topic (also the transactional ID), and either a value to write or the producer
+ * ID and epoch of the transaction to commit.
  */
 public class Prepared {
     public static void main(String[] arguments) {
@@ -26,7 +27,7 @@ public class Prepared {
             producer.resumeTransaction(Long.parseLong(arguments[2]), Short.parseShort(arguments[3]));
             producer.commitTransaction();
         }
-        // As if it were killed: nothing is closed.
+        // Exit without closing anything, as if killed.
         System.out.flush();
         Runtime.getRuntime().halt(0);
     }

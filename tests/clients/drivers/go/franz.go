@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
-// franz is the client franz-go.
+// franz is the driver for franz-go.
 type franz struct {
 	seeds         []string
 	login         []kgo.Opt
@@ -88,7 +88,7 @@ func (f *franz) producer(request Request) (*kgo.Client, error) {
 	options := []kgo.Opt{
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(franzCodecs[request.Codec]),
 		kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(-1),
-		// What is given together goes out together.
+		// Keeps the records of one call in one batch.
 		kgo.ProducerLinger(20 * time.Millisecond),
 	}
 	if !all {
@@ -214,7 +214,7 @@ func (f *franz) Offsets(request Request) (any, error) {
 	}
 	place, _ := found.Lookup(request.Topic, request.Partition)
 	if _, byTime := request.At.(float64); byTime && place.Timestamp < 0 {
-		return nil, place.Err // nothing is as new as that
+		return nil, place.Err // no record has such a late timestamp
 	}
 	return place.Offset, place.Err
 }
@@ -291,7 +291,7 @@ func (m *franzMember) Run(seen func(Record)) error {
 		if m.ctx.Err() != nil || fetches.IsClientClosed() {
 			return nil
 		}
-		// What a library gets over by itself it tells here, too.
+		// Fetch errors are ignored, because the library also reports those that it recovers from.
 		fetches.EachRecord(func(record *kgo.Record) { seen(fromFranz(record)) })
 	}
 }

@@ -1,4 +1,4 @@
-// Clients written in Go as drivers: one JSON request a line in, one JSON answer a line out (see ../lines.py).
+// Drivers for Go clients. They read one JSON request and write one JSON response per line (see ../lines.py).
 package main
 
 import (
@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// Patience is how long anything is waited for before it is given up (harness/wait.py).
+// Patience is the timeout for every wait (harness/wait.py).
 var Patience = func() time.Duration {
 	seconds, err := strconv.Atoi(os.Getenv("MILENA_TEST_PATIENCE"))
 	if err != nil {
@@ -22,7 +22,7 @@ var Patience = func() time.Duration {
 	return time.Duration(seconds) * time.Second
 }()
 
-// Record is what tests write and read. JSON has its bytes as base64, and null where there are none.
+// Record is a produced or consumed record. In JSON, bytes are base64 or null.
 type Record struct {
 	Topic         string   `json:"topic"`
 	Partition     *int32   `json:"partition"`
@@ -74,7 +74,7 @@ type Request struct {
 	Commit     bool     `json:"commit"`
 }
 
-// Login is how a client says who he is. Files are named by their paths.
+// Login has a client's credentials. Files are given as paths.
 type Login struct {
 	Mechanism   string `json:"mechanism"`
 	User        string `json:"user"`
@@ -85,7 +85,7 @@ type Login struct {
 	Key         string `json:"key"`
 }
 
-// tls is how connections are encrypted, or nil.
+// tls returns the TLS configuration, or nil for plaintext.
 func (l *Login) tls() (*tls.Config, error) {
 	if l == nil || l.CA == "" {
 		return nil, nil
@@ -108,7 +108,7 @@ func (l *Login) tls() (*tls.Config, error) {
 
 func (r Request) autoCommit() bool { return r.AutoCommit == nil || *r.AutoCommit }
 
-// Library is what each client does in its own way.
+// Library is the interface that each client implements.
 type Library interface {
 	Produce(Request) (any, error)
 	Consume(Request) (any, error)
@@ -116,19 +116,19 @@ type Library interface {
 	Committed(Request) (any, error)
 	Transaction(Request) (any, error)
 	Join(Request) (Consumer, error)
-	// Code is Kafka's error code, or nil.
+	// Code returns the Kafka error code, or nil.
 	Code(error) any
 }
 
 // Consumer is a member of a group.
 type Consumer interface {
-	// Run gives records to `seen` until the member leaves; its error ends the member.
+	// Run passes records to `seen` until the member leaves or fails.
 	Run(seen func(Record)) error
 	Commit(Request) error
 	Leave() error
 }
 
-// Member keeps what a consumer has read.
+// Member buffers the records that a consumer has read.
 type Member struct {
 	consumer Consumer
 	lock     sync.Mutex
@@ -214,7 +214,7 @@ func main() {
 	for {
 		line, err := requests.ReadBytes('\n')
 		if err != nil {
-			return // members left open do not get to say goodbye
+			return // open members do not leave their groups
 		}
 		var request Request
 		if err := json.Unmarshal(line, &request); err != nil {

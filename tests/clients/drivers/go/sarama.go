@@ -13,7 +13,7 @@ import (
 	"github.com/xdg-go/scram"
 )
 
-// saramaClient is the client Sarama, told that the servers are of some version of Kafka.
+// saramaClient is the driver for Sarama, configured for a specific Kafka version.
 type saramaClient struct {
 	seeds         []string
 	login         *Login
@@ -65,13 +65,13 @@ func (s *saramaClient) config() *sarama.Config {
 	return config
 }
 
-// Token is asked for at each login.
+// Token is called for each authentication.
 func (s *saramaClient) Token() (*sarama.AccessToken, error) {
 	token, err := os.ReadFile(s.login.Token)
 	return &sarama.AccessToken{Token: string(token)}, err
 }
 
-// saramaScram is SCRAM by another library, as Sarama's examples have it.
+// saramaScram implements SCRAM with a separate library, as in Sarama's examples.
 type saramaScram struct {
 	mechanism string
 	*scram.ClientConversation
@@ -312,7 +312,7 @@ func (m *saramaMember) Run(seen func(Record)) error {
 			return nil
 		}
 		if err != nil {
-			// As an application does: the broker may be away for a while.
+			// Retry as an application would, because the broker may be down for a while.
 			time.Sleep(100 * time.Millisecond)
 		}
 	}

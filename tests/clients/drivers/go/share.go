@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Ends when the standard input does.
+// untilInputEnds returns a context that is canceled when standard input closes.
 func untilInputEnds() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {
@@ -33,7 +33,7 @@ func shareConsumer(bootstrap, group, topic string, more ...kgo.Opt) *kgo.Client 
 	return client
 }
 
-// A share consumer of franz-go, as `Worker` in harness/shares.py describes it.
+// shareWorker runs a franz-go share consumer that behaves as described for `Worker` in harness/shares.py.
 func shareWorker(arguments []string) {
 	ctx, client := untilInputEnds(), shareConsumer(arguments[0], arguments[1], arguments[2], kgo.FetchMaxWait(500*time.Millisecond))
 	defer client.Close()
@@ -54,8 +54,8 @@ func shareWorker(arguments []string) {
 	}
 }
 
-// Many share consumers that accept all, for the benchmark. Prints each second how many have had a record, and how many
-// records that were.
+// shareCrowd runs many share consumers that accept every record, for the benchmark. Every second it prints how many
+// consumers have received a record, and the total number of records.
 func shareCrowd(arguments []string) {
 	count, err := strconv.Atoi(arguments[3])
 	if err != nil {
@@ -66,10 +66,10 @@ func shareCrowd(arguments []string) {
 	for number := range count {
 		go func() {
 			time.Sleep(time.Duration(number) * 10 * time.Millisecond)
-			// The wait of the Java client.
+			// The Java client's default wait.
 			client := shareConsumer(arguments[0], arguments[1], arguments[2], kgo.FetchMaxWait(500*time.Millisecond))
 			for isServed := false; ctx.Err() == nil; {
-				// A poll accepts the records of the last one.
+				// Each poll accepts the records of the previous poll.
 				got := client.PollFetches(ctx).NumRecords()
 				records.Add(int64(got))
 				if got > 0 && !isServed {

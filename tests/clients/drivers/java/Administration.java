@@ -22,7 +22,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.Uuid;
 import org.apache.kafka.common.config.ConfigResource;
 
-/** The administrator's operations. This client sends what it is given, so that the broker has to refuse it. */
+/** Admin operations. The Java client does little validation, so invalid requests reach the broker. */
 final class Administration {
     private Administration() {}
 
@@ -57,7 +57,7 @@ final class Administration {
         return request.get("topic").asText();
     }
 
-    /** One topic, by its id where there is one. */
+    /** Selects a topic by ID if the request has one, and otherwise by name. */
     private static TopicCollection topics(JsonNode request) {
         return request.hasNonNull("id")
             ? TopicCollection.ofTopicIds(List.of(Uuid.fromString(request.get("id").asText())))
@@ -81,7 +81,7 @@ final class Administration {
         return wait(admin().createPartitions(Map.of(topic(request), total)).all());
     }
 
-    /** changes: lists of [operation, name, value]; operation as in AlterConfigOp.OpType. */
+    /** Applies `changes`, each [operation, name, value] with an operation from AlterConfigOp.OpType. */
     private static Object alterConfig(JsonNode request) throws Exception {
         List<AlterConfigOp> changes = new ArrayList<>();
         for (JsonNode one : request.get("changes")) {
@@ -94,7 +94,7 @@ final class Administration {
         return null;
     }
 
-    /** All that the answer says of each setting. */
+    /** Returns all described fields of each config. */
     private static Object describeSettings(JsonNode request) throws Exception {
         ConfigResource resource = new ConfigResource(ConfigResource.Type.TOPIC, topic(request));
         DescribeConfigsOptions everything =
@@ -119,7 +119,7 @@ final class Administration {
         return found;
     }
 
-    /** Each setting as [value, source]. */
+    /** Returns each config as [value, source]. */
     private static Object describeConfig(JsonNode request) throws Exception {
         ConfigResource resource = new ConfigResource(ConfigResource.Type.TOPIC, topic(request));
         Map<String, Object> shown = new TreeMap<>();
@@ -144,7 +144,7 @@ final class Administration {
         return shown;
     }
 
-    /** By directory of a broker: its error, the partitions that are there, and those on their way to it. */
+    /** Returns the error, current replicas and future replicas of each log directory of a broker. */
     private static Object describeLogDirs(JsonNode request) throws Exception {
         int broker = request.get("broker").asInt();
         Map<String, Object> shown = new TreeMap<>();

@@ -31,15 +31,15 @@ import org.apache.kafka.common.protocol.Errors;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** Kafka's own Java client as a driver: one JSON request a line in, one JSON answer a line out (see ../lines.py). */
+/** The Java client driver. Reads one JSON request and writes one JSON response per line (see ../lines.py). */
 public class Driver {
     static final ObjectMapper JSON = new ObjectMapper();
     static final Map<String, KafkaProducer<byte[], byte[]>> PRODUCERS = new HashMap<>();
     static final Map<String, KafkaProducer<byte[], byte[]>> TRANSACTIONAL = new HashMap<>();
     static final Map<String, Member> MEMBERS = new HashMap<>();
-    /** Seconds that anything is waited for before it is given up (harness/wait.py). */
+    /** Timeout in seconds for every wait (harness/wait.py). */
     static final int PATIENCE = Integer.parseInt(System.getenv("MILENA_TEST_PATIENCE"));
-    /** Where the server is, and how to log in there. */
+    /** Configs for the server address and authentication. */
     static final Properties SERVER = new Properties();
 
     interface Operation {
@@ -90,10 +90,10 @@ public class Driver {
     static Object hello(JsonNode request) {
         SERVER.put("bootstrap.servers", request.get("bootstrap").asText());
         request.path("settings").properties().forEach(one -> SERVER.put(one.getKey(), one.getValue().asText()));
-        // Where a token is has to be allowed by whoever starts the program.
+        // The client only reads tokens from URLs that this system property allows.
         System.setProperty("org.apache.kafka.sasl.oauthbearer.allowed.urls",
             SERVER.getProperty("sasl.oauthbearer.token.endpoint.url", ""));
-        // The class that tells the version has moved between releases; the file that it reads has not.
+        // Read the version from this file, because the class that reports it has moved between releases.
         Properties client = new Properties();
         try (var file = Driver.class.getResourceAsStream("/kafka/kafka-version.properties")) {
             client.load(file);
@@ -138,7 +138,7 @@ public class Driver {
             key -> new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer()));
     }
 
-    /** One transaction, with offsets of groups: [group, topic, partition, offset]. Without `commit` it stays open. */
+    /** Runs a transaction. Each offset is [group, topic, partition, offset]. It stays open without `commit`. */
     static Object transaction(JsonNode request) throws Exception {
         String id = request.get("id").asText();
         KafkaProducer<byte[], byte[]> producer = TRANSACTIONAL.get(id);
@@ -229,7 +229,7 @@ public class Driver {
     }
 
     static Object consume(JsonNode request) {
-        // It ends once its last fetch has.
+        // A short fetch wait, because closing waits for the last fetch.
         try (KafkaConsumer<byte[], byte[]> consumer = open("enable.auto.commit", false, "fetch.max.wait.ms", 10)) {
             List<TopicPartition> wanted = new ArrayList<>();
             request.get("partitions").forEach(
@@ -274,7 +274,7 @@ public class Driver {
             "metadata.max.age.ms", 5000,
             "enable.auto.commit", !given(request, "auto_commit") || request.get("auto_commit").asBoolean());
         if (given(request, "protocol")) {
-            // The broker says how long a session is, and how often to send a heartbeat.
+            // The broker sets the session timeout and the heartbeat interval.
             config.put("group.protocol", request.get("protocol").asText());
         } else {
             config.put("heartbeat.interval.ms", 500);
@@ -311,7 +311,7 @@ public class Driver {
         }
     }
 
-    /** A group member that polls on a thread of its own; everything that touches its consumer runs there. */
+    /** A group member that polls on its own thread. All access to its consumer runs on that thread. */
     static class Member {
         private final ConcurrentLinkedQueue<Runnable> tasks = new ConcurrentLinkedQueue<>();
         private final List<Object> records = new ArrayList<>();

@@ -7,7 +7,7 @@ import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** Produces numbered records, one partition after the other, until stopped, and keeps what was acknowledged. */
+/** Produces numbered records round-robin until stopped, and tracks the acknowledged ones. */
 final class Flood {
     private static final Map<String, Flood> FLOODS = new HashMap<>();
 

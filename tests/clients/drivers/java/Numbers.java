@@ -9,7 +9,7 @@ import org.apache.kafka.connect.source.SourceConnector;
 import org.apache.kafka.connect.source.SourceRecord;
 import org.apache.kafka.connect.source.SourceTask;
 
-/** A source of Kafka Connect that counts: 0, 1, 2 … up to `count`. Where it goes on depends on its offset alone. */
+/** A Kafka Connect source that emits 0, 1, 2 up to `count`. It resumes from its stored offset alone. */
 public class Numbers extends SourceConnector {
     private Map<String, String> config;
 
@@ -49,7 +49,7 @@ public class Numbers extends SourceConnector {
         return ExactlyOnceSupport.SUPPORTED;
     }
 
-    /** Its task. */
+    /** The connector's task. */
     public static class Counter extends SourceTask {
         private static final Map<String, String> PLACE = Map.of("numbers", "all");
         private String topic;

@@ -13,10 +13,10 @@ import org.apache.kafka.streams.kstream.StreamJoined;
 import org.apache.kafka.streams.kstream.TimeWindows;
 
 /**
- * An instance of a Kafka Streams application, until it is killed or its standard input ends. Arguments: the servers, the
- * prefix of its topics (its application id, too), a state directory, and settings as name=value.
+ * A Kafka Streams application that runs until it is killed or its standard input closes. Arguments: bootstrap servers,
+ * the topic prefix (also the application ID), a state directory, and configs as name=value.
  *
- * <p>Each update is written out (nothing is cached), so that a record processed twice, or never, shows in what is written.
+ * <p>Caching is off, so every update is written and a duplicated or lost record shows in the output.
  */
 public class Streaming {
     static final String TEXT = Serdes.String().getClass().getName();
@@ -36,7 +36,7 @@ public class Streaming {
         streams.setStateListener((now, before) -> System.out.println(now));
         streams.start();
         while (System.in.read() >= 0) {
-            // Its end is the order to stop.
+            // Standard input has closed, which is the signal to stop.
         }
         streams.close(Duration.ofSeconds(60));
     }

@@ -1,8 +1,8 @@
-// Asks for a group's offsets and the ends of their logs with the calls that KEDA's two scalers make, and prints them.
+// Fetches a group's committed offsets and the log end offsets with the same calls as KEDA's two scalers.
 //
-//	keda sarama|kafka-go BOOTSTRAP GROUP TOPIC [SARAMA_VERSION]
+//    keda sarama|kafka-go BOOTSTRAP GROUP TOPIC [SARAMA_VERSION]
 //
-// An empty TOPIC is left to the group. Printed is JSON: for each topic and partition the committed offset and the end.
+// If TOPIC is empty, the group's topics are used. Prints both offsets by topic and partition as JSON.
 package main
 
 import (
@@ -29,7 +29,7 @@ func check(err error) {
 	}
 }
 
-// The trigger `kafka`.
+// bySarama makes the calls of the `kafka` trigger.
 func bySarama(bootstrap, group, topic, version string) standing {
 	config := sarama.NewConfig()
 	config.Version = must(sarama.ParseKafkaVersion(version))
@@ -71,7 +71,7 @@ func bySarama(bootstrap, group, topic, version string) standing {
 	return found
 }
 
-// The trigger `apache-kafka`.
+// byKafkaGo makes the calls of the `apache-kafka` trigger.
 func byKafkaGo(bootstrap, group, topic string) standing {
 	ctx, client := context.Background(), &kafka.Client{Addr: kafka.TCP(bootstrap), Transport: &kafka.Transport{}}
 	metadata := must(client.Metadata(ctx, &kafka.MetadataRequest{}))
@@ -95,7 +95,7 @@ func byKafkaGo(bootstrap, group, topic string) standing {
 	found := standing{}
 	for name, ends := range must(client.ListOffsets(ctx, &kafka.ListOffsetsRequest{Topics: limits})).Topics {
 		for _, end := range ends {
-			// kafka-go does not look for the leaders of internal topics, and the scaler does not mind.
+			// kafka-go does not look up the leaders of internal topics, and the scaler ignores the error.
 			if name != "__consumer_offsets" {
 				check(end.Error)
 			}

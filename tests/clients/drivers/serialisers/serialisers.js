@@ -1,4 +1,4 @@
-// Confluent's serialisers and registry client for JavaScript, with the commands and the schemas of serialisers.py.
+// Confluent's JavaScript serializers and registry client, with the same commands and schemas as the Python driver.
 const assert = require('node:assert/strict')
 const confluent = require('@confluentinc/schemaregistry')
 const { create, createFileRegistry } = require('@bufbuild/protobuf')

@@ -1,4 +1,4 @@
-"""confluent-kafka's serialisers and registry client: `serialisers.py URL FUNCTION ARGUMENTS…` prints JSON."""
+"""confluent-kafka's serializers and registry client. Takes `URL FUNCTION ARGUMENTS...` and prints JSON."""
 
 import json
 import os
@@ -17,7 +17,7 @@ PATIENCE = int(os.environ["MILENA_TEST_PATIENCE"])
 ORDER = {"id": "o-1", "total": {"cents": 250}}
 MONEY = {"type": "record", "name": "Money", "fields": [{"name": "cents", "type": "int"}]}
 JSON_ORDER = {"title": "Order", "type": "object", "properties": {"id": {"type": "string"}, "total": {"type": "object"}}}
-# As protoc describes two files, of which one imports the other. Order is the second message, so records carry an index.
+# Descriptors of two files, one importing the other. Order is the second message, so records carry a message index.
 FILES = [
     {
         "name": "shop/money.proto",
@@ -67,7 +67,7 @@ def place(prefix, kind):
 
 
 def write(prefix, registers="yes"):
-    """One order in each language, in hex."""
+    """Serializes one order in each schema format, as hex."""
     registry, order, settings = connect(), protobuf_order(), {"auto.register.schemas": registers == "yes"}
     return {
         "avro": AvroSerializer(registry, avro_order(), conf=settings)(ORDER, place(prefix, "avro")).hex(),
@@ -77,7 +77,7 @@ def write(prefix, registers="yes"):
 
 
 def read(prefix, written):
-    """What a client that knows no id yet makes of such records."""
+    """Deserializes such records with a client that has no cached schemas."""
     registry, records = connect(), {kind: bytes.fromhex(text) for kind, text in json.loads(written).items()}
     message = ProtobufDeserializer(protobuf_order(), {}, registry)(records["protobuf"], place(prefix, "protobuf"))
     return {
@@ -90,7 +90,7 @@ def read(prefix, written):
 def round_trip(prefix, bootstrap):
     """Writes to the three topics, and reads from them."""
     written, producer, found = write(prefix), Producer({"bootstrap.servers": bootstrap}), {}
-    assert write(prefix, "no") == written, "a serialiser that only looks schemas up finds the same ids"
+    assert write(prefix, "no") == written, "looking up the schemas gives the same IDs as registering them"
     consumer, errors = Consumer({"bootstrap.servers": bootstrap, "group.id": prefix}), []
     for kind, record in written.items():
         producer.produce(f"{prefix}-{kind}", bytes.fromhex(record), on_delivery=lambda error, _: errors.append(error))
@@ -110,7 +110,7 @@ def refusal(attempt):
 
 
 def administer(subject):
-    """The life of a subject. The client keeps answers, so a new one asks where the registry's own counts."""
+    """Runs a subject's lifecycle. The client caches responses, so checks of the registry's state use a new one."""
     registry = connect()
     registry.register_schema(f"{subject}.money", Schema(json.dumps(MONEY), "AVRO"))
     uses = [SchemaReference("Money", f"{subject}.money", 1)]
@@ -139,7 +139,7 @@ def administer(subject):
     assert registry.delete_version(subject, 3) == 3
     assert refusal(lambda: connect().get_version(subject, 3)) == (404, 40402)
     assert registry.delete_subject(subject) == [1, 2]
-    assert connect().get_schema(ids[0]).schema_type == "AVRO", "records still name it"
+    assert connect().get_schema(ids[0]).schema_type == "AVRO", "a soft-deleted schema still resolves by ID"
     registry.delete_subject(subject, permanent=True)
     assert refusal(lambda: connect().get_schema(ids[0])) == (404, 40403)
     return "done"

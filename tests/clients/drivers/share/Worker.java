@@ -6,7 +6,7 @@ import org.apache.kafka.clients.consumer.AcknowledgeType;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
-/** A share consumer of the Java client, as `Worker` in harness/shares.py describes it. */
+/** A Java share consumer that behaves as described for `Worker` in harness/shares.py. */
 public class Worker {
     public static void main(String[] arguments) {
         var ends = new AtomicBoolean();

@@ -1,4 +1,4 @@
-"""A share consumer of librdkafka, as `Worker` in harness/shares.py describes it."""
+"""A librdkafka share consumer that behaves as described for `Worker` in harness/shares.py."""
 
 import select
 import sys

@@ -15,11 +15,11 @@ import org.springframework.kafka.listener.MessageListener;
 import org.springframework.kafka.transaction.KafkaTransactionManager;
 
 /**
- * An application with Spring for Apache Kafka, until it is killed. It writes numbers, then reads them back and writes the
- * square of each, in one transaction with the offset that it has read.
+ * A Spring for Apache Kafka application that runs until it is killed. It produces numbers, consumes them, and produces
+ * each square in one transaction with the consumed offset.
  *
- * <p>Arguments: the servers, the prefix of its topics, how many numbers it writes, and the number at which it stands still in
- * the middle of a transaction.
+ * <p>Arguments: bootstrap servers, topic prefix, how many numbers to produce, and the number at which to hang in the
+ * middle of a transaction.
  */
 public class Squares {
     static final int PARTITIONS = 2;
@@ -46,7 +46,7 @@ public class Squares {
         new CompletableFuture<>().join();
     }
 
-    /** Ten numbers a transaction, and before each one that is taken back. */
+    /** Writes 10 numbers per transaction, each preceded by a transaction that is rolled back. */
     static void write(KafkaTemplate<String, String> template, String topic, int count) {
         for (int first = 0; first < count; first += 10) {
             int from = first;
@@ -67,7 +67,7 @@ public class Squares {
         }
     }
 
-    /** Fails at every seventh number the first time, when the server has the answer already. */
+    /** Fails on the first attempt at every seventh number, after its square has reached the broker. */
     record Squaring(KafkaTemplate<String, String> template, String topic, String last, Set<String> failed)
         implements MessageListener<String, String> {
 

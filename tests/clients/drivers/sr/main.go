@@ -1,4 +1,5 @@
-// franz-go's registry client: `sr URL administer SUBJECT` takes a subject through its life, and ends at the first surprise.
+// Tests franz-go's registry client. `sr URL administer SUBJECT` runs a subject's lifecycle and exits at the first
+// unexpected result.
 package main
 
 import (
@@ -26,7 +27,7 @@ func same(what string, found, wanted any) {
 	}
 }
 
-// The registry's code for a refusal, or 0.
+// code returns the registry's error code, or 0.
 func code[T any](_ T, err error) int {
 	if refusal := (*sr.ResponseError)(nil); errors.As(err, &refusal) {
 		return refusal.ErrorCode

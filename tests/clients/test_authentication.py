@@ -1,4 +1,4 @@
-"""Each client with each way to log in that it has, tokens that end under a consumer, and what a wrong login is told."""
+"""Every client with every authentication method that it supports, token expiry, and authentication errors."""
 
 import re
 
@@ -9,7 +9,7 @@ from harness.driver import ClientError
 from harness.records import contents, numbered
 from harness.secured import WAYS, Elsewhere, Secured
 
-# What clients lack.
+# Methods that each client does not support.
 WITHOUT = {
     "kafka-python 1.4.7": {"scram-sha-256", "scram-sha-512"},
     "kafka-python 1.3.5": {"scram-sha-256", "scram-sha-512", "oauth"},
@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.own_broker, pytest.mark.xdist_group("logins")]
 
 
 def pairs():
-    """Each client with each of its ways."""
+    """Returns every supported pair of client and authentication method."""
     libraries = [one for one in clients.CLIENTS if isinstance(one, clients.Library) and not one.protocol]
     return [
         pytest.param(client, way, id=f"{client.name.replace(' ', '-')}-{way}", marks=[pytest.mark.long] * client.long)
@@ -32,7 +32,7 @@ def pairs():
 
 @pytest.fixture(scope="module")
 def secured(tmp_path_factory):
-    """A broker with a listener for each way, where alice is known."""
+    """A broker with one listener per authentication method, and the user alice."""
     scene = Elsewhere() if Elsewhere.FILE else Secured(tmp_path_factory.mktemp("logins"))
     yield scene
     scene.close()
@@ -40,7 +40,7 @@ def secured(tmp_path_factory):
 
 @pytest.fixture
 def open_client():
-    """A function that gives a client who has logged in, until the test ends."""
+    """A function that returns an authenticated client. It is closed when the test ends."""
     opened = []
 
     def open_client(client, login):
@@ -54,15 +54,15 @@ def open_client():
 
 @pytest.mark.parametrize(("client", "way"), pairs())
 def test_a_client_logs_in(secured, open_client, name, client, way):
-    """It writes and reads, so it has logged in more than once."""
+    """The client both produces and consumes, so it authenticates more than once."""
     user, written = open_client(client, secured.login(way)), numbered(5)
     user.produce(secured.address(way), name, written)
     assert contents(user.consume(secured.address(way), name, count=5), "value") == contents(written, "value")
 
 
 @pytest.mark.parametrize("way", ["plain", "scram-sha-512", "oauth"])
-def test_a_wrong_login_is_an_error_of_authentication(secured, open_client, name, tmp_path, way):
-    """The Java client tells its user, and does not try for ever."""
+def test_wrong_credentials_cause_an_authentication_error(secured, open_client, name, tmp_path, way):
+    """The Java client reports the error instead of retrying forever."""
     token = tmp_path / "token"
     token.write_text(secured.tokens.token(aud="others"))
     wrong = {"token": str(token)} if way == "oauth" else {"password": "guess"}
@@ -74,8 +74,8 @@ def test_a_wrong_login_is_an_error_of_authentication(secured, open_client, name,
     assert "guess" not in said and (way == "oauth" or 'login refused principal="User:alice"' in said)
 
 
-def test_who_logged_in_is_told(secured, open_client, name):
-    """In the trail, with the address."""
+def test_authentication_is_audited(secured, open_client, name):
+    """The audit log has the principal and the client address."""
     user = open_client(clients.BY_NAME["franz-go 1.22.3"], secured.login("tls"))
     user.produce(secured.address("tls"), name, numbered(1))
     said = secured.broker.says('object="listener/tls" mechanism="TLS"')
@@ -90,7 +90,7 @@ MORE = [
 
 @pytest.mark.parametrize("client", ["Java client 4.3", "confluent-kafka 2.16.1", *MORE])
 def test_a_consumer_outlives_its_token(secured, open_client, name, tmp_path, client):
-    """It logs in again with the next one, as the kubelet brings it, and misses nothing."""
+    """The consumer reauthenticates with the next token, which the kubelet would provide, and misses no record."""
     token = tmp_path / "token"
     token.write_text(secured.tokens.token(lifetime=20))
     address, login = secured.address("oauth"), secured.login("oauth", token=str(token))
@@ -113,18 +113,18 @@ def test_a_consumer_outlives_its_token(secured, open_client, name, tmp_path, cli
     wait.until(lambda: reads("after0"), "the record after the token's end")
     assert seen == ["before0", "after0"]
     member.leave()
-    assert secured.metric("milena_expired_connections_killed_total") == ended, "it logs in again before the end"
+    assert secured.metric("milena_expired_connections_killed_total") == ended, "the session did not expire"
 
 
-def test_keys_of_the_issuer_change(secured, open_client, name):
+def test_issuer_key_rotation(secured, open_client, name):
     secured.tokens.rotate()
     secured.token.write_text(secured.tokens.token())
     user = open_client(clients.BY_NAME["franz-go 1.22.3"], secured.login("oauth"))
     user.produce(secured.address("oauth"), name, numbered(1))
 
 
-def test_a_password_from_kafkas_tool(secured, open_client, name):
-    """Users that kafka-configs.sh makes, with as many iterations as it says, and takes away again."""
+def test_scram_credentials_from_kafka_configs(secured, open_client, name):
+    """kafka-configs.sh creates a user with a custom iteration count, and deletes it again."""
 
     def alter(*change):
         user = ["--alter", "--entity-type", "users", "--entity-name", name]
@@ -138,8 +138,8 @@ def test_a_password_from_kafkas_tool(secured, open_client, name):
         open_client(clients.BY_NAME["Java client 4.3"], login).produce(address, name, numbered(1))
 
 
-def test_the_console_tools_log_in(secured, name, tmp_path):
-    """By the file that --command-config names."""
+def test_console_tools_authenticate(secured, name, tmp_path):
+    """The credentials are in the --command-config file."""
     settings = tmp_path / "client.properties"
     login = secured.login("scram-sha-512").java()
     settings.write_text("".join(f"{key}={value}\n" for key, value in login.items()))

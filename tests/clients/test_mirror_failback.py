@@ -1,4 +1,4 @@
-"""After the cut the source is kept in step and can serve again; a second Milena takes over, the first follows."""
+"""Failback: after the cutover, the source is kept in sync and can serve again. Also covers reverse mirroring."""
 
 import subprocess
 
@@ -48,7 +48,7 @@ def there_and_back(source, here, admin_of, meanwhile=lambda: None):
     assert committed(there, "orders", range(3)) == committed(ours, "orders", range(3))
     assert committed(there, "new") == committed(ours, "new") != []
     assert there.call("describe_config", topic="new")["segment.ms"][0] == "700000"
-    # The producer goes on with its sequences, and the source serves both topics.
+    # The producer keeps its sequence numbers, and the source serves both topics.
     assert ours.produce("orders", numbered(1), idempotent=True) == [[0, ends[0]]]
     assert there.produce("new", numbered(1)) == [[0, 4]]
     here.has(source, "new")
@@ -58,7 +58,7 @@ def there_and_back(source, here, admin_of, meanwhile=lambda: None):
     here.has(source, "orders")
 
 
-def test_a_topic_that_is_left_out_stays_here(own_broker, admin_of):
+def test_excluded_topic_is_not_failed_back(own_broker, admin_of):
     there = admin_of(own_broker)
     for topic in ("stays", "returns"):
         there.produce(there.create(topic), numbered(1))
@@ -73,12 +73,12 @@ def test_a_topic_that_is_left_out_stays_here(own_broker, admin_of):
         assert [offset(own_broker, topic) for topic in ("stays", "returns")] == [1, 2]
 
 
-def test_the_source_serves_again(own_broker, admin_of):
+def test_failback_to_milena(own_broker, admin_of):
     with Mirroring(own_broker, brokers=2, keepSourceInStep=True) as here:
         there_and_back(own_broker, here, admin_of, lambda: here.restart(kill=True))
 
 
-def test_a_source_that_another_client_has_written_to_does_not_serve_again(own_broker, admin_of):
+def test_failback_is_refused_after_a_direct_write_to_the_source(own_broker, admin_of):
     source, there = own_broker, admin_of(own_broker)
     there.produce(there.create("orders"), numbered(3))
     with Mirroring(source) as here:
@@ -94,7 +94,7 @@ def test_a_source_that_another_client_has_written_to_does_not_serve_again(own_br
         assert committed(there, "orders") == committed(admin_of(here), "orders")
 
 
-def test_the_first_milena_follows_the_one_that_took_over(admin_of):
+def test_first_cluster_mirrors_the_cluster_that_took_over(admin_of):
     second_port = wait.free_ports()
     first = Mirroring(f"127.0.0.1:{second_port}")
     # The same cluster, before it has a KafkaMirror.
@@ -133,7 +133,7 @@ def test_the_first_milena_follows_the_one_that_took_over(admin_of):
 
 @pytest.mark.long
 @pytest.mark.parametrize("release", RELEASES)
-def test_apache_kafka_serves_again(release, admin_of):
+def test_failback_to_apache_kafka(release, admin_of):
     with ApacheKafka(release) as source, Mirroring(source, keepSourceInStep=True) as here:
         there_and_back(source, here, admin_of)
 
@@ -161,7 +161,7 @@ def test_leaders_change_while_records_are_written_back(own_broker, admin_of):
         source.restart(kill=True)
         goes_on()
         assert ours.call("transact_stop", name="transactions")[0]
-        # The idempotent producer writes on through the return.
+        # The idempotent producer keeps writing through the failback.
         here.set_serving("Source")
         here.serves("Source")
         goes_on()

@@ -1,4 +1,4 @@
-"""A whole move from another cluster while applications work and brokers of both sides are killed: every record is accounted for."""
+"""A full migration under load, with brokers of both clusters killed. Every record is accounted for."""
 
 import collections
 import contextlib
@@ -19,10 +19,10 @@ from test_streams import await_outputs, nothing_missing_nothing_twice, send
 
 pytestmark = pytest.mark.own_broker
 PARTITIONS = range(3)
-# What shows that an application of each role gets on.
+# The event that shows progress for each application role.
 PROGRESS = {"idempotent": "acknowledged", "transactional": "committed", "classic": "read", "consumer": "read"}
-# Kafka's own times. No member is taken for dead on a slow machine, and librdkafka ends a connection, with the commit that is on
-# it, where a heartbeat takes longer than its interval.
+# Kafka's defaults. Members must not time out on a slow machine, and librdkafka closes a connection, losing any commit
+# in flight, if a heartbeat takes longer than its interval.
 SETTINGS = {
     "group.consumer.session.timeout.ms": 45_000,
     "group.consumer.heartbeat.interval.ms": 5_000,
@@ -32,7 +32,7 @@ SETTINGS = {
 
 
 class Application:
-    """Instances of drivers/moving.py, one after the other, and all that they were told."""
+    """Successive instances of drivers/moving.py, and all events that they reported."""
 
     def __init__(self, role, number, topic, server):
         self.role, self.name, self.topic = role, f"{role}-{number}", topic
@@ -74,7 +74,7 @@ def all_get_on(applications):
 
         def gets_on(one=one):
             if one.process.poll() is not None:
-                pytest.fail(f"{one.name} has ended: {one.of('error')[-3:]}")
+                pytest.fail(f"{one.name} exited: {one.of('error')[-3:]}")
             assert len(one.of(PROGRESS[one.role], since)) >= 5, (one.of("assigned")[-3:], one.of("error")[-3:])
             return True
 
@@ -82,7 +82,7 @@ def all_get_on(applications):
 
 
 def wait_for_markers(server, topic):
-    """They are written after a commit is answered, and a reader stops before a transaction that has none."""
+    """Waits for transaction markers, which are written after the commit response and hold back consumers."""
 
     def is_stable(partition):
         end = mirror.offset(server, topic, partition)
@@ -92,15 +92,15 @@ def wait_for_markers(server, topic):
 
 
 def account(applications, log):
-    """`log`: the committed records that the new cluster has in the end, by partition and offset."""
+    """Checks all events against `log`, the new cluster's final committed records by partition and offset."""
     told = lambda kind: [what for one in applications for what in one.of(kind)]  # noqa: E731
     found = collections.Counter(log.values())
     for partition, offset, value in told("acknowledged"):
-        # librdkafka may not know the offset of what it sent twice.
+        # librdkafka may not know the offset of a record that it retried.
         assert found.pop(value, 0) == 1 and (offset is None or offset < 0 or log.get((partition, offset)) == value), value
     for (value,) in told("committed"):
         assert found.pop(value, 0) == len(PARTITIONS), value
-    assert not found, "records that were aborted, or never acknowledged"
+    assert not found, "the log has aborted or unacknowledged records"
     last = {}
     for (partition, offset), value in sorted(log.items()):
         writer, number = value.split("/")
@@ -130,7 +130,7 @@ def kill_and_start(server):
 
 
 @pytest.mark.parametrize("release", [pytest.param(None, id="Milena"), pytest.param("4.4.0", marks=pytest.mark.long)])
-def test_applications_move_one_by_one_and_notice_no_cut(release, admin_of, name):
+def test_applications_migrate_one_by_one_and_do_not_notice_the_cutover(release, admin_of, name):
     with contextlib.ExitStack() as stack:
         source = stack.enter_context(source_of(release))
         admin_of(source).create(name, partitions=len(PARTITIONS))
@@ -149,7 +149,7 @@ def test_applications_move_one_by_one_and_notice_no_cut(release, admin_of, name)
                 kill_and_start(server)
                 all_get_on(every)
 
-        # Groups have settled once nobody was told of a change or an error while all got on.
+        # The groups are stable once all applications make progress without a rebalance or an error.
         def is_settled():
             since = time.monotonic()
             all_get_on(every)
@@ -181,7 +181,7 @@ def test_applications_move_one_by_one_and_notice_no_cut(release, admin_of, name)
 
 
 @pytest.mark.long
-def test_a_move_from_three_brokers_whose_leaders_and_coordinators_move(admin_of, name):
+def test_migration_from_three_brokers_whose_leaders_and_coordinators_move(admin_of, name):
     with contextlib.ExitStack() as stack:
         stays, second, third = stack.enter_context(three_apache_kafkas("4.4.0"))
         admin_of(stays).call("create_topic", topic=name, partitions=len(PARTITIONS), replicas=3)
@@ -189,7 +189,7 @@ def test_a_move_from_three_brokers_whose_leaders_and_coordinators_move(admin_of,
         stack.callback(lambda: [one.process.kill() for one in every])
         all_get_on(every)
 
-        # The mirror begins at the brokers that are killed.
+        # The mirror bootstraps from the brokers that will be killed.
         addresses = ",".join(one.bootstrap for one in (second, third, stays))
         here = stack.enter_context(Mirroring(addresses, brokers=3, config=SETTINGS))
         here.is_ready()
@@ -216,7 +216,7 @@ def test_a_move_from_three_brokers_whose_leaders_and_coordinators_move(admin_of,
 
 @pytest.mark.long
 @pytest.mark.parametrize("release", [pytest.param(None, id="Milena"), "4.4.0"])
-def test_streams_counts_exactly_once_through_a_move(release, admin_of, name):
+def test_streams_counts_exactly_once_through_a_migration(release, admin_of, name):
     step, sent = 40, itertools.count(0, 40)
 
     def count_more(server):

@@ -1,4 +1,4 @@
-"""Topic settings, all of them, beside what Apache Kafka 4.4's own LogConfig says; and what some of them do."""
+"""Compares all topic configs with Apache Kafka 4.4's LogConfig, and tests the effect of some."""
 
 import functools
 import html
@@ -17,7 +17,7 @@ INVALID_CONFIG = 40
 
 @functools.cache
 def kafka():
-    """Kafka's settings of topics: name to a dictionary of its documentation's rows."""
+    """Returns Kafka's topic configs by name, each as a dictionary of its documentation rows."""
     page = tools.must("java", "org.apache.kafka.storage.internals.log.LogConfig", release=tools.NEWEST)
     found = {}
     for name, table in re.findall(r'<h4><a id="([^"]+)">.*?<tbody>(.*?)</tbody>', page, re.DOTALL):
@@ -28,7 +28,7 @@ def kafka():
 
 
 def default(name):
-    """Kafka's default, without the explanation behind large numbers."""
+    """Returns Kafka's default, without the explanation that follows large numbers."""
     text = re.sub(r" \([^)]*\)$", "", kafka()[name]["Default"])
     return "" if text == '""' else text
 
@@ -44,26 +44,26 @@ def described(java, name):
     return java.call("describe_settings", topic=name)
 
 
-def test_every_setting_is_described_as_kafka_does(described):
+def test_every_config_is_described_as_in_kafka(described):
     assert set(described) == set(kafka())
     for name, shown in described.items():
         facts = kafka()[name]
         assert shown["type"].lower() == facts["Type"], name
         assert shown["value"] == default(name), name
-        # With eligible leader replicas Kafka keeps this one as a default of the whole cluster.
+        # With eligible leader replicas, Kafka stores this config as a cluster-wide default.
         cluster = {"DYNAMIC_DEFAULT_BROKER_CONFIG"} if name == "min.insync.replicas" else set()
         assert shown["source"] in {"DEFAULT_CONFIG"} | cluster, name
         assert shown["documentation"], name
         assert not shown["sensitive"] and not shown["read_only"], name
         property_of_broker = facts["Server Default Property"]
-        # What is unset has no value to show, and is no synonym.
+        # Unset configs have no value and are not listed as synonyms.
         unset = {"log.retention.ms", "log.roll.ms", "log.roll.jitter.ms", "log.flush.interval.ms", "null"}
         known = {synonym for synonym, _, _ in shown["synonyms"]}
         assert property_of_broker in known | unset, name
 
 
 @pytest.mark.long
-def test_the_tool_shows_them_all(broker, described, name):
+def test_kafka_configs_lists_all_topic_configs(broker, described, name):
     shown = tools.must(
         "configs", "--bootstrap-server", broker.bootstrap, "--describe", "--all", "--entity-type", "topics",
         "--entity-name", name,
@@ -73,7 +73,7 @@ def test_the_tool_shows_them_all(broker, described, name):
 
 
 def edges(name):
-    """Values at the edge of what Kafka takes, and just behind it: a list of (value, whether it is taken)."""
+    """Returns (value, is accepted) pairs just inside and just outside Kafka's valid range."""
     facts = kafka()[name]
     allowed, kind = facts.get("Valid Values", ""), facts["Type"]
     if kind == "boolean":
@@ -96,11 +96,11 @@ def edges(name):
     return found
 
 
-# What a broker without a bucket refuses.
+# Values that a broker without a bucket rejects.
 RESTRICTED = {"remote.storage.enable": "true"}
 
 
-def test_values_are_taken_and_refused_as_in_kafka(java, name):
+def test_values_are_validated_as_in_kafka(java, name):
     wrong = []
     for setting in sorted(kafka()):
         for value, expected in edges(setting):
@@ -125,7 +125,7 @@ def own(start_broker, admin_of):
 
 
 def stored(broker, topic):
-    """Codec and bytes of every batch on disk."""
+    """Returns the codec and bytes of every batch on disk."""
     found = []
     for file in broker.segments(topic):
         data = file.read_bytes()
@@ -139,7 +139,7 @@ CODECS = ["uncompressed", "gzip", "snappy", "lz4", "zstd"]
 
 
 @pytest.mark.own_broker
-def test_compression_is_the_topics(own, name):
+def test_topic_compression_type_and_level_apply(own, name):
     broker, admin = own
     text = b" ".join(b"%d" % (number * number % 7919) for number in range(20_000))
     levels = {"gzip": (1, 9), "lz4": (9, 12), "zstd": (-50, 19)}
@@ -157,13 +157,13 @@ def test_compression_is_the_topics(own, name):
         assert sizes == sorted(sizes, reverse=True) and len(set(sizes)) == len(sizes), (codec, sizes)
     admin.create(name)
     admin.produce(name, [Record(text)], codec="lz4")
-    assert stored(broker, name)[0][0] == "lz4", "the producer's own"
+    assert stored(broker, name)[0][0] == "lz4", "the producer's codec is kept"
 
 
 INVALID_TIMESTAMP = 32
 
 
-def test_times_have_bounds(admin, name):
+def test_timestamp_bounds_are_enforced(admin, name):
     now = int(time.time() * 1000)
     hour = 3_600_000
     admin.create(name, message_timestamp_before_max_ms=2 * hour, message_timestamp_after_max_ms=2 * hour)
@@ -175,7 +175,7 @@ def test_times_have_bounds(admin, name):
     stamped = f"{name}-stamped"
     admin.create(stamped, message_timestamp_type="LogAppendTime", message_timestamp_before_max_ms=0)
     admin.produce(stamped, [Record(b"x", timestamp=1_000)])
-    assert admin.consume(stamped)[0].timestamp >= now, "the broker's time, whatever the producer says"
+    assert admin.consume(stamped)[0].timestamp >= now, "the broker's time replaces the producer's"
     assert contents(admin.consume(name, count=2), "value") == [(b"in time",), (b"soon",)]
 
 

@@ -1,4 +1,4 @@
-"""Second opinions on compatibility: each schema of a list is tried as the next version of each other."""
+"""Compares compatibility results with other implementations, for every ordered pair from a list of schemas."""
 
 import itertools
 import json
@@ -71,7 +71,7 @@ SCHEMAS = {
 
 @pytest.fixture
 def registry(start_broker):
-    """A broker with each schema in a subject of its own, and the port of its registry."""
+    """A broker with each schema in its own subject, and its registry port."""
     port = wait.free_ports()
     broker = start_broker(arguments=["--schemas-listen", f"127.0.0.1:{port}"])
     for kind, schemas in SCHEMAS.items():
@@ -81,7 +81,7 @@ def registry(start_broker):
 
 
 def ask_verdicts(port, kind):
-    """For each pair of a writer and a reader: whether the reader may follow."""
+    """Returns for each (writer, reader) pair whether the reader is a compatible next version."""
     verdicts = {}
     for (index, writer), reader in itertools.product(enumerate(SCHEMAS[kind]), SCHEMAS[kind]):
         path = f"/compatibility/subjects/{kind}-{index}/versions/1"
@@ -98,21 +98,21 @@ def test_avros_own_library_agrees(registry):
 
 
 def is_known_departure(kind, writer, reader, ours):
-    """Where Karapace does not judge as the original does."""
+    """Returns whether Karapace is known to differ from Confluent's registry for this pair."""
     if kind == "JSON":
-        # It lets a property become required, and an open object become closed.
+        # Karapace allows a property to become required, and an open object to become closed.
         old, new = json.loads(writer), json.loads(reader)
         closes = old.get("additionalProperties") and new.get("additionalProperties") is False
         return not ours and (closes or set(new.get("required", ())) > set(old.get("required", ())))
     if ours:
-        # It refuses a name that moves to another number.
+        # Karapace rejects a field name that moves to another number.
         return all("string b" in schema for schema in (writer, reader))
-    # It does not follow a field into a oneof, or out of it.
+    # Karapace does not track a field that moves into or out of a oneof.
     return ("oneof" in writer) != ("oneof" in reader)
 
 
 @pytest.mark.skipif(not karapace.PROGRAM, reason="MILENA_KARAPACE is not set")
-def test_karapace_agrees_where_it_follows_the_original(registry, tmp_path):
+def test_karapace_agrees_except_for_known_differences(registry, tmp_path):
     broker, port = registry
     differing = []
     with Karapace(broker.bootstrap, tmp_path / "karapace.log") as other:

@@ -1,4 +1,4 @@
-"""What a client is told at each step of a login, byte for byte as Apache Kafka tells it."""
+"""Each step of SASL authentication gets the same response as from Apache Kafka, byte for byte."""
 
 import contextlib
 import functools
@@ -20,7 +20,7 @@ OTHER = "Authentication failed: Client requested an authorization id that is dif
 
 
 class Client(wire.Connection):
-    """Answers as (error code, message, …), or None where the connection was closed."""
+    """A connection that returns responses as (error code, message, ...), or None if it was closed."""
 
     def told(self, api, version, body):
         try:
@@ -50,7 +50,7 @@ class Client(wire.Connection):
 
 
 class TooSlow(Exception):
-    """The machine has stood still, so that the answer shows nothing."""
+    """The machine stalled, so the result is inconclusive."""
 
 
 def play(port, steps):
@@ -60,7 +60,7 @@ def play(port, steps):
 
 
 def later(client):
-    """Logs in again for another time, which is refused within a second."""
+    """Reauthenticates twice. The broker rejects a second reauthentication within 1 second."""
     before, answer = client.chosen_at, client.choose("PLAIN")
     if time.monotonic() - before >= 1:
         raise TooSlow
@@ -69,7 +69,7 @@ def later(client):
     return client.choose("PLAIN")
 
 
-# Each step with what Kafka answers to it. The last one may find the connection closed.
+# Each step with Kafka's response. The connection may be closed at the last step.
 PLAIN_STEPS = {
     "a login": [
         (lambda one: one.choose("PLAIN"), (0, 1)),
@@ -108,7 +108,7 @@ PLAIN_STEPS = {
     ],
     "another mechanism": [(lambda one: one.choose("SCRAM-SHA-256"), (33, 1)), (Client.is_served, False)],
     "a request first": [(Client.is_served, False)],
-    # Kafka has an error for it in the request's own form.
+    # Kafka returns the error in the response format of that request.
     "a request in between": [
         (lambda one: one.choose("PLAIN"), (0, 1)),
         (lambda one: (one.is_served(), one.is_served())[1], False),
@@ -128,7 +128,7 @@ SCRAM_STEPS = {
 
 
 def milena(folder):
-    """The same two listeners: by a KafkaCluster and two KafkaUsers."""
+    """Configures the same 2 listeners in Milena, with a KafkaCluster and 2 KafkaUsers."""
     first = wait.free_ports(3)
     ways = [{"type": "plain", "allowPlainText": True, "maxSecondsWithoutReauthentication": 3600}]
     ways.append({"type": "scram-sha-512"})
@@ -165,7 +165,7 @@ listener.name.two.scram-sha-512.sasl.jaas.config={SCRAM} required;
 
 @pytest.mark.own_broker
 @pytest.mark.parametrize("server", [milena, pytest.param(kafka, marks=pytest.mark.long)])
-def test_each_step_is_answered_as_kafka_does(server, tmp_path):
+def test_each_sasl_response_matches_kafka(server, tmp_path):
     running, first = server(tmp_path)
     try:
         running.start()
@@ -176,8 +176,8 @@ def test_each_step_is_answered_as_kafka_does(server, tmp_path):
         running.close()
 
 
-def test_a_token_for_others_opens_nothing(start_broker, tmp_path):
-    """A listener that names no audience takes tokens for Milena, and those that were made for nobody else."""
+def test_token_for_another_audience_is_rejected(start_broker, tmp_path):
+    """A listener without a configured audience accepts tokens for Milena and tokens for no other audience."""
     authority = issuer.authority(tmp_path)
     tokens, first = issuer.Issuer(tmp_path, authority), wait.free_ports(2)
     ca = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "ca"}}
@@ -195,7 +195,7 @@ def test_a_token_for_others_opens_nothing(start_broker, tmp_path):
             assert client.choose("OAUTHBEARER") == (0, 1)
             client.prove(b"n,,\x01auth=Bearer " + tokens.token(aud=audience).encode() + b"\x01\x01")
             if audience == "others":
-                # RFC 7628: a client acknowledges the refusal, and the login ends then.
+                # RFC 7628: the client acknowledges the error, and only then does authentication fail.
                 client.prove(b"\x01")
             taken[str(audience)] = client.is_served()
     tokens.close()

@@ -1,10 +1,10 @@
-"""kafka-acls.sh and kafka-configs.sh as people type them: what users may do, their passwords and their quotas."""
+"""ACLs, SCRAM credentials and quotas, managed with kafka-acls.sh and kafka-configs.sh."""
 
 import pytest
 
 from harness import tools
 
-# Nobody logs in here: every client is ANONYMOUS.
+# There is no authentication, so every client is ANONYMOUS.
 CLUSTER = """
 apiVersion: milena.dev/v1alpha1
 kind: KafkaCluster
@@ -17,7 +17,7 @@ spec:
 
 @pytest.fixture
 def tool(start_broker, tmp_path):
-    """Runs a tool that has to succeed, against a broker that asks for rights."""
+    """A function that runs a tool against a broker with authorization, and asserts that it succeeds."""
     file = tmp_path / "cluster.yaml"
     file.write_text(CLUSTER)
     broker = start_broker(arguments=["--apply", str(file)])
@@ -43,7 +43,7 @@ def test_acls(tool):
         "(principal=User:alice, host=*, operation=READ, permissionType=ALLOW)",
         "",
     }
-    # Rules about a topic by its own name, by the beginning of it, and about all.
+    # ACLs with literal, prefixed and wildcard patterns.
     tool(
         "acls",
         "--add",
@@ -59,7 +59,7 @@ def test_acls(tool):
     matching = tool("acls", "--list", "--topic", "orders-1", "--resource-pattern-type", "match")
     assert "name=orders-," in matching and "host=203.0.113.7, operation=WRITE, permissionType=DENY" in matching
     assert "orders" not in tool("acls", "--list", "--topic", "bills", "--resource-pattern-type", "match")
-    # They are there after a restart, and go as they came.
+    # The ACLs survive a restart, and can be removed with the same arguments.
     tool.broker.restart()
     assert "User:alice" in tool("acls", "--list")
     tool("acls", "--remove", "--force", *alice, "--operation", "Read", "--operation", "Describe", *orders)
@@ -68,7 +68,7 @@ def test_acls(tool):
 
 @pytest.mark.own_broker
 def test_there_are_no_delegation_tokens(tool):
-    """Their rules are refused in words, and asked for in vain."""
+    """ACLs for delegation tokens are rejected with an explanation, and cannot be listed."""
     token = ["--delegation-token", "one"]
     refused = tools.run(
         *["acls", "--bootstrap-server", tool.broker.bootstrap, "--add", "--allow-principal", "User:alice"],
@@ -94,7 +94,7 @@ def test_passwords_and_quotas(tool):
     alter([*users, "--entity-default"], "--add-config", "request_percentage=50")
     alter([*clients, "--entity-name", "app"], "--add-config", "producer_byte_rate=99")
     alter(of_clients, "--add-config", "producer_byte_rate=7")
-    # As Apache Kafka shows it, in any order.
+    # The same lines as from Apache Kafka, in any order.
     assert sorted(describe(*users)) == [
         "Quota configs for the default user-principal are request_percentage=50.0",
         "Quota configs for user-principal 'alice' are consumer_byte_rate=2048.0, producer_byte_rate=1024.0",

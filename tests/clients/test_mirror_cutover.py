@@ -1,4 +1,4 @@
-"""A KafkaMirror on a laptop: its file is followed, it outlives restarts, and many partitions are cut at once."""
+"""A KafkaMirror in standalone mode: manifest changes, restarts, and the cutover of many partitions."""
 
 import contextlib
 import re
@@ -20,7 +20,7 @@ SMALL = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partition
 
 
 def write(server, topic, partition=0):
-    """One record; its offset."""
+    """Produces one record and returns its offset."""
 
     def attempt():
         for address in server.bootstrap.split(","):
@@ -38,11 +38,11 @@ def objects(here, folder):
 
 
 def following(here):
-    """How many partitions' states name the mirror."""
+    """Returns the number of partitions whose state refers to the mirror."""
     return sum(path.read_text().count(f" mirror={NAME}") for path in objects(here, "kafkapartitions"))
 
 
-def test_a_mirror_outlives_restarts_and_wrong_files(own_broker, admin_of):
+def test_mirror_survives_restarts_and_invalid_manifests(own_broker, admin_of):
     admin_of(own_broker).create("orders", partitions=2)
     secret = {"client.properties": "client.id=s3cret"}
     with Mirroring(own_broker, brokers=2, config=SMALL, secret=secret) as here:
@@ -69,7 +69,7 @@ def test_a_mirror_outlives_restarts_and_wrong_files(own_broker, admin_of):
         assert (offset(own_broker, "orders"), following(here)) == (2, 0)
 
 
-def test_a_mirror_that_is_deleted_and_made_again(own_broker, admin_of):
+def test_mirror_is_deleted_and_recreated(own_broker, admin_of):
     admin_of(own_broker).create("orders")
 
     def delete():
@@ -93,14 +93,14 @@ def test_a_mirror_that_is_deleted_and_made_again(own_broker, admin_of):
 
 
 @pytest.mark.long
-def test_streams_is_told_no_end_of_a_changelog_that_is_behind(own_broker, admin_of):
+def test_streams_gets_no_end_offset_for_a_lagging_changelog(own_broker, admin_of):
     there, topic = admin_of(own_broker), "counts-changelog"
     there.create(topic)
     for _ in range(3):
         there.produce(topic, [Record(bytes(100_000))])
 
     def end_for_streams():
-        """The error code and the offset."""
+        """Returns the error code and the offset."""
         asked = struct.pack(">ibi", -1, 0, 1) + wire.string(topic) + struct.pack(">iiq", 1, 0, LATEST)
         with wire.Connection(here.bootstrap, client_id="counts-1-admin") as connection:
             return struct.unpack(">h8xq", connection.ask(LIST_OFFSETS, 2, asked)[-18:])
@@ -120,7 +120,7 @@ def test_leaders_are_found_behind_two_silent_addresses(own_broker, admin_of):
     with Mirroring(addresses, config=SMALL, groups=[]) as here, contextlib.ExitStack() as stack:
         write(own_broker, "orders")
         here.has(own_broker, "orders")
-        # They take connections from now on, and say nothing.
+        # From now on, these ports accept connections but never respond.
         for port in ports:
             stack.enter_context(socket.create_server(("127.0.0.1", port)))
         own_broker.kill()
@@ -131,7 +131,7 @@ def test_leaders_are_found_behind_two_silent_addresses(own_broker, admin_of):
 
 
 @pytest.mark.long
-def test_two_thousand_partitions_are_cut(own_broker, admin_of):
+def test_cutover_of_two_thousand_partitions(own_broker, admin_of):
     topics = [f"many-{number}" for number in range(20)]
     for topic in topics:
         admin_of(own_broker).create(topic, partitions=100)

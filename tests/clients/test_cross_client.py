@@ -1,4 +1,4 @@
-"""What one client wrote, read by every other: one log a codec, in which batches of all clients and magics lie."""
+"""Every client reads every other client's records, from one log per codec that mixes all clients and magic values."""
 
 import pytest
 
@@ -16,7 +16,7 @@ def able(client, codec):
 
 @pytest.fixture(scope="module")
 def logs(broker):
-    """{codec: (topic, what was written)}: every client that can has written five records."""
+    """Maps each codec to (topic, records). Every client that supports the codec has written 5 records."""
     from conftest import Admin
 
     admin, written = Admin(broker.bootstrap), {}

@@ -1,4 +1,4 @@
-"""The newcomer's page, as printed there, and with --bootstrap-server in the place of --zookeeper."""
+"""A beginner's Kafka tutorial, run verbatim and with --bootstrap-server instead of --zookeeper."""
 
 import os
 import re
@@ -28,18 +28,18 @@ producer = KafkaProducer(bootstrap_servers='localhost:9092')
 producer.send('sample', b'Hello, World!')
 producer.send('sample', key=b'message-two', value=b'This is Kafka-Python')
 """
-# Runs a program of the page with the library's log on stderr, which says when the consumer listens.
+# Runs a tutorial program with the library's log on stderr, which shows when the consumer is ready.
 LISTENING = "import logging, sys; logging.basicConfig(level=logging.DEBUG); exec(compile(sys.argv[1], 'page', 'exec'))"
 pytestmark = [pytest.mark.long, pytest.mark.xdist_group("port-9092")]
 
 
 @pytest.fixture(scope="module")
 def page():
-    """The broker that the page finds on localhost:9092, with the ZooKeeper that it asks for, and no other settings."""
+    """The broker that the tutorial expects: on localhost:9092, with ZooKeeper, and otherwise default configs."""
     external = os.environ.get("MILENA_TEST_BOOTSTRAP", "")
     if external:
         if not external.endswith(":9092"):
-            pytest.skip("the page needs port 9092")
+            pytest.skip("the tutorial needs port 9092")
         yield External(external)
         return
     broker = Broker(port=9092)
@@ -60,7 +60,7 @@ def start(environment, program, **more):
 
 
 def shell(library):
-    """The interactive Python shell of the page, which stays open after its last line."""
+    """Starts the tutorial's interactive Python shell, which stays open after the last line."""
     quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
     return subprocess.Popen([venvs.python(library), "-i"], stdin=subprocess.PIPE, text=True, **quiet)
 
@@ -89,10 +89,10 @@ def test_hello_world(page, library):
     assert "offset=1" in lines[1] and "key=b'message-two'" in lines[1] and "value=b'This is Kafka-Python'" in lines[1]
 
 
-def test_commands_as_they_were_typed(page):
-    """With the tools of the release that the page names."""
+def test_tutorial_commands_verbatim(page):
+    """Uses the tools of the Kafka release that the tutorial names."""
     if isinstance(page, External):
-        pytest.skip("the page's ZooKeeper is the broker's")
+        pytest.skip("needs Milena's ZooKeeper emulation")
     if "sample" in topics("--list").split():
         topics("--delete", "--topic", "sample")
     said = [tools.must("1.1.0", "kafka.admin.TopicCommand", *line.split()[1:]) for line in TYPED.splitlines()]

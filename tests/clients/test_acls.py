@@ -68,7 +68,7 @@ def test_acls(tool):
 
 @pytest.mark.own_broker
 def test_there_are_no_delegation_tokens(tool):
-    """ACLs for delegation tokens are rejected with an explanation, and cannot be listed."""
+    """ACLs for delegation tokens are rejected with an explanation, and listing them returns nothing."""
     token = ["--delegation-token", "one"]
     refused = tools.run(
         *["acls", "--bootstrap-server", tool.broker.bootstrap, "--add", "--allow-principal", "User:alice"],

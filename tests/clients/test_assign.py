@@ -27,7 +27,7 @@ def replicas(three, admin_of, name):
 def test_create_and_extend(topics, replicas):
     done = topics("--create", "--replica-assignment", "0:1,1:2")
     assert done.returncode == 0, done.stdout + done.stderr
-    wait.until(lambda: replicas() == [[0, 1], [1, 2]], "the topic as asked for")
+    wait.until(lambda: replicas() == [[0, 1], [1, 2]], "the requested assignment")
     done = topics("--alter", "--partitions", 4, "--replica-assignment", "0:1,1:2,2:0,2:1")
     assert done.returncode == 0, done.stdout + done.stderr
     wait.until(lambda: replicas() == [[0, 1], [1, 2], [2, 0], [2, 1]], "two more partitions")

@@ -108,7 +108,7 @@ def test_a_consumer_outlives_its_token(secured, open_client, name, tmp_path, cli
     ended = secured.metric("milena_expired_connections_killed_total")
     (tmp_path / "next").write_text(secured.tokens.token(lifetime=600))
     (tmp_path / "next").replace(token)
-    wait.until(lambda: secured.metric("milena_successful_authentication_total") > before, "another login")
+    wait.until(lambda: secured.metric("milena_successful_authentication_total") > before, "reauthentication")
     writer.produce(secured.address("scram-sha-512"), name, numbered(1, "after"))
     wait.until(lambda: reads("after0"), "the record after the token's end")
     assert seen == ["before0", "after0"]

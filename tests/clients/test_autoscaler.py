@@ -80,7 +80,7 @@ class Scene:
         self.kubectl("patch", "service/milena-scaling", "-n", "milena-system", "-p", json.dumps(outside))
         port = {"spec": {"service": {"port": self.waiting}}}
         self.kubectl("patch", API_SERVICE, "--type=merge", "-p", json.dumps(port))
-        wait.until(lambda: plane.apply(OBJECTS.replace("PORT", str(self.kafka))) or True, "the definitions")
+        wait.until(lambda: plane.apply(OBJECTS.replace("PORT", str(self.kafka))) or True, "the CRDs")
         self.start_operator("working", self.working)
         self.password = b64decode(self.field("secret/admin", ".data.password"))
         self.start_operator("waiting", self.waiting)
@@ -333,10 +333,10 @@ def test_operator_trusts_only_the_front_proxy_and_authorizes_requests(scene):
     for port in (scene.working, scene.waiting):
         for certificate in (None, "stranger", "other/front-proxy"):
             assert status(port, certificate, "admin", "system:masters") == 401, certificate
-        assert wait.until(lambda port=port: admins_status(port), "an answer") == 200
+        assert wait.until(lambda port=port: admins_status(port), "a response") == 200
         assert status(port, "front-proxy", "alice") == 403
     scene.kubectl("create", "rolebinding", "alice", "--user=alice", "--clusterrole=milena-system-milena-scaling-reader")
-    wait.until(lambda: status(scene.waiting, "front-proxy", "alice") == 200, "the right")
+    wait.until(lambda: status(scene.waiting, "front-proxy", "alice") == 200, "the ACL")
 
 
 def test_standby_takes_over_and_a_lost_broker_does_not_reduce_lag(scene):

@@ -242,7 +242,7 @@ def test_clients_are_unaffected_while_the_bucket_fails(proxy, tiered, admin_of, 
     proxy.fault = fault or hang
     admin.produce("orders", late[:5])
     broker.says(says, "the bucket is")
-    wait.until(lambda: broker.metric("milena_bucket_failing") == 1, "the figure that the alert reads")
+    wait.until(lambda: broker.metric("milena_bucket_failing") == 1, "the alert's metric")
     assert "ObjectStorage" in milena("-b", broker.bootstrap, "health", check=False).stdout
     # The broker also starts while the bucket is unavailable.
     broker.restart(kill=True)

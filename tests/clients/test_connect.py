@@ -27,7 +27,7 @@ def test_a_worker_is_killed(broker, admin, name, tmp_path):
         killed = next(worker for worker in workers if reader.endswith(f":{worker.port}"))
         killed.kill()
         (left,) = (worker for worker in workers if worker is not killed)
-        wait.until(lambda: left.works_at("in").endswith(f":{left.port}"), "the source to go on", every=0.2)
+        wait.until(lambda: left.works_at("in").endswith(f":{left.port}"), "the source to continue", every=0.2)
         wait.until(lambda: len(numbers()) >= COUNT, "every number", every=0.5)
         assert numbers() == list(range(COUNT)), "each number appears once, in order"
         # A sink may repeat records that it wrote before committing.

@@ -47,4 +47,4 @@ def test_unclean(three, admin_of, name):
     assert admin.partitions(name)[0][0] == -1, "an out-of-sync replica is not elected automatically"
     status, says = election(three, "unclean", "--topic", name, "--partition", 0)
     assert status == 0 and f"{name}-0" in says, says
-    wait.until(lambda: admin.partitions(name)[0][0] == 2, "the elected one leads")
+    wait.until(lambda: admin.partitions(name)[0][0] == 2, "the elected leader")

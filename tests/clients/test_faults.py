@@ -263,7 +263,7 @@ def test_data_truncated_by_recovery_is_kept_for_inspection(start_broker, admin_o
     [kept] = path.parent.glob("*.cut")
     assert kept.read_bytes() == lost
     broker.says("truncated the log during recovery", kept.name)
-    wait.until(lambda: f"milena_set_aside_bytes {len(lost)}\n" in text_of(f"http://{figures}/metrics"), "the figure")
+    wait.until(lambda: f"milena_set_aside_bytes {len(lost)}\n" in text_of(f"http://{figures}/metrics"), "the metric")
     # Inspect the file as the documentation describes.
     copy = tmp_path / f"{kept.name.split('.')[0]}.log"
     copy.write_bytes(lost)
@@ -341,7 +341,7 @@ def test_a_full_disk(start_broker, admin_of, small_disk, name):
     broker.start()  # with the disk still full
     assert read() == acked
     ballast.unlink()
-    wait.until(lambda: append(b"space again") == 0, "writes taken again")
+    wait.until(lambda: append(b"space again") == 0, "writes to succeed again")
     broker.restart(kill=True)
     assert read() == acked
 

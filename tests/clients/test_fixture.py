@@ -70,7 +70,7 @@ def test_each_test_has_its_broker_and_nothing_is_left_even_after_a_kill(tmp_path
     assert "3 passed, 1 deselected, 1 error" in said and "num.partitions" in said, said
     assert os.listdir(temporary) == []
     address = run("killed").split("serves at")[1].split()[0]
-    wait.until(lambda: not wait.answers(address) and not os.listdir(temporary), "its end")
+    wait.until(lambda: not wait.answers(address) and not os.listdir(temporary), "the broker to exit")
 
 
 @pytest.mark.long

@@ -176,7 +176,7 @@ def test_a_start_by_kafkas_own_script(container):
     server = f"--bootstrap-server localhost:{port} --topic a"
     look = f"echo x | kafka-console-producer.sh {server}; kafka-get-offsets.sh {server}"
     assert len(container().must(f"{start}; {look}; kafka-server-stop.sh").splitlines()) == 4
-    wait.until(lambda: not wait.answers(f"127.0.0.1:{port}"), "its end")
+    wait.until(lambda: not wait.answers(f"127.0.0.1:{port}"), "the broker to exit")
 
 
 def test_variables_override_the_default_config_file_but_not_a_custom_one(container):
@@ -268,7 +268,7 @@ def test_three_containers_are_one_cluster(container):
         f"kafka-topics --bootstrap-server kafka:{port} --create --topic greetings --partitions 3 --replication-factor 3"
     )
     assert nodes[7].stop() == 0
-    wait.until(lambda: under_replicated(nodes[2], port) == 3, "broker 7 to be away", every=0.3)
+    wait.until(lambda: under_replicated(nodes[2], port) == 3, "broker 7 to be down", every=0.3)
     writes_and_reads(all_ports[2][1])
     nodes[7].start().wait_for(STARTED)
     wait.until(lambda: under_replicated(nodes[2], port) == 0, "broker 7 to be back", every=0.3)

@@ -142,7 +142,7 @@ def payments(admin, expected):
         assert contents(admin.read_all("payments"), "value") == [(value,) for value in expected]
         return True
 
-    wait.until(read, "what is committed", every=0.5)
+    wait.until(read, "the committed records", every=0.5)
 
 
 def test_there_and_back(kafka, start_broker, admin_of):

@@ -65,7 +65,7 @@ def test_broker_logs_an_error_and_exits_when_its_only_disk_fails(start_broker, a
             assert code == STORAGE_ERROR
         except OSError:
             pass  # the broker exited before responding
-    status = wait.until(broker.process.poll, "the end of the broker")
+    status = wait.until(broker.process.poll, "the broker to exit")
     assert status == 1, "a nonzero status signals the failure to the supervisor"
     output = broker.output()
     assert output.count("LOG DIRECTORY OFFLINE") == 1, "the failure is logged once"
@@ -328,7 +328,7 @@ def test_failed_disk_moves_leadership(three_brokers, admin_of, name):
         now = leaders()
         return all(now[partition] in (0, 2) for partition in lost) and now
 
-    now = wait.until(moved, "other leaders for what lay on the disk")
+    now = wait.until(moved, "new leaders for the disk's partitions")
     kept = {partition for partition in before if before[partition] == 1} - lost
     assert all(now[partition] == 1 for partition in kept), "partitions on the other disk keep their leader"
     assert broker.process.poll() is None

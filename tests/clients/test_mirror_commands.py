@@ -79,7 +79,7 @@ def test_cutover_without_the_source_lists_possible_data_loss(source):
         mirror = follow(here, source)
         source.kill()
         here.tells("SourceUnreachable")
-        wait.until(lambda: source.bootstrap in refused(*mirror, "cut", "--timeout", "0s"), "what holds the cut up")
+        wait.until(lambda: source.bootstrap in refused(*mirror, "cut", "--timeout", "0s"), "the cutover's blocker")
         asked = refused(*mirror, "cut", "--without-source")
         assert "orders: 0 records, plus any that the source accepted" in asked and "--yes" in asked
         assert here.status()["serving"] == "Source"

@@ -103,7 +103,7 @@ class SlowMember:
             (error,) = struct.unpack_from(">h", answer, 4)
             return error not in RETRIABLE and (error, answer[6:])
 
-        return wait.until(attempt, "an answer of the coordinator")
+        return wait.until(attempt, "a coordinator response")
 
     def join(self):
         offer = wire.string("work") + struct.pack(">i", 1) + wire.string("any") + struct.pack(">i", 0)
@@ -209,7 +209,7 @@ def test_members_on_both_clusters_form_one_group_that_survives_the_cutover(sourc
         seen = [record.value for records in gather(members, second).values() for record in records]
         assert sorted(seen) == sorted(record.value for record in second), "nothing is read twice"
         assert sorted(shares(admin, group, [2, 2]), key=str) == sorted(before, key=str)
-        wait.until(lambda: admin.committed(group, name) == 10, "a commit after the cut")
+        wait.until(lambda: admin.committed(group, name) == 10, "a commit after the cutover")
 
 
 def test_pending_join_blocks_nothing_and_completes_after_the_cutover(source, name):
@@ -292,7 +292,7 @@ def test_busy_transactions_end_on_one_side_of_the_cutover(source, name):
         committed, _, dead = admin.call("transact_stop", name=name)
         assert dead == []
         wanted = sorted(value.encode() for value, count in committed.items() for _ in range(2 * count))
-        wait.until(lambda: sorted(seen.value for seen in admin.read_all(name, range(2))) == wanted, "the committed")
+        wait.until(lambda: sorted(seen.value for seen in admin.read_all(name, range(2))) == wanted, "committed records")
 
 
 def test_producer_fenced_on_the_source_stays_fenced(source, name):
@@ -339,7 +339,7 @@ def test_offsets_go_back_to_the_source(source, name, without_source):
         here.has(source, name)
         admin, member = Admin(here.bootstrap), client.member(here.bootstrap, "a", group, name)
         try:
-            wait.until(lambda: there.committed(group, name) == 3, "a commit that is passed on")
+            wait.until(lambda: there.committed(group, name) == 3, "a proxied commit")
             if without_source:
                 source.process.send_signal(signal.SIGSTOP)
             here.cut(without_source)

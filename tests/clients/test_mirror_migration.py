@@ -78,7 +78,7 @@ def all_get_on(applications):
             assert len(one.of(PROGRESS[one.role], since)) >= 5, (one.of("assigned")[-3:], one.of("error")[-3:])
             return True
 
-        wait.until(gets_on, f"{one.name} to get on")
+        wait.until(gets_on, f"{one.name} to make progress")
 
 
 def wait_for_markers(server, topic):

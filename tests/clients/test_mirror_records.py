@@ -138,7 +138,7 @@ def test_offset_gaps_from_compaction_are_preserved(source, name):
         return [record.offset for record in there.read_all(name)][:2] != [0, 1]
 
     there.produce(name, [Record(b"old", key=key) for key in (b"cold", b"hot", b"hot", b"warm")])
-    wait.until(is_compacted, "a hole")
+    wait.until(is_compacted, "an offset gap")
     with mirroring(source, name) as here:
         here.has(source, name)
         here.restart(kill=True)
@@ -176,7 +176,7 @@ class Writer(threading.Thread):
 
     def goes_on(self):
         before = len(self.answers)
-        wait.until(lambda: len(self.answers) > before + 20, "answers")
+        wait.until(lambda: len(self.answers) > before + 20, "responses")
 
     def stop(self):
         self.going = False
@@ -392,7 +392,7 @@ def test_source_response_with_a_huge_array_length():
         threading.Thread(target=source.serve_forever, daemon=True).start()
         try:
             with Mirroring(f"127.0.0.1:{source.server_address[1]}", config=SMALL) as here:
-                wait.until(lambda: "the answer of" in str(here.status()), "a condition that names the answer")
+                wait.until(lambda: "the answer of" in str(here.status()), "a condition about the response")
         finally:
             source.shutdown()
 

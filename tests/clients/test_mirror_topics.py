@@ -171,7 +171,7 @@ def test_topics_and_configs_are_synced(start_broker, admin_of):
         follows(source, here, admin_of)
         there.call("create_topic", topic="wide", partitions=1, replicas=3, config={"min.insync.replicas": "3"})
         there.call("alter_config", topic="orders", changes={"max.message.bytes": None, "retention.ms": 777_000})
-        wait.until(lambda: "wide" in topics(ours) and setting(ours, "orders", "retention.ms") == "777000", "settings")
+        wait.until(lambda: "wide" in topics(ours) and setting(ours, "orders", "retention.ms") == "777000", "configs")
         wait_at_every_broker(here, "wide")
         assert setting(ours, "orders", "max.message.bytes") == "1048588"
         assert (len(ours.partitions("wide")[0][1]), setting(ours, "wide", "min.insync.replicas")) == (2, "2")
@@ -390,10 +390,10 @@ def test_cut_over_topic_is_mirrored_again_on_request(own_broker, admin_of):
 
 def rights_follow(source, here, version=1):
     change_right(source, CREATE_ACLS, "alice", "from-there", version)
-    wait.until(lambda: may_read(here, "alice", "from-there"), "a right")
+    wait.until(lambda: may_read(here, "alice", "from-there"), "an ACL")
     change_right(here, CREATE_ACLS, "alice", "from-here")
     change_right(source, DELETE_ACLS, "alice", "from-there", version)
-    wait.until(lambda: not may_read(here, "alice", "from-there"), "the end of a right")
+    wait.until(lambda: not may_read(here, "alice", "from-there"), "the ACL's deletion")
     assert may_read(here, "alice", "from-here")
 
 
@@ -403,7 +403,7 @@ def quotas_follow(source, here):
     wait.until(lambda: has_quota(here, 1_111_111) and has_quota(here, 2_222_222), "quotas")
     for user in ("alice", None):
         set_quota(source, user, None)
-    wait.until(lambda: not has_quota(here, 1_111_111) and not has_quota(here, 2_222_222), "the end of quotas")
+    wait.until(lambda: not has_quota(here, 1_111_111) and not has_quota(here, 2_222_222), "the quotas' deletion")
 
 
 def test_acls_and_quotas_are_synced_and_losing_access_deletes_nothing(start_broker, admin_of, tmp_path):

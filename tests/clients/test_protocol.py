@@ -69,7 +69,7 @@ class Conversation:
             answer = self.client.call(api, version, **fields)
             return None if NOT_READY & set(codes(answer)) else answer
 
-        return wait.until(attempt, f"an answer to {api}")
+        return wait.until(attempt, f"a response to {api}")
 
     def note(self, what, api, version, **fields):
         self.answers[what] = self.plain(self.ask(api, version, **fields))

@@ -86,7 +86,7 @@ def test_throttled_and_cancelled(three, reassign, create, replicas, admin_of, na
     assert "still in progress" in reassign("--verify", plan(name, target))
     said = reassign("--cancel", plan(name, target))
     assert "Successfully cancelled" in said
-    wait.until(lambda: replicas() == {0: [here]}, "the move taken back")
+    wait.until(lambda: replicas() == {0: [here]}, "the canceled move")
     assert "No partition reassignments found" in reassign("--list", None)
     # With a higher throttle, the move completes.
     reassign("--execute", plan(name, target), "--throttle", 100_000_000)

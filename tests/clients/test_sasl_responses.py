@@ -60,7 +60,7 @@ def play(port, steps):
 
 
 def later(client):
-    """Reauthenticates twice. The broker rejects a second reauthentication within 1 second."""
+    """Reauthenticates again, first within 1 second of the last time, which is rejected, and then after it."""
     before, answer = client.chosen_at, client.choose("PLAIN")
     if time.monotonic() - before >= 1:
         raise TooSlow
@@ -177,7 +177,7 @@ def test_each_sasl_response_matches_kafka(server, tmp_path):
 
 
 def test_token_for_another_audience_is_rejected(start_broker, tmp_path):
-    """A listener without a configured audience accepts tokens for Milena and tokens for no other audience."""
+    """A listener without a configured audience accepts tokens whose audience includes Milena or is missing."""
     authority = issuer.authority(tmp_path)
     tokens, first = issuer.Issuer(tmp_path, authority), wait.free_ports(2)
     ca = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "ca"}}

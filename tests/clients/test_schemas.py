@@ -222,7 +222,7 @@ def test_validation_requires_a_schema_of_the_topics_subject(start_broker, admin_
                 answer = connection.produce_once("orders", 0, wire.batch(values))
                 return answer[0] != NOT_ENOUGH_REPLICAS and answer
 
-            return wait.until(attempt, "a look at the registry")[0]
+            return wait.until(attempt, "a registry lookup")[0]
 
         assert produce(framed(1)) == INVALID_RECORD
         own, other = registry.register("orders-value", avro("Order")), registry.register("other-value", avro("Other"))

@@ -202,7 +202,7 @@ def test_partitions_with_a_backlog_take_turns(milena, name):
         member.acknowledge()
         return served[-4:] == [0, 1, 0, 1]
 
-    wait.until(serve, "turns")
+    wait.until(serve, "the partitions to alternate")
 
 
 def test_lock_expires_unless_it_is_renewed(server, name):
@@ -322,7 +322,7 @@ def test_dead_letters_respect_the_size_limit_and_opt_in_of_their_topic(milena, n
     queue.configure(errors_deadletterqueue_topic_name=f"dlq.{name}.closed")
     assert member.acknowledge((3, 3, REJECT)) == 0
     milena.says(f"'dlq.{name}.closed' needs errors.deadletterqueue.group.enable=true")
-    wait.until(lambda: queue.start_offset() == 4, "the queue to go on")
+    wait.until(lambda: queue.start_offset() == 4, "the queue to advance")
 
 
 def test_tiered_records_are_delivered_and_copied_to_dead_letters(start_broker, tmp_path, name):
@@ -523,7 +523,7 @@ def test_a_client_library(milena, name, start_worker, library):
     worker.close()
     assert sorted(worker.got) == sorted(expected)
     assert len(queue.dead_letters(20)) == 20
-    wait.until(lambda: [queue.start_offset(0), queue.start_offset(1)] == [30, 30], "all to be done with")
+    wait.until(lambda: [queue.start_offset(0), queue.start_offset(1)] == [30, 30], "all to be completed")
 
 
 @long
@@ -570,7 +570,7 @@ def test_kills_lose_no_record_and_a_clean_close_redelivers_none(
     for fault in chance.sample(["consumer", "broker", "all"] * 2, 6):
         before = len(got())
         produce()
-        wait.until(lambda before=before: len(got()) > before, "the consumers to be at work", every=0.002)
+        wait.until(lambda before=before: len(got()) > before, "the consumers to make progress", every=0.002)
         if fault == "consumer":
             workers.pop(0).kill()
             workers.append(start_worker(library, queue))
@@ -578,7 +578,7 @@ def test_kills_lose_no_record_and_a_clean_close_redelivers_none(
         elif fault == "broker":
             broker = chance.randrange(3)
             order(three, "stop", broker)
-            wait.until(lambda: got() == sent, "the others to go on")
+            wait.until(lambda: got() == sent, "the others to continue")
             order(three, "start", broker)
         else:
             three.restart(kill=True)

@@ -244,7 +244,7 @@ def test_a_new_replica_copies_only_what_is_local_and_knows_the_producers(cluster
         batch = wire.batch([b"once"], *producer, 0)
         assert leader.produce(three.topic, 0, batch) == (0, 0)
     written = [b"once", *three.tier(numbered(50))]
-    wait.until(lambda: three.bytes_on_disks() == 0, "followers to let go, too")
+    wait.until(lambda: three.bytes_on_disks() == 0, "followers to release it too")
 
     three.move([2])
     [log] = files(three.brokers.data_dir, f"**/broker.2/{three.topic}-0")

@@ -195,6 +195,6 @@ def test_files_of_deleted_segments_stay_for_a_while(start_broker, admin_of, name
 
     for topic in topics:
         wait.until(lambda topic=topic: admin.client.offsets(admin.bootstrap, topic, 0, "earliest") > 0, "deletion")
-    wait.until(lambda: any(path.name.endswith(".log.deleted") for path in left(later)), "files set aside")
+    wait.until(lambda: any(path.name.endswith(".log.deleted") for path in left(later)), "files marked as deleted")
     wait.until(lambda: not left(at_once), "the files gone")
     assert any(path.name.endswith(".log.deleted") for path in left(later))

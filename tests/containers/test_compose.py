@@ -189,7 +189,7 @@ def test_the_broker_of_a_paused_container_stops_and_comes_back(project: Open, en
     assert read(files.addresses[2], "orders", len(FIRST), "billing") == FIRST
 
 
-def test_brokers_and_tools_connect_through_zookeeper(project: Open, engine: docker.DockerClient, tmp_path: Path) -> None:
+def test_brokers_and_tools_use_zookeeper(project: Open, engine: docker.DockerClient, tmp_path: Path) -> None:
     images.build_zookeeper(engine, tmp_path)
     files = project("zookeeper")
     files.run("up", "--detach", "--pull", "never")

@@ -41,7 +41,7 @@ class Application:
         return wait.until(checked, what, every=0.2)
 
     def says(self, text):
-        self.until(lambda: text in self.output(), f"the application to say {text!r}")
+        self.until(lambda: text in self.output(), f"the application to print {text!r}")
 
     def ends(self):
         self.until(lambda: self.process.poll() == 0, "the application to end")

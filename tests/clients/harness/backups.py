@@ -42,8 +42,8 @@ def moments(url, env=None):
 def next_moment(url, env=None):
     """Waits for a restore point that was started after this call, and returns it."""
     for _ in range(2):
-        last = wait.until(lambda: moments(url, env), "a moment")[-1]["moment"]
-        found = wait.until(lambda last=last: (now := moments(url, env)[-1])["moment"] > last and now, "the next moment")
+        last = wait.until(lambda: moments(url, env), "a restore point")[-1]["moment"]
+        found = wait.until(lambda last=last: (now := moments(url, env)[-1])["moment"] > last and now, "a newer one")
     return found
 
 

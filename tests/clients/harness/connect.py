@@ -57,7 +57,7 @@ class Worker:
 
     def configure(self, connector, **config):
         settings = {key.replace("_", "."): str(value) for key, value in config.items()}
-        wait.until(lambda: self.ask("PUT", f"/connectors/{connector}/config", settings), f"{connector} to be taken")
+        wait.until(lambda: self.ask("PUT", f"/connectors/{connector}/config", settings), f"{connector} to be accepted")
 
     def works_at(self, connector):
         """Waits until the connector's task is running, and returns its worker."""

@@ -81,7 +81,7 @@ class Kafka:
         """Shuts Kafka down cleanly with SIGTERM, and waits until all of its processes have exited."""
         self._signal(signal.SIGTERM)
         self.process.wait(wait.PATIENCE)
-        wait.until(lambda: not self._lives(), "the end of Apache Kafka", every=0.1)
+        wait.until(lambda: not self._lives(), "Apache Kafka to exit", every=0.1)
 
     def _lives(self):
         try:

@@ -7,7 +7,7 @@ from . import clients
 HEADER = """# Client matrix
 
 Each cell is the result of testing the real client against a real broker: `yes` means passed, `no` means failed, and
-`-` means that the client does not support the feature. `tests/clients/run --matrix docs/reference/clients.md` generates this page.
+`-` means that the client does not support the feature. `tests/clients/run --matrix docs/reference/clients.md` generates it.
 
 """
 

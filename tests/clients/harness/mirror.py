@@ -313,7 +313,7 @@ class ApacheKafka(kafka.Kafka):
         """Sends SIGKILL and waits until the port is free."""
         self._signal(signal.SIGKILL)
         self.process.wait()
-        wait.until(lambda: wait.is_free(self.port), "the end of Apache Kafka")
+        wait.until(lambda: wait.is_free(self.port), "Apache Kafka to exit")
 
     def close(self):
         super().close()

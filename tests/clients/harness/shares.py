@@ -64,7 +64,7 @@ class Queue:
             found = call(address, "DescribeConfigs", 4, Resources=asked)["Results"][0]["Configs"]
             return all(pair in [{"Name": c["Name"], "Value": c["Value"]} for c in found] for pair in pairs(settings))
 
-        wait.until(lambda: all(map(has_them, self.bootstrap.split(","))), "the group's settings")
+        wait.until(lambda: all(map(has_them, self.bootstrap.split(","))), "the group's configs")
 
     def ask_any(self, api, version, **fields):
         for address in self.bootstrap.split(","):

@@ -67,7 +67,7 @@ class StreamsGroup:
             found = self.call("DescribeConfigs", 4, Resources=asked)["Results"][0]["Configs"]
             return all(pair in [{"Name": one["Name"], "Value": one["Value"]} for one in found] for pair in pairs)
 
-        wait.until(has_them, "the group's settings")
+        wait.until(has_them, "the group's configs")
 
     def ask(self, api, version, inside=None, **fields):
         """Returns the coordinator's response, or the only element of its list `inside`."""
@@ -121,7 +121,7 @@ class StreamsGroup:
             code = self.ask("OffsetCommit", version, "Topics", **fields)["Partitions"][0]["ErrorCode"]
             return code not in PASSING and [code]
 
-        return wait.until(once, "an answer to OffsetCommit")[0]
+        return wait.until(once, "an OffsetCommit response")[0]
 
     def committed(self, topic, partition):
         asked = {"GroupId": self.name, "Topics": [{"Name": topic, "PartitionIndexes": [partition]}]}

@@ -30,7 +30,7 @@ def until(check, what="the condition", every=0.05):
         except AssertionError as error:
             last = error
         if time.monotonic() > end:
-            raise Deadline(f"{what}: not within {PATIENCE} s; last seen: {last!r}")
+            raise Deadline(f"timed out after {PATIENCE} s waiting for {what}; last error: {last!r}")
         time.sleep(every)
 
 

@@ -124,7 +124,7 @@ class Connection:
             error, offset = self.produce_once(topic, partition, data, acks)
             return None if error in RETRIABLE else (error, offset)
 
-        return wait.until(attempt, "an answer to Produce")
+        return wait.until(attempt, "a Produce response")
 
     def alter_replica_log_dirs(self, path, topic, partition):
         """Sends AlterReplicaLogDirs v1 and returns the error code."""

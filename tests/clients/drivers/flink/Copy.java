@@ -17,8 +17,8 @@ import org.apache.flink.connector.kafka.source.enumerator.initializer.OffsetsIni
 import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 
 /**
- * A Flink job, on an in-process cluster, that copies records between topics exactly once. It fails once, at the record
- * "fail".
+ * A Flink job, on an in-process cluster, that copies records between topics exactly once. It fails once, at a value that
+ * starts with "fail".
  *
  * <p>Arguments: bootstrap servers, topic prefix, transaction naming strategy, checkpoint directory, and optionally the
  * checkpoint to resume from.

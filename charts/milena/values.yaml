@@ -113,6 +113,8 @@ monitoring:
   alerts:
     enabled: false
     labels: {}
+    # URL of your copy of docs/production/troubleshooting.md. Each alert's runbook_url links to its entry there.
+    runbookUrl: ""
   dashboard:
     enabled: false
     # Labels by which Grafana's sidecar discovers the dashboard.

@@ -83,6 +83,11 @@ def test_alerts_match_the_headings() -> None:
     assert alerts == set(re.findall(r"(?m)^### (Milena\w+)$", TROUBLESHOOTING.read_text()))
 
 
+def test_every_alert_links_to_its_entry() -> None:
+    for name, rule in re.findall(r"- alert: (\w+)(.*?)(?=- alert:|\Z)", ALERTS.read_text(), re.DOTALL):
+        assert f"runbook_url: docs/production/troubleshooting.md#{name.lower()}\n" in rule, name
+
+
 def test_every_reason_is_documented() -> None:
     found = {name: path for path, code in rust_sources(*REASON_SOURCES) for name in REASON.findall(code)}
     assert {"TooFewBrokers", "SourceUnreachable", "CannotBegin"} <= found.keys(), "the search no longer finds reasons"

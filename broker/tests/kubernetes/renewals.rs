@@ -1,5 +1,5 @@
 //! What the Leases of many brokers cost the API server. Each broker is its whole control plane, without logs or clients.
-//! `MILENA_SIMULATED_BROKERS=100` with `--nocapture` gives the figures of docs/guides/install.md.
+//! `MILENA_SIMULATED_BROKERS=100` with `--nocapture` gives the figures of docs/production/sizing.md.
 
 use std::time::Instant;
 

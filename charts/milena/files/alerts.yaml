@@ -1,5 +1,5 @@
 # Prometheus alerts, in triage order. With `monitoring.alerts.enabled=true`, the chart installs them as a
-# PrometheusRule. docs/guides/maintenance.md describes the metrics.
+# PrometheusRule. docs/reference/metrics.md describes the metrics.
 # `kafka_cluster` is the KafkaCluster name. Aggregations also keep `cluster`, for Alertmanager routing.
 groups:
   - name: milena
@@ -11,12 +11,14 @@ groups:
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.kafka_cluster }} have no leader"
           description: "Clients cannot produce to or consume from them. kubectl get kafkatopics shows the topics, and their conditions give the reason."
+          runbook_url: docs/production/troubleshooting.md#milenapartitionsoffline
       - alert: MilenaPossibleLoss
-        expr: increase(milena_operator_leader_elections_total{reason=~"PossibleLoss|UncleanElection"}[10m]) > 0
+        expr: increase(milena_operator_leader_elections_total{reason=~"PossibleLoss|UncleanElection|RestoredWithout"}[10m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "Partitions are led by a replica that may lack acknowledged records"
-          description: "KafkaTopic Events list the partitions: kubectl get events -A | grep -e PossibleLoss -e UncleanElection."
+          description: "KafkaTopic Events list the partitions: kubectl get events -A | grep -e PossibleLoss -e UncleanElection -e RestoredWithout."
+          runbook_url: docs/production/troubleshooting.md#milenapossibleloss
       - alert: MilenaOperatorGone
         expr: absent(milena_operator_leader == 1)
         for: 1m
@@ -24,6 +26,7 @@ groups:
         annotations:
           summary: "No Milena operator replica is the leader"
           description: "Brokers keep serving, but there is no failover if one fails. Check kubectl -n milena-system get pods."
+          runbook_url: docs/production/troubleshooting.md#milenaoperatorgone
       - alert: MilenaUnderMinIsr
         expr: sum by (cluster, namespace, kafka_cluster) (milena_under_min_isr_partitions) > 0
         for: 1m
@@ -31,6 +34,7 @@ groups:
         annotations:
           summary: "{{ $value }} partitions are below min.insync.replicas and reject acks=all writes"
           description: "Find and recover the brokers that are down: kubectl get pods -l milena.dev/cluster."
+          runbook_url: docs/production/troubleshooting.md#milenaunderminisr
       - alert: MilenaUnderReplicated
         expr: sum by (cluster, namespace, kafka_cluster) (milena_operator_under_replicated_partitions) > 0
         for: 5m
@@ -38,6 +42,7 @@ groups:
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.kafka_cluster }} are under-replicated"
           description: "Clients are not affected yet. A broker is down or lagging: see milena_replication_lag_records."
+          runbook_url: docs/production/troubleshooting.md#milenaunderreplicated
       - alert: MilenaRestoring
         expr: >-
           sum by (cluster, namespace, kafka_cluster) (milena_operator_restoring_partitions) > 0
@@ -47,18 +52,21 @@ groups:
         annotations:
           summary: "{{ $value }} partitions are offline while their state is recovered after an etcd restore"
           description: "The Restored condition shows which broker the operator is waiting for: kubectl get kafkacluster -o yaml."
+          runbook_url: docs/production/troubleshooting.md#milenarestoring
       - alert: MilenaIsrFlaps
         expr: increase(milena_isr_shrinks_total[15m]) > 100 and increase(milena_isr_expands_total[15m]) > 100
         labels: {severity: warning}
         annotations:
           summary: "Replicas repeatedly leave and rejoin the ISR"
           description: "A disk or the network is intermittently too slow."
+          runbook_url: docs/production/troubleshooting.md#milenaisrflaps
       - alert: MilenaDiskFull
         expr: milena_full_log_directories > 0
         labels: {severity: critical}
         annotations:
           summary: "A broker's disk is full except for its reserved space"
           description: "The broker has handed over its leadership. Expand the volume or reduce retention."
+          runbook_url: docs/production/troubleshooting.md#milenadiskfull
       - alert: MilenaBucketFails
         expr: milena_bucket_failing > 0
         for: 10m
@@ -66,6 +74,7 @@ groups:
         annotations:
           summary: "Uploads to object storage are failing or far behind; records accumulate on disk"
           description: "The ObjectStorage condition shows the cause, the backlog and when disks will be full: kubectl describe kafkacluster."
+          runbook_url: docs/production/troubleshooting.md#milenabucketfails
       - alert: MilenaBucketFillsDisk
         expr: milena_bucket_disk_full_seconds < 12 * 3600
         for: 10m
@@ -73,18 +82,21 @@ groups:
         annotations:
           summary: "A disk will be full in {{ $value | humanizeDuration }} unless uploads to object storage resume"
           description: "The ObjectStorage condition shows why uploads fail. Expanding the volume buys time."
+          runbook_url: docs/production/troubleshooting.md#milenabucketfillsdisk
       - alert: MilenaDiskFailed
         expr: milena_offline_log_directories > 0 or milena_failed_replicas > 0 or milena_damaged_replicas > 0
         labels: {severity: critical}
         annotations:
           summary: "A broker has an offline log directory, or a failed or damaged replica"
           description: "The broker's log says what failed and what to do."
+          runbook_url: docs/production/troubleshooting.md#milenadiskfailed
       - alert: MilenaRecordsSetAside
         expr: milena_set_aside_bytes > 0
         labels: {severity: warning}
         annotations:
           summary: "A broker truncated unreadable data from the end of a log"
           description: "The data is kept next to the partition's segments for a week. The broker's log lists the files and the cause."
+          runbook_url: docs/production/troubleshooting.md#milenarecordssetaside
       - alert: MilenaClockAhead
         expr: milena_clock_ahead_seconds > 0
         for: 5m
@@ -92,6 +104,7 @@ groups:
         annotations:
           summary: "The clock of a broker's node is far ahead of the API server's"
           description: "Retention uses the API server's time for now, but token and certificate checks do not. Fix the node's clock."
+          runbook_url: docs/production/troubleshooting.md#milenaclockahead
       - alert: MilenaListenerRefused
         expr: milena_refused_listeners > 0
         for: 5m
@@ -99,6 +112,7 @@ groups:
         annotations:
           summary: "A broker could not apply a listener configuration"
           description: "The previous configuration stays in effect. See the broker's log and the KafkaCluster's conditions."
+          runbook_url: docs/production/troubleshooting.md#milenalistenerrefused
       - alert: MilenaMirrorStopped
         expr: sum by (cluster, namespace, kafka_cluster, mirror) (milena_mirror_stopped_partitions) > 0
         for: 1m
@@ -106,6 +120,7 @@ groups:
         annotations:
           summary: "{{ $value }} partitions of mirror {{ $labels.mirror }} have stopped mirroring"
           description: "The mirror's conditions show the cause and what to do: milena mirror describe."
+          runbook_url: docs/production/troubleshooting.md#milenamirrorstopped
       - alert: MilenaMirrorBehind
         expr: max by (cluster, namespace, kafka_cluster, mirror) (milena_mirror_lag_seconds) > 60
         for: 5m
@@ -113,3 +128,4 @@ groups:
         annotations:
           summary: "Mirror {{ $labels.mirror }} is {{ $value }} s behind its source"
           description: "The mirror is new, its source is down, or it cannot keep up. milena mirror describe shows the topics and the cause."
+          runbook_url: docs/production/troubleshooting.md#milenamirrorbehind

@@ -72,7 +72,11 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  {{- $.Files.Get "files/alerts.yaml" | nindent 2 }}
+  {{- $rules := $.Files.Get "files/alerts.yaml" }}
+  {{- with .runbookUrl }}
+  {{- $rules = replace "docs/production/troubleshooting.md" . $rules }}
+  {{- end }}
+  {{- $rules | nindent 2 }}
 {{- end }}
 {{- end }}
 {{- with .Values.monitoring.dashboard }}

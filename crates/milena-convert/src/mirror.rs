@@ -13,7 +13,7 @@ use crate::{
 
 /// Default name of the mirror's user and its Secret, if the input has no suitable user.
 pub const DEFAULT_MIRROR_USER: &str = "milena-mirror";
-pub const ACL_HINT: &str = "docs/guides/migration.md lists the required ACLs";
+pub const ACL_HINT: &str = "docs/reference/mirrors.md lists the required ACLs";
 const MECHANISMS: &[&str] = &["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
 const PROTOCOLS: &[&str] = &["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 /// Pairs of Secret keys that a mirror treats as equivalent.

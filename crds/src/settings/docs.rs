@@ -11,7 +11,7 @@ use crate::topic::MAX_PARTITIONS;
 const HEAD: &str = "\
 <!-- Generated from crds/src/settings by `cargo run -p milena-crds --bin gen`. -->
 
-# Settings
+# Configuration
 
 Configs have the same names, types, bounds and defaults as in Apache Kafka 4.4. Set topic configs in `spec.config` of a
 KafkaTopic. Set broker configs in `spec.config` of a KafkaCluster, or with `--config` on the command line.
@@ -81,7 +81,7 @@ const REFUSED_HEAD: &str = "
 ## Rejected
 
 These configs are rejected in a KafkaCluster and from `kafka-configs.sh`, unless a table above lists them. In standalone mode,
-`--config` does accept those for [listeners, PEM files, authentication and ACLs](security.md#on-a-laptop), as well as
+`--config` does accept those for [listeners, PEM files, authentication and ACLs](../guides/security.md#standalone-mode), as well as
 `broker.rack`, `node.id` and `cluster.id`.
 
 | reason and remedy | configs |

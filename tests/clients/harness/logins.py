@@ -1,4 +1,4 @@
-"""Authentication configs for each client library. They match those in docs/guides/security.md."""
+"""Authentication configs for each client library. They match those in docs/guides/authentication.md."""
 
 from dataclasses import asdict, dataclass
 

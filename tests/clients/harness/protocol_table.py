@@ -147,8 +147,8 @@ def settings(client, theirs, topic):
             states.append("refused" if why else "idle" if name in idle else "works")
         counts.append([f"{scope}s", len(states), *map(states.count, ["works", "idle", "refused"])])
     return (
-        "\n## Configuration\n\nThe [configuration reference](settings.md) describes each supported config, "
-        "and explains why others [have no effect](settings.md#taken-and-without-effect).\n\n"
+        "\n## Configuration\n\nThe [configuration reference](configuration.md) describes each supported config, "
+        "and explains why others [have no effect](configuration.md#accepted-but-ignored).\n\n"
         + table(["Resource", "Configs in Kafka", "Supported", "Accepted without effect", "Rejected"], counts)
         + "\nThese configs have different defaults:\n\n"
         + table(["Config", "Kafka", "Milena"], other_defaults)

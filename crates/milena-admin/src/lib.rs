@@ -81,5 +81,5 @@ pub use settings::{Resource, Setting, Source};
 pub use topics::{DeletedTopic, NewTopic, Partition, Topic};
 pub use traffic::{TrafficBy, TrafficCounts, TrafficRow, ZoneBytes};
 pub use transactions::Transaction;
-pub use users::{Credential, User};
+pub use users::{Credential, ScramMechanism, User};
 pub use writer::{NewRecord, Options, Writer, Written};

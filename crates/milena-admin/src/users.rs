@@ -1,6 +1,6 @@
 //! Manages SCRAM users.
 
-use std::num::NonZeroU32;
+use std::{num::NonZeroU32, str::FromStr};
 
 use kafka_protocol::{
     ResponseError,
@@ -37,7 +37,47 @@ pub struct Credential {
     pub iterations: i32,
 }
 
-const SCRAM_MECHANISMS: [(i8, &str); 2] = [(1, "SCRAM-SHA-256"), (2, "SCRAM-SHA-512")];
+/// A SCRAM mechanism. A user has a separate credential for each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScramMechanism {
+    /// `SCRAM-SHA-256`.
+    Sha256,
+    /// `SCRAM-SHA-512`.
+    Sha512,
+}
+
+impl ScramMechanism {
+    /// All mechanisms.
+    pub const ALL: [ScramMechanism; 2] = [ScramMechanism::Sha256, ScramMechanism::Sha512];
+
+    /// Returns the SASL name.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            ScramMechanism::Sha256 => "SCRAM-SHA-256",
+            ScramMechanism::Sha512 => "SCRAM-SHA-512",
+        }
+    }
+
+    /// Returns the mechanism's number in the Kafka protocol.
+    fn code(self) -> i8 {
+        match self {
+            ScramMechanism::Sha256 => 1,
+            ScramMechanism::Sha512 => 2,
+        }
+    }
+}
+
+impl FromStr for ScramMechanism {
+    type Err = Error;
+
+    fn from_str(name: &str) -> Result<ScramMechanism> {
+        let known = ScramMechanism::ALL.into_iter().find(|known| known.name() == name);
+        known.ok_or_else(|| {
+            Error::Setting(format!("unknown SCRAM mechanism '{name}'; use SCRAM-SHA-256 or SCRAM-SHA-512"))
+        })
+    }
+}
 
 impl Cluster {
     /// Returns all SCRAM users, sorted by name.
@@ -57,8 +97,8 @@ impl Cluster {
         for user in response.results {
             let credential =
                 |info: &kafka_protocol::messages::describe_user_scram_credentials_response::CredentialInfo| {
-                    let known = SCRAM_MECHANISMS.iter().find(|(code, _)| *code == info.mechanism);
-                    let mechanism = known.map_or("unknown", |(_, name)| name).to_owned();
+                    let known = ScramMechanism::ALL.into_iter().find(|known| known.code() == info.mechanism);
+                    let mechanism = known.map_or("unknown", ScramMechanism::name).to_owned();
                     Credential { mechanism, iterations: info.iterations }
                 };
             let credentials = user.credential_infos.iter().map(credential).collect();
@@ -74,19 +114,33 @@ impl Cluster {
     /// Fails if the cluster rejects the request, or the random number generator fails.
     pub async fn set_password(&self, name: &str, password: &str) -> Result<()> {
         // Kafka accepts only one change per user in a request.
-        for (code, mechanism) in SCRAM_MECHANISMS {
-            let (salt, salted) = sasl::salted(password, mechanism.ends_with("512"), SCRAM_ITERATIONS)
-                .map_err(|reason| Error::Malformed { what: "the password".to_owned(), reason })?;
-            let upsertion = ScramCredentialUpsertion::default()
-                .with_name(StrBytes::from_string(name.to_owned()))
-                .with_mechanism(code)
-                .with_iterations(i32::try_from(SCRAM_ITERATIONS.get()).unwrap_or(i32::MAX))
-                .with_salt(salt.into())
-                .with_salted_password(salted.into());
-            let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
-            self.alter_users(name, &request).await?;
+        for mechanism in ScramMechanism::ALL {
+            self.set_credential(name, mechanism, password, SCRAM_ITERATIONS).await?;
         }
         Ok(())
+    }
+
+    /// Sets a user's password for one mechanism, and leaves the other credential unchanged.
+    ///
+    /// # Errors
+    /// Fails if the cluster rejects the request, or the random number generator fails.
+    pub async fn set_credential(
+        &self,
+        name: &str,
+        mechanism: ScramMechanism,
+        password: &str,
+        iterations: NonZeroU32,
+    ) -> Result<()> {
+        let (salt, salted) = sasl::salted(password, mechanism == ScramMechanism::Sha512, iterations)
+            .map_err(|reason| Error::Malformed { what: "the password".to_owned(), reason })?;
+        let upsertion = ScramCredentialUpsertion::default()
+            .with_name(StrBytes::from_string(name.to_owned()))
+            .with_mechanism(mechanism.code())
+            .with_iterations(i32::try_from(iterations.get()).unwrap_or(i32::MAX))
+            .with_salt(salt.into())
+            .with_salted_password(salted.into());
+        let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
+        self.alter_credential(name, mechanism, &request).await
     }
 
     /// Deletes all of a user's SCRAM credentials.
@@ -98,21 +152,33 @@ impl Cluster {
         let missing = || Error::Missing(format!("user {name}"));
         let user = users.iter().find(|user| user.name == name).ok_or_else(missing)?;
         for credential in &user.credentials {
-            let known = SCRAM_MECHANISMS.iter().find(|(_, name)| *name == credential.mechanism);
-            let deletion = ScramCredentialDeletion::default()
-                .with_name(StrBytes::from_string(name.to_owned()))
-                .with_mechanism(known.map_or(0, |(code, _)| *code));
-            let request = AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]);
-            self.alter_users(name, &request).await?;
+            self.delete_credential(name, credential.mechanism.parse()?).await?;
         }
         Ok(())
     }
 
-    async fn alter_users(&self, name: &str, request: &AlterUserScramCredentialsRequest) -> Result<()> {
+    /// Deletes a user's credential for one mechanism, and leaves the other credential unchanged.
+    ///
+    /// # Errors
+    /// Fails if the credential does not exist, or the cluster rejects the request.
+    pub async fn delete_credential(&self, name: &str, mechanism: ScramMechanism) -> Result<()> {
+        let deletion = ScramCredentialDeletion::default()
+            .with_name(StrBytes::from_string(name.to_owned()))
+            .with_mechanism(mechanism.code());
+        let request = AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]);
+        self.alter_credential(name, mechanism, &request).await
+    }
+
+    async fn alter_credential(
+        &self,
+        name: &str,
+        mechanism: ScramMechanism,
+        request: &AlterUserScramCredentialsRequest,
+    ) -> Result<()> {
         self.persist(async || {
             for result in self.ask_controller(request, i16::MAX).await?.results {
                 if result.error_code == ResponseError::ResourceNotFound.code() {
-                    return Err(Error::Missing(format!("user {name}")));
+                    return Err(Error::Missing(format!("{} credential for user {name}", mechanism.name())));
                 }
                 let what = || format!("user {name}");
                 Error::check(result.error_code, result.error_message.as_deref(), what)?;

@@ -12,8 +12,10 @@ macro_rules! say {
     }};
 }
 
+mod init;
 mod keystore;
 mod plan;
+mod scram;
 mod server;
 mod settings;
 mod state;
@@ -73,7 +75,10 @@ fn main() -> ExitCode {
     let (name, words) = (name.trim_end_matches(".sh"), words.collect::<Vec<_>>());
     let done = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => {
-            let done = runtime.block_on(run(name, &words));
+            let done = match std::process::id() {
+                1 => runtime.block_on(init::supervise(name, &words)),
+                _ => runtime.block_on(run(name, &words)).map(|()| ExitCode::SUCCESS),
+            };
             // Do not wait for threads that are still blocked on a DNS lookup.
             runtime.shutdown_background();
             done
@@ -81,7 +86,7 @@ fn main() -> ExitCode {
         Err(error) => Err(error.to_string().into()),
     };
     match done {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(code) => code,
         Err(Failure(why)) => {
             eprintln!("{}: {why}", if name == "run" { "milena" } else { name });
             ExitCode::FAILURE

@@ -1,11 +1,12 @@
 //! Derives a container's startup plan from its Kafka configuration. Does no I/O: files are read through
 //! functions that the caller provides.
 
+pub mod clients;
 pub mod guests;
 pub mod jaas;
 pub mod listeners;
 pub mod quorum;
-mod sasl;
+pub mod sasl;
 #[cfg(test)]
 mod tests;
 pub mod tls;
@@ -14,7 +15,10 @@ use std::{collections::BTreeMap, net::IpAddr, path::Path};
 
 use milena_crds::settings::{Effect, broker_setting};
 
-use crate::settings::{Settings, list};
+use crate::{
+    scram::InitialCredential,
+    settings::{Settings, list},
+};
 use listeners::{Address, Listener};
 use quorum::{Quorum, Role};
 use tls::Stores;
@@ -79,12 +83,18 @@ pub struct Plan {
     pub past: VolumeHistory,
     /// The client listeners, with the inter-broker listener first.
     pub listeners: Vec<Listener>,
+    /// The names of the listeners that stay closed, because none of their SASL mechanisms is supported.
+    pub disabled_listeners: Vec<String>,
     /// The address of Kafka's controller listener.
     pub controller: Option<Address>,
     /// Whether ZooKeeper is expected in this container.
     pub has_zookeeper: bool,
     /// Passwords by user.
     pub users: BTreeMap<String, String>,
+    /// The credentials that are set only once. They come from scripts, so the caller adds them.
+    pub initial_credentials: Vec<InitialCredential>,
+    /// The generated part of Bitnami's `producer.properties` and `consumer.properties`.
+    pub client_properties: String,
     /// The keystore and truststore.
     pub stores: Stores,
     /// The data directories.
@@ -99,12 +109,19 @@ impl Plan {
     /// Builds the plan. An error describes the unsupported configuration and an alternative.
     pub fn new(mut settings: Settings, file_system: &FileSystem<'_>) -> Result<Plan, String> {
         let (mut notes, mut config) = (Vec::new(), BTreeMap::new());
+        let original = settings.clone();
         let given_id = node_id(&mut settings)?;
         let (id, has_id) = (given_id.unwrap_or(1), given_id.is_some());
         let quorum = Quorum::take_from(&mut settings, given_id)?;
         let (mut listeners, controller) = listeners::take_from(&mut settings, &quorum.role)?;
-        let users = sasl::take_from(&mut settings, &mut listeners, file_system, &mut notes)?;
+        let disabled_listeners = sasl::select_mechanisms(&mut settings, &mut listeners, &mut notes)?;
+        let users = sasl::take_users(&mut settings, &listeners, file_system, &mut notes)?;
         let stores = tls::take_from(&mut settings, &mut listeners, file_system, &mut notes)?;
+        let mut client_properties = String::new();
+        if settings.for_bitnami {
+            settings.take_first(&["client.listener.name", "client.sasl.mechanism"]);
+            client_properties = clients::generate(&original, &listeners, &users, file_system);
+        }
         match settings.take_first(&["cluster.id", "kraft.cluster.id"]) {
             Some(id) if is_cluster_id(&id) => drop(config.insert("cluster.id".to_owned(), id)),
             Some(id) => notes.push(format!(
@@ -135,9 +152,12 @@ impl Plan {
             quorum,
             past,
             listeners,
+            disabled_listeners,
             controller,
             has_zookeeper,
             users,
+            initial_credentials: Vec::new(),
+            client_properties,
             stores,
             data_dirs,
             config,
@@ -162,6 +182,7 @@ impl Plan {
     /// so this requires a cluster without access control.
     pub fn serves_zookeeper(&self) -> bool {
         self.has_zookeeper
+            && self.disabled_listeners.is_empty()
             && !self.config.contains_key("super.users")
             && self.listeners.iter().all(|listener| !listener.has_sasl() && !listener.requires_certificate)
     }

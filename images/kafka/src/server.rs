@@ -5,7 +5,7 @@ pub mod control;
 mod election;
 mod guest;
 mod host;
-mod launch;
+pub mod launch;
 mod peers;
 pub mod sockets;
 pub mod znodes;
@@ -22,11 +22,12 @@ use tokio::{
 use crate::{
     CliResult,
     plan::{
-        FileSystem, Plan,
+        FileSystem, Plan, clients,
         guests::Guest,
         listeners::{Address, open_address},
         quorum::Role,
     },
+    scram,
     settings::Settings,
     state,
 };
@@ -177,15 +178,9 @@ async fn serve(settings: Settings) -> CliResult {
         mounts.lines().filter_map(|line| line.split(' ').nth(1)).map(str::to_owned).collect();
     let exists = |file: &str| Path::new(file).try_exists().unwrap_or(true);
     let mut plan = Plan::new(settings, &FileSystem { read: &read, exists: &exists, mounts: &mounts })?;
-    let formatted = state::read(state::SCRAM_USERS).unwrap_or_default();
-    for (name, password) in formatted.lines().filter_map(|line| line.split_once('=')) {
-        // A password from the config would overwrite a changed password at every start.
-        if plan.users.remove(name).is_some_and(|other| other != password) {
-            plan.notes.push(format!(
-                "user {name} has two different passwords; using the one from --add-scram on all listeners"
-            ));
-        }
-    }
+    plan.initial_credentials = scram::load();
+    scram::merge_configured(&mut plan.initial_credentials, &mut plan.users, &mut plan.notes);
+    write_client_files(&plan, &mounts);
     for note in &plan.notes {
         say!("milena: {note}");
     }
@@ -221,6 +216,26 @@ async fn serve(settings: Settings) -> CliResult {
         tokio::spawn(async move { events.send(Event::Stop(Err(election.stay_host().await))).is_ok() });
     }
     host::serve(&plan, (peers, own_ip), signals, (events, happened)).await
+}
+
+/// Updates Bitnami's `producer.properties` and `consumer.properties`. As in its image, a file in
+/// `/bitnami/kafka/config` replaces the bundled file.
+fn write_client_files(plan: &Plan, mounts: &[String]) {
+    for name in ["producer.properties", "consumer.properties"] {
+        let file = format!("/opt/bitnami/kafka/config/{name}");
+        // Never write passwords into a user's own files.
+        if mounts.iter().any(|mount| mount != "/" && Path::new(&file).starts_with(mount)) {
+            continue;
+        }
+        let Ok(old) = fs::read_to_string(&file) else { continue };
+        let mounted = fs::read_to_string(format!("/bitnami/kafka/config/{name}")).ok();
+        let new = clients::merge(&plan.client_properties, mounted.as_ref().unwrap_or(&old));
+        if new != old
+            && let Err(error) = fs::write(&file, new)
+        {
+            say!("milena: WARNING: cannot write the client settings to {file}: {error}");
+        }
+    }
 }
 
 /// Handles control requests while no broker runs here, and returns on `stop`. Join requests get no response,

@@ -8,9 +8,6 @@ use std::{
     path::PathBuf,
 };
 
-/// File of users added by `kafka-storage format --add-scram`, or by `kafka-configs` before startup. Each line
-/// is `NAME=PASSWORD`.
-pub const SCRAM_USERS: &str = "scram-users";
 /// File with the cluster ID passed to `kafka-storage format`.
 pub const CLUSTER_ID: &str = "cluster-id";
 

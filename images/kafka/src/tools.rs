@@ -2,11 +2,13 @@
 //! containers rely on.
 
 pub mod acls;
+mod assignment;
 pub mod cluster;
 pub mod configs;
 pub mod consumer;
 mod discovery;
 mod flags;
+mod formatter;
 pub mod groups;
 pub mod producer;
 pub mod storage;
@@ -101,6 +103,14 @@ fn client_settings(flags: &Flags, files: &[&str], pairs: &[&str]) -> CliResult<P
         }
     }
     Ok(properties)
+}
+
+/// Returns the entries of a properties file.
+fn read_properties(file: &str) -> CliResult<Vec<(String, String)>> {
+    let bytes = std::fs::read(file).map_err(|error| format!("{file} cannot be read: {error}"))?;
+    let lines = Properties::lines(&Properties::decode(&bytes))
+        .map_err(|(line, why)| format!("{file}:{line}: {why}"))?;
+    Ok(lines.into_iter().map(|(_, name, value)| (name, value)).collect())
 }
 
 /// Returns the config defined by the container's environment variables.

@@ -9,18 +9,23 @@ const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 const BITNAMI_JAAS_FILES: [&str; 2] =
     ["/bitnami/kafka/config/kafka_jaas.conf", "/opt/bitnami/kafka/config/kafka_jaas.conf"];
 
-/// Sets each listener's SASL mechanisms, and returns the passwords by user.
-pub fn take_from(
+/// Sets each listener's SASL mechanisms. Removes the listeners that have no supported mechanism and returns
+/// their names. Their ports stay closed, because any other mechanism would admit clients that Kafka rejects.
+pub fn select_mechanisms(
     settings: &mut Settings,
-    listeners: &mut [Listener],
-    file_system: &FileSystem<'_>,
+    listeners: &mut Vec<Listener>,
     notes: &mut Vec<String>,
-) -> Result<BTreeMap<String, String>, String> {
+) -> Result<Vec<String>, String> {
+    // These classes authenticate nobody, because their mechanisms are never offered.
+    for mechanism in ["oauthbearer", "gssapi"] {
+        settings.take_ending(&format!(".{mechanism}.sasl.server.callback.handler.class"));
+    }
     if !listeners.iter().any(Listener::has_sasl) {
-        return Ok(BTreeMap::new());
+        return Ok(Vec::new());
     }
     let usual = if settings.for_bitnami { MECHANISMS.join(",") } else { "GSSAPI".to_owned() };
     let of_all = settings.take("sasl.enabled.mechanisms").unwrap_or(usual);
+    let (mut disabled, count) = (Vec::new(), listeners.len());
     for listener in listeners.iter_mut().filter(|listener| listener.has_sasl()) {
         let names = listener.take_own(settings, "sasl.enabled.mechanisms").unwrap_or_else(|| of_all.clone());
         let known = |name: &str| MECHANISMS.into_iter().find(|known| known.eq_ignore_ascii_case(name));
@@ -30,10 +35,30 @@ pub fn take_from(
             listener.name,
             MECHANISMS.join(", ")
         );
-        if listener.mechanisms.is_empty() {
-            return Err(format!("sasl.enabled.mechanisms: {lacks}"));
+        if !listener.mechanisms.is_empty() {
+            notes.extend((listener.mechanisms.len() < list(&names).count()).then_some(lacks));
+            continue;
         }
-        notes.extend((listener.mechanisms.len() < list(&names).count()).then_some(lacks));
+        disabled.push(listener.name.clone());
+        if disabled.len() == count {
+            return Err(format!("sasl.enabled.mechanisms: {lacks}, and no other listener can serve clients"));
+        }
+        listener.take_own(settings, "principal.builder.class");
+        notes.push(format!("WARNING: {lacks}; port {} stays closed", listener.address.port));
+    }
+    listeners.retain(|listener| !disabled.contains(&listener.name));
+    Ok(disabled)
+}
+
+/// Returns the passwords by user.
+pub fn take_users(
+    settings: &mut Settings,
+    listeners: &[Listener],
+    file_system: &FileSystem<'_>,
+    notes: &mut Vec<String>,
+) -> Result<BTreeMap<String, String>, String> {
+    if !listeners.iter().any(Listener::has_sasl) {
+        return Ok(BTreeMap::new());
     }
     let mut all = jaas_users(settings, file_system)?;
     all.extend(bitnami_users(settings, file_system, all.is_empty())?);

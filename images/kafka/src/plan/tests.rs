@@ -276,6 +276,56 @@ fn listeners_with_different_truststores_are_rejected() {
     );
 }
 
+#[test]
+fn listener_without_a_supported_mechanism_stays_closed() {
+    let variables = |mechanisms: &str, more: &str| {
+        format!(
+            "KAFKA_LISTENERS=TOKENS://:9093,PLAINTEXT://localhost:9092
+             KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=TOKENS:SASL_PLAINTEXT
+             KAFKA_ZOOKEEPER_CONNECT=localhost:2181
+             KAFKA_SASL_ENABLED_MECHANISMS={mechanisms}
+             KAFKA_LISTENER_NAME_TOKENS_OAUTHBEARER_SASL_SERVER_CALLBACK_HANDLER_CLASS=com.example.Tokens
+             {more}"
+        )
+    };
+    let builder = "KAFKA_LISTENER_NAME_TOKENS_PRINCIPAL_BUILDER_CLASS=com.example.Names";
+    for mechanisms in ["OAUTHBEARER", "GSSAPI,OAUTHBEARER"] {
+        let plan = plan(&variables(mechanisms, builder));
+        assert_eq!(listeners(&plan), "PLAINTEXT localhost:9092 as localhost:9092");
+        assert!(
+            plan.notes[0].starts_with("WARNING: listener TOKENS")
+                && plan.notes[0].contains("9093 stays closed")
+        );
+        assert!(plan.has_zookeeper && !plan.serves_zookeeper());
+    }
+    assert_eq!(plan(&variables("OAUTHBEARER,PLAIN", "")).listeners[0].mechanisms, ["PLAIN"]);
+    assert!(plan_in(&variables("OAUTHBEARER,PLAIN", builder), &[], &[]).is_err());
+}
+
+#[test]
+fn bitnami_client_properties_match_the_client_listener() {
+    let variables = r#"KAFKA_CFG_LISTENERS=SASL_SSL://:9092
+        KAFKA_CLIENT_LISTENER_NAME=SASL_SSL
+        KAFKA_CLIENT_USERS=zoe,ann
+        KAFKA_CLIENT_PASSWORDS=a"b\c,d
+        KAFKA_CERTIFICATE_PASSWORD=secret"#;
+    let truststore = "/bitnami/kafka/config/certs/kafka.truststore.jks";
+    let generated = plan_in(variables, &[(truststore, "")], &[]).unwrap().client_properties;
+    let properties = milena_admin::Properties::parse(&generated).unwrap();
+    let names = ["security.protocol", "sasl.mechanism", "ssl.truststore.location", "ssl.truststore.password"];
+    assert_eq!(
+        names.map(|name| properties.get(name).unwrap()),
+        ["SASL_SSL", "SCRAM-SHA-512", truststore, "secret"]
+    );
+    let login = jaas::client_login(properties.get("sasl.jaas.config").unwrap());
+    assert_eq!(login, Ok(Some(("zoe".to_owned(), r#"a"b\c"#.to_owned()))));
+    assert_eq!(plan("KAFKA_CFG_LISTENERS=PLAINTEXT://:9092").client_properties, "");
+
+    let first = clients::merge(&generated, "acks=1\n");
+    assert_eq!(clients::merge(&generated, &first), first);
+    assert_eq!(clients::merge("", &first), "acks=1\n");
+}
+
 proptest! {
     #[test]
     fn arbitrary_variables_do_not_panic(

@@ -5,7 +5,9 @@ use crate::settings::Settings;
 
 /// Directory in which the Apache and Confluent images resolve `…_FILENAME` and `…_CREDENTIALS`.
 const SECRETS: &str = "/etc/kafka/secrets";
-const BITNAMI_CERTIFICATES: [&str; 2] = ["/bitnami/kafka/config/certs", "/opt/bitnami/kafka/config/certs"];
+/// Directories in which Bitnami's image looks for stores.
+pub const BITNAMI_CERTIFICATES: [&str; 2] =
+    ["/bitnami/kafka/config/certs", "/opt/bitnami/kafka/config/certs"];
 
 /// A keystore or truststore in any format that Kafka supports.
 pub struct Store {

@@ -18,7 +18,6 @@ use super::{
 use crate::{
     CliResult,
     plan::{GUEST_MARKER, Plan, VolumeHistory, guests::Guest, listeners::Address, quorum::Rendezvous},
-    state,
 };
 
 /// Interval between a guest's pings to the host.
@@ -58,7 +57,7 @@ pub async fn serve_unless_host(plan: &Plan, point: &Rendezvous, election: &mut H
                 (Some((id, _)), Some(joined)) => drop(joined.send_replace((host, id))),
                 (Some((id, of_host)), None) => {
                     say!("milena: broker {id} runs in the container at {host}, which has its data");
-                    if state::read(state::SCRAM_USERS).is_some() {
+                    if !plan.initial_credentials.is_empty() {
                         say!(
                             "milena: WARNING: users added by this container's start script exist only if that container adds them too"
                         );

@@ -147,7 +147,11 @@ impl Host<'_> {
                 order.answer(Ok(String::new()));
             }
             ("advertise", told) => {
-                match endpoints("advertised.listeners", told).and_then(|told| self.launch.advertise(&told)) {
+                let changed = endpoints("advertised.listeners", told).and_then(|mut told| {
+                    told.retain(|(name, _)| !self.plan.disabled_listeners.contains(name));
+                    self.launch.advertise(&told)
+                });
+                match changed {
                     Ok(()) => {
                         self.stop_process(Phase::Restarting);
                         self.waiting.push(order);

@@ -54,6 +54,7 @@ pub struct Launch {
     rack: String,
     config: BTreeMap<String, String>,
     users: Vec<String>,
+    initial_users: Vec<String>,
     /// The UID and GID to run as, if they differ from this process's.
     owner: Option<(u32, u32)>,
 }
@@ -82,6 +83,11 @@ impl Launch {
             rack: plan.rack.clone(),
             config,
             users: plan.users.iter().map(|(name, password)| format!("{name}={password}")).collect(),
+            initial_users: plan
+                .initial_credentials
+                .iter()
+                .map(|one| format!("{}={}", one.user, one.password))
+                .collect(),
             owner,
         })
     }
@@ -197,11 +203,10 @@ impl Broker {
         let mut command = Command::new(program("milena-broker"));
         // Use environment variables, because passwords on the command line are visible to everyone. The
         // user's own `MILENA_*` values take precedence.
-        let formatted = state::read(state::SCRAM_USERS).unwrap_or_default();
         for (variable, ours) in [
             ("MILENA_CONFIG", launch.settings()),
             ("MILENA_USERS", launch.users.clone()),
-            ("MILENA_INITIAL_USERS", formatted.lines().map(str::to_owned).collect()),
+            ("MILENA_INITIAL_USERS", launch.initial_users.clone()),
         ] {
             let theirs = env::var(variable).unwrap_or_default();
             let lines: Vec<&str> = ours

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use futures::future::join_all;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
 use milena_admin::{Place, Properties, host_and_port};
 use serde_json::{Value, json};
@@ -13,27 +14,33 @@ use super::{
 };
 use crate::{
     CliResult, Failure,
-    plan::{listeners, quorum::Role},
+    plan::{listeners, quorum::Role, sasl},
     server::control,
     settings::list,
 };
 
-/// Runs `kafka-broker-api-versions`.
+/// Runs `kafka-broker-api-versions`. As in Kafka, it succeeds if the bootstrap server responds, because a
+/// broker's advertised address is often unreachable from inside its container.
 pub async fn show_api_versions(words: &[String]) -> CliResult {
     let cluster = connect(&parse(words, "")?).await?;
-    for broker in cluster.brokers().await? {
-        let versions = cluster.ask(broker.id, &ApiVersionsRequest::default(), 2).await?.api_keys;
+    let (brokers, request) = (cluster.brokers().await?, ApiVersionsRequest::default());
+    let responses = join_all(brokers.iter().map(|broker| cluster.ask(broker.id, &request, 2))).await;
+    for (broker, response) in brokers.iter().zip(responses) {
+        let (address, rack) =
+            (host_and_port(&broker.host, broker.port), broker.rack.as_deref().unwrap_or("null"));
+        let node = format!("{address} (id: {} rack: {rack} isFenced: false)", broker.id);
+        let versions = match response {
+            Ok(response) => response.api_keys,
+            Err(error) => {
+                say!("{node} -> ERROR: {error}");
+                continue;
+            }
+        };
         let lines = versions.iter().map(|api| {
             let name = ApiKey::try_from(api.api_key).map_or("UNKNOWN".to_owned(), |key| format!("{key:?}"));
             format!("\t{name}({}): {} to {2} [usable: {2}]", api.api_key, api.min_version, api.max_version)
         });
-        let (address, rack) =
-            (host_and_port(&broker.host, broker.port), broker.rack.as_deref().unwrap_or("null"));
-        say!(
-            "{address} (id: {} rack: {rack} isFenced: false) -> (\n{}\n)",
-            broker.id,
-            lines.collect::<Vec<_>>().join(",\n")
-        );
+        say!("{node} -> (\n{}\n)", lines.collect::<Vec<_>>().join(",\n"));
     }
     Ok(())
 }
@@ -70,10 +77,12 @@ async fn find_quorum(flags: &Flags) -> CliResult<Quorum> {
         let mut settings = container_settings();
         // The controller port opens before the local broker is ready, and this tool cannot authenticate to
         // that broker, so wait for its port.
-        if settings.get("process.roles").is_some_and(|roles| list(roles).any(|role| role == "broker"))
-            && let Some(listener) = listeners::take_from(&mut settings, &Role::Host)?.0.first()
-        {
-            wait_for_controller(&format!("localhost:{}", listener.address.port), DEFAULT_TIMEOUT).await?;
+        if settings.get("process.roles").is_some_and(|roles| list(roles).any(|role| role == "broker")) {
+            let (mut listeners, _) = listeners::take_from(&mut settings, &Role::Host)?;
+            sasl::select_mechanisms(&mut settings, &mut listeners, &mut Vec::new())?;
+            if let Some(listener) = listeners.first() {
+                wait_for_controller(&format!("localhost:{}", listener.address.port), DEFAULT_TIMEOUT).await?;
+            }
         }
         let voters = settings.take_first(&["controller.quorum.voters", "node.id"]).unwrap_or_default();
         let voters = list(&voters).filter_map(|voter| voter.split('@').next()?.parse().ok()).collect();

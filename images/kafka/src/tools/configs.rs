@@ -1,20 +1,28 @@
 //! `kafka-configs`
 
-use std::{collections::BTreeMap, fs};
+use std::{collections::BTreeMap, num::NonZeroU32};
 
-use milena_admin::{Cluster, Properties, QuotaOwner, Resource, Source};
+use milena_admin::{Cluster, QuotaOwner, Resource, Source};
 
 use super::{
     connect, container_settings,
     discovery::listed_brokers,
     flags::{Flags, bracketed_pairs},
-    parse, topics_matching,
+    parse, read_properties, topics_matching,
 };
-use crate::{CliResult, server::control, settings::list, state};
+use crate::{
+    CliResult,
+    scram::{self, InitialCredential},
+    server::control,
+    settings::list,
+};
 
 const OPTIONS: &str = "alter describe all entity-type= entity-name= entity-default add-config= add-config-file= delete-config= \
                        topic= broker= broker-defaults broker-logger= user= user-defaults client= client-defaults ip= ip-defaults \
                        group= force";
+
+/// The SCRAM iteration count if the user gives none, as in Kafka's tool.
+const DEFAULT_ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).unwrap();
 
 /// New values by config key. `None` resets a key to its default.
 type Changes = BTreeMap<String, Option<String>>;
@@ -47,10 +55,7 @@ fn entities(flags: &Flags) -> Vec<Entity<'_>> {
 fn changes(flags: &Flags) -> CliResult<Changes> {
     let mut changes = Changes::new();
     if let Some(file) = flags.value("add-config-file") {
-        let bytes = fs::read(file).map_err(|error| format!("{file} cannot be read: {error}"))?;
-        let lines = Properties::lines(&Properties::decode(&bytes))
-            .map_err(|(line, why)| format!("{file}:{line}: {why}"))?;
-        changes.extend(lines.into_iter().map(|(_, name, value)| (name, Some(value))));
+        changes.extend(read_properties(file)?.into_iter().map(|(name, value)| (name, Some(value))));
     }
     for text in flags.values("add-config") {
         changes.extend(bracketed_pairs(text)?.into_iter().map(|(name, value)| (name, Some(value))));
@@ -72,7 +77,7 @@ pub async fn run(words: &[String]) -> CliResult {
     if let (Some(zookeeper), "alter", [Entity { kind: "user", name: Some(user) }]) =
         (flags.value("zookeeper"), action, entities.as_slice())
         && !matches!(listed_brokers(zookeeper).await, Some(Ok(_)))
-        && save_password_for_startup(user, &changes(&flags)?).await?
+        && save_passwords_for_startup(user, &changes(&flags)?).await?
     {
         say!("Completed updating config for user {user}.");
         return Ok(());
@@ -108,29 +113,27 @@ pub async fn run(words: &[String]) -> CliResult {
     Ok(())
 }
 
-/// Saves a password for the broker to load at startup, because start scripts add users to ZooKeeper before
-/// they start the broker. Returns whether the broker will load it.
-async fn save_password_for_startup(user: &str, changes: &Changes) -> CliResult<bool> {
+/// Saves passwords for the broker to load at startup, because start scripts add users to ZooKeeper before
+/// they start the broker. Returns whether the broker will load them.
+async fn save_passwords_for_startup(user: &str, changes: &Changes) -> CliResult<bool> {
     let settings = container_settings();
     let is_brokers_container = ["listeners", "advertised.listeners"]
         .iter()
         .filter_map(|name| settings.get(name))
         .any(|listeners| listeners.contains("://"));
-    let are_passwords = changes.iter().all(|(name, value)| name.starts_with("SCRAM-SHA-") && value.is_some());
-    let Some((mechanism, Some(options))) =
-        changes.last_key_value().filter(|_| is_brokers_container && are_passwords)
-    else {
-        return Ok(false);
-    };
-    let password = password_in(mechanism, options)?;
-    let fits_a_line =
-        !user.is_empty() && !user.contains(['=', '\n']) && !password.is_empty() && !password.contains('\n');
-    if !fits_a_line || control::is_listening().await {
+    let mut credentials = Vec::new();
+    for (name, options) in changes {
+        let (Ok(mechanism), Some(options)) = (name.parse(), options) else { return Ok(false) };
+        credentials.extend(InitialCredential::new(
+            mechanism,
+            user,
+            &password_and_iterations(name, options)?.0,
+        ));
+    }
+    if !is_brokers_container || credentials.len() < changes.len() || control::is_listening().await {
         return Ok(false);
     }
-    let (known, own) = (state::read(state::SCRAM_USERS).unwrap_or_default(), format!("{user}="));
-    let others: String = known.split_inclusive('\n').filter(|line| !line.starts_with(&own)).collect();
-    state::write(state::SCRAM_USERS, &format!("{others}{own}{password}\n"))?;
+    scram::save(credentials)?;
     // The main process reads the file only after it has opened the control socket.
     let is_in_time = !control::is_listening().await;
     if is_in_time {
@@ -139,10 +142,13 @@ async fn save_password_for_startup(user: &str, changes: &Changes) -> CliResult<b
     Ok(is_in_time)
 }
 
-/// Extracts the password from the options in `SCRAM-SHA-256=[password=secret]`.
-fn password_in(mechanism: &str, options: &str) -> CliResult<String> {
-    let password = bracketed_pairs(options)?.into_iter().find(|(option, _)| option == "password");
-    Ok(password.ok_or_else(|| format!("{mechanism} takes [password=PASSWORD]"))?.1)
+/// Parses the options in `SCRAM-SHA-256=[iterations=8192,password=secret]`.
+fn password_and_iterations(mechanism: &str, options: &str) -> CliResult<(String, NonZeroU32)> {
+    let usage = || format!("{mechanism} takes [password=PASSWORD] or [iterations=NUMBER,password=PASSWORD]");
+    let mut options = BTreeMap::from_iter(bracketed_pairs(options)?);
+    let iterations = options.get("iterations").filter(|text| *text != "-1");
+    let iterations = iterations.map_or(Ok(DEFAULT_ITERATIONS), |text| text.parse()).map_err(|_| usage())?;
+    Ok((options.remove("password").ok_or_else(usage)?, iterations))
 }
 
 fn resource(kind: &str, name: &str) -> CliResult<Resource> {
@@ -222,8 +228,11 @@ async fn alter_quotas(cluster: &Cluster, entities: &[Entity<'_>], changes: Chang
             _ => return Err(format!("{name} can be set only for a single named user").into()),
         };
         match value {
-            Some(options) => cluster.set_password(user, &password_in(&name, &options)?).await?,
-            None => cluster.delete_user(user).await?,
+            Some(options) => {
+                let (password, iterations) = password_and_iterations(&name, &options)?;
+                cluster.set_credential(user, name.parse()?, &password, iterations).await?;
+            }
+            None => cluster.delete_credential(user, name.parse()?).await?,
         }
     }
     if !limits.is_empty() {

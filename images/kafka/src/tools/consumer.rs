@@ -7,7 +7,6 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use futures::{
     StreamExt as _,
     stream::{self, LocalBoxStream, SelectAll},
@@ -15,11 +14,15 @@ use futures::{
 use milena_admin::{Change, Cluster, Destination, Error, Place, Query, Reader, Record, Start};
 use tokio::time::timeout;
 
-use super::{client_settings, connect_with, flags::Flags, parse, topics_matching, wait_for_topic};
+use super::{
+    client_settings, connect_with, flags::Flags, formatter::Formatter, parse, read_properties,
+    topics_matching, wait_for_topic,
+};
 use crate::{CliResult, server::StopSignals};
 
 const OPTIONS: &str = "topic= include= whitelist= from-beginning partition= offset= max-messages= timeout-ms= group= isolation-level= \
-                       property= formatter-property= consumer-property= consumer.config= skip-message-on-error new-consumer";
+                       property= formatter= formatter-property= formatter-config= key-deserializer= value-deserializer= \
+                       consumer-property= consumer.config= skip-message-on-error new-consumer";
 
 /// A merged stream of record batches, each with its topic name.
 type Records = SelectAll<LocalBoxStream<'static, Result<(String, Vec<Record>), Error>>>;
@@ -37,9 +40,49 @@ pub async fn run(words: &[String]) -> CliResult {
     done
 }
 
+/// Creates the formatter. Properties override the deserializer options, which override the file.
+fn formatter(flags: &Flags) -> CliResult<Formatter> {
+    let from_file = flags.value("formatter-config").map(read_properties).transpose()?;
+    let mut properties = BTreeMap::from_iter(from_file.unwrap_or_default());
+    for option in ["key-deserializer", "value-deserializer"] {
+        let class = flags.value(option).filter(|class| !class.is_empty());
+        properties.extend(class.map(|class| (option.replace('-', "."), class.to_owned())));
+    }
+    properties.extend(flags.pairs("property")?);
+    properties.extend(flags.pairs("formatter-property")?);
+    Ok(Formatter::new(flags.value("formatter"), properties)?)
+}
+
+/// Formats records. Unless errors are skipped, stops at the first record that cannot be formatted, removes it
+/// and its successors so that they are not committed, and also returns the error.
+fn format_records(
+    formatter: &Formatter,
+    topic: &str,
+    records: &mut Vec<Record>,
+    skips_errors: bool,
+) -> (Vec<u8>, CliResult) {
+    let mut text = Vec::new();
+    for (index, record) in records.iter().enumerate() {
+        match formatter.format(record) {
+            Ok(line) => text.extend(line),
+            Err(why) => {
+                let error = format!(
+                    "org.apache.kafka.common.errors.SerializationException: {topic}-{} at offset {}: {why}",
+                    record.partition, record.offset
+                );
+                if !skips_errors {
+                    records.truncate(index);
+                    return (text, Err(error.into()));
+                }
+                eprintln!("Error processing message, skipping this message: {error}");
+            }
+        }
+    }
+    (text, Ok(()))
+}
+
 async fn consume(flags: &Flags, count: &mut usize) -> CliResult {
-    let mut format = flags.pairs("property")?;
-    format.extend(flags.pairs("formatter-property")?);
+    let formatter = formatter(flags)?;
     let most = flags
         .number::<i64>("max-messages")?
         .and_then(|most| usize::try_from(most).ok())
@@ -63,7 +106,8 @@ async fn consume(flags: &Flags, count: &mut usize) -> CliResult {
         };
         let (topic, mut records) = next?;
         records.truncate(most - *count);
-        let text: Vec<u8> = records.iter().flat_map(|record| line(record, &format)).collect();
+        let (text, formatted) =
+            format_records(&formatter, &topic, &mut records, flags.has("skip-message-on-error"));
         if io::stdout().write_all(&text).and_then(|()| io::stdout().flush()).is_err() {
             break;
         }
@@ -79,6 +123,7 @@ async fn consume(flags: &Flags, count: &mut usize) -> CliResult {
             });
             cluster.reset(group, &changes.collect::<Vec<_>>()).await?;
         }
+        formatted?;
     }
     Ok(())
 }
@@ -128,33 +173,4 @@ async fn open(cluster: &Cluster, flags: &Flags, group: Option<&str>) -> CliResul
         }
     }
     Ok(all)
-}
-
-/// Formats a record like Kafka's default formatter.
-fn line(record: &Record, format: &BTreeMap<String, String>) -> Vec<u8> {
-    let said = |name: &str, usual: &'static str| format.get(name).map_or(usual, String::as_str).as_bytes();
-    let field = |bytes: &Option<Bytes>| bytes.as_deref().unwrap_or(said("null.literal", "null")).to_vec();
-    let headers = || {
-        let each: Vec<_> = record
-            .headers
-            .iter()
-            .map(|header| [header.key.as_bytes(), b":", &field(&header.value)].concat())
-            .collect();
-        if each.is_empty() { b"NO_HEADERS".to_vec() } else { each.join(said("headers.separator", ",")) }
-    };
-    let time = || {
-        record.timestamp.map_or("NO_TIMESTAMP".to_owned(), |time| format!("CreateTime:{time}")).into_bytes()
-    };
-    let is_on = |name, usual| said(name, usual).eq_ignore_ascii_case(b"true");
-    let parts = [
-        is_on("print.timestamp", "").then(time),
-        is_on("print.partition", "").then(|| format!("Partition:{}", record.partition).into_bytes()),
-        is_on("print.offset", "").then(|| format!("Offset:{}", record.offset).into_bytes()),
-        is_on("print.headers", "").then(headers),
-        is_on("print.key", "").then(|| field(&record.key)),
-        is_on("print.value", "true").then(|| field(&record.value)),
-    ];
-    let mut line = parts.into_iter().flatten().collect::<Vec<_>>().join(said("key.separator", "\t"));
-    line.extend(said("line.separator", "\n"));
-    line
 }

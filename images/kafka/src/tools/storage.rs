@@ -4,7 +4,11 @@
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 
 use super::flags::{Flags, bracketed_pairs};
-use crate::{CliResult, state};
+use crate::{
+    CliResult,
+    scram::{self, InitialCredential},
+    state,
+};
 
 const OPTIONS: &str = "t= cluster-id= c= config= S= add-scram= g ignore-formatted s standalone N no-initial-controllers I= \
                        initial-controllers= r= release-version= f= feature=";
@@ -23,10 +27,10 @@ pub fn run(words: &[String]) -> CliResult {
             if let Some(id) = flags.value("t").or(flags.value("cluster-id")) {
                 state::write(state::CLUSTER_ID, id)?;
             }
-            let users = [flags.values("S"), flags.values("add-scram")].concat().into_iter().map(user);
-            let users = users.collect::<CliResult<String>>()?;
-            if !users.is_empty() {
-                state::write(state::SCRAM_USERS, &users)?;
+            let added = [flags.values("S"), flags.values("add-scram")].concat().into_iter().map(credential);
+            let added = added.collect::<CliResult<Vec<_>>>()?;
+            if !added.is_empty() {
+                scram::save(added)?;
             }
             say!("The broker will format its directories at startup.");
         }
@@ -35,15 +39,15 @@ pub fn run(words: &[String]) -> CliResult {
     Ok(())
 }
 
-/// Converts `SCRAM-SHA-256=[name=alice,password=secret]` to a `NAME=PASSWORD` line.
-fn user(text: &str) -> CliResult<String> {
-    let (_, inner) = bracketed_pairs(text)?.pop().unwrap_or_default();
+/// Parses `SCRAM-SHA-256=[name=alice,password=secret]`.
+fn credential(text: &str) -> CliResult<InitialCredential> {
+    let (mechanism, inner) = bracketed_pairs(text)?.pop().unwrap_or_default();
+    let mechanism = mechanism.parse()?;
     let options = bracketed_pairs(&inner)?;
     let said = |name: &str| {
         options.iter().find(|(known, _)| known == name).map(|(_, value)| value.trim_matches('"'))
     };
-    let both = said("name").zip(said("password")).filter(|(name, _)| !name.contains('='));
-    let (name, password) =
-        both.ok_or("--add-scram must have the form SCRAM-SHA-256=[name=NAME,password=PASSWORD]")?;
-    Ok(format!("{name}={password}\n"))
+    let both = said("name").zip(said("password"));
+    let credential = both.and_then(|(name, password)| InitialCredential::new(mechanism, name, password));
+    Ok(credential.ok_or("--add-scram must have the form SCRAM-SHA-256=[name=NAME,password=PASSWORD]")?)
 }

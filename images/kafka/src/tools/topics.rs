@@ -3,12 +3,12 @@
 use kafka_protocol::ResponseError;
 use milena_admin::{Cluster, Error, NewTopic, Partition, Resource, Source, Topic};
 
-use super::{connect, flags::Flags, joined, parse, topics_matching};
+use super::{assignment::Assignment, connect, flags::Flags, joined, parse, topics_matching};
 use crate::CliResult;
 
 const OPTIONS: &str = "list describe create alter delete topic= partitions= replication-factor= config= if-exists if-not-exists \
                        exclude-internal under-replicated-partitions unavailable-partitions under-min-isr-partitions \
-                       at-min-isr-partitions topics-with-overrides force disable-rack-aware";
+                       at-min-isr-partitions topics-with-overrides replica-assignment= force disable-rack-aware";
 
 /// A predicate on a partition and its topic's `min.insync.replicas`.
 type PartitionFilter = fn(&Partition, usize) -> bool;
@@ -30,9 +30,20 @@ pub async fn run(words: &[String]) -> CliResult {
     } else {
         Some(flags.required("topic")?)
     };
+    let assignment = flags.value("replica-assignment").map(Assignment::parse).transpose()?;
+    let conflicts: &[&str] = match action {
+        "create" => &["partitions", "replication-factor"],
+        "alter" => &[],
+        _ => &[action],
+    };
+    if let Some(option) = conflicts.iter().find(|option| assignment.is_some() && flags.has(option)) {
+        return Err(
+            format!("Option \"[replica-assignment]\" can't be used with option \"[{option}]\"").into()
+        );
+    }
     let cluster = connect(&flags).await?;
     if action == "create" {
-        return create(&cluster, &flags).await;
+        return create(&cluster, &flags, assignment).await;
     }
     let mut topics = topics_matching(&cluster, named).await?;
     topics.retain(|topic| !topic.internal || !flags.has("exclude-internal"));
@@ -52,7 +63,11 @@ pub async fn run(words: &[String]) -> CliResult {
             "alter" => {
                 let count =
                     flags.number("partitions")?.ok_or("Missing required argument \"[partitions]\"")?;
-                cluster.grow_topic(&topic.name, count).await.inspect_err(print_error)?;
+                let grown = match &assignment {
+                    Some(assignment) => assignment.grow_topic(&cluster, topic, count).await,
+                    None => cluster.grow_topic(&topic.name, count).await,
+                };
+                grown.inspect_err(print_error)?;
             }
             _ => {
                 for (_, deleted) in cluster.delete_topics(std::slice::from_ref(&topic.name)).await? {
@@ -70,7 +85,7 @@ fn print_error(error: &Error) {
     say!("Error while executing topic command : {}", said.unwrap_or_else(|| error.to_string()));
 }
 
-async fn create(cluster: &Cluster, flags: &Flags) -> CliResult {
+async fn create(cluster: &Cluster, flags: &Flags, assignment: Option<Assignment>) -> CliResult {
     let topic = NewTopic {
         name: flags.required("topic")?.to_owned(),
         partitions: flags.number("partitions")?,
@@ -79,7 +94,11 @@ async fn create(cluster: &Cluster, flags: &Flags) -> CliResult {
     };
     let exists =
         |error: &Error| error.kafka().is_some_and(|kafka| kafka.is(ResponseError::TopicAlreadyExists));
-    for (name, created) in cluster.create_topics(&[topic], false).await? {
+    let outcomes = match assignment {
+        Some(assignment) => vec![(topic.name.clone(), assignment.create_topic(cluster, &topic).await)],
+        None => cluster.create_topics(&[topic], false).await?,
+    };
+    for (name, created) in outcomes {
         if !created.as_ref().is_err_and(|error| exists(error) && flags.has("if-not-exists")) {
             created.inspect_err(print_error)?;
             say!("Created topic {name}.");

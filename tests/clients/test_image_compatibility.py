@@ -40,8 +40,8 @@ def accepted_passwords(kafka, port, user, passwords):
 
     def is_accepted(bits, password):
         client = f"-X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=SCRAM-SHA-{bits}"
-        login = f"-X sasl.username={user} -X sasl.password={password}"
-        return kafka.exec(f"milena -b localhost:{port} {client} {login} brokers").returncode == 0
+        credentials = f"-X sasl.username={user} -X sasl.password={password}"
+        return kafka.exec(f"milena -b localhost:{port} {client} {credentials} brokers").returncode == 0
 
     return [(bits, password) for bits in (256, 512) for password in passwords if is_accepted(bits, password)]
 

@@ -191,3 +191,14 @@ def test_kafka_configs_changes_one_scram_mechanism_at_a_time(container):
     kafka.must(f"{configs} --alter --delete-config SCRAM-SHA-256")
     assert kafka.exec(f"{configs} --alter --delete-config SCRAM-SHA-256").returncode == 1
     assert accepted_passwords(kafka, port + 1, "ann", ["one", "two"]) == [(512, "two")]
+
+
+def test_add_scram_sets_one_mechanism_at_a_time(container):
+    port = wait.free_ports(2)
+    kafka = container(scram_listeners(port))
+    added = [(256, "ann", "one"), (512, "ann", "two"), (512, "bob", "three")]
+    options = [f"--add-scram 'SCRAM-SHA-{bits}=[name={user},password={password}]'" for bits, user, password in added]
+    kafka.must(f"kafka-storage format -t x -c x {' '.join(options)}")
+    kafka.start().wait_for(STARTED)
+    assert accepted_passwords(kafka, port + 1, "ann", ["one", "two"]) == [(256, "one"), (512, "two")]
+    assert accepted_passwords(kafka, port + 1, "bob", ["three"]) == [(512, "three")]

@@ -1,8 +1,8 @@
 //! Passwords and authorization from the command line, as an alternative to KafkaUsers and a KafkaCluster.
 
-use std::{fs, io, path::Path};
+use std::{collections::BTreeMap, fs, io, path::Path};
 
-use milena_auth::scram::user_credentials;
+use milena_auth::scram::{ScramMechanism, user_credentials};
 use milena_control::{
     ControlPlane as _,
     embedded::{Embedded, manifest::Manifest},
@@ -37,12 +37,10 @@ pub async fn set_passwords(embedded: &Embedded, dir: &Path, cli: &Cli) -> Result
         embedded.alter_credentials(name, edit).await.map_err(|refusal| refusal.message)
     };
     let (before, mut initial) = (read(GIVEN_USERS_FILE)?, read(INITIAL_USERS_FILE)?);
-    for (name, password) in &cli.initial_users {
-        if !initial.lines().any(|known| known == name) {
-            set(name, user_credentials(name, password, rand::random())).await?;
-            initial.extend([name.as_str(), "\n"]);
-            write(INITIAL_USERS_FILE, &initial)?;
-        }
+    for (name, credentials) in initial_credentials(&cli.initial_users, &initial) {
+        set(name, credentials).await?;
+        initial.extend([name, "\n"]);
+        write(INITIAL_USERS_FILE, &initial)?;
     }
     let names: String = cli.users.iter().flat_map(|(name, _)| [name.as_str(), "\n"]).collect();
     for name in before.lines() {
@@ -58,6 +56,30 @@ pub async fn set_passwords(embedded: &Embedded, dir: &Path, cli: &Cli) -> Result
         set(name, user_credentials(name, password, rand::random())).await?;
     }
     Ok(())
+}
+
+/// Derives the credentials of the initial users that `known` does not list. A name with a prefix such as
+/// `SCRAM-SHA-256:` sets only that mechanism. The first password for a mechanism wins.
+fn initial_credentials<'a>(users: &'a [(String, String)], known: &str) -> BTreeMap<&'a str, UserCredentials> {
+    let mut all = BTreeMap::<&str, UserCredentials>::new();
+    for (text, password) in users.iter().rev() {
+        let prefixed = ScramMechanism::ALL
+            .into_iter()
+            .find_map(|only| Some((Some(only), text.strip_prefix(only.name())?.strip_prefix(':')?)));
+        let (only, name) = prefixed.unwrap_or((None, text.as_str()));
+        if known.lines().any(|line| line == name) {
+            continue;
+        }
+        let derived = user_credentials(name, password, rand::random());
+        let credentials = all.entry(name).or_default();
+        name.clone_into(&mut credentials.user);
+        for mechanism in ScramMechanism::ALL {
+            if only.is_none_or(|only| only == mechanism) {
+                mechanism.set(credentials, mechanism.of_user(&derived).cloned());
+            }
+        }
+    }
+    all
 }
 
 /// The configuration in `authorizer.class.name` and `super.users`.

@@ -83,11 +83,7 @@ impl Launch {
             rack: plan.rack.clone(),
             config,
             users: plan.users.iter().map(|(name, password)| format!("{name}={password}")).collect(),
-            initial_users: plan
-                .initial_credentials
-                .iter()
-                .map(|one| format!("{}={}", one.user, one.password))
-                .collect(),
+            initial_users: plan.initial_credentials.iter().map(ToString::to_string).collect(),
             owner,
         })
     }

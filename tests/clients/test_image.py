@@ -231,7 +231,7 @@ def test_authentication_and_acls(container):
     kafka.start().wait_for(STARTED)
     kafka.put("/tmp/alice", f'{settings}{PLAIN_MODULE} username="alice" password="a";')
     refused = kafka.exec(f"kafka-topics --bootstrap-server localhost:{port} --command-config /tmp/alice --list")
-    assert refused.returncode == 1 and "cannot log in" in refused.stderr
+    assert refused.returncode == 1 and "authentication failed" in refused.stderr
 
 
 def test_users_of_add_scram_are_set_once_and_stay_with_the_data(container, tmp_path):

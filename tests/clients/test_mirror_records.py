@@ -442,7 +442,7 @@ def test_source_authentication_and_tls(tmp_path, name):
                 write(here, name, way.encode())
                 is_same(here, source, name)
         with mirroring(server.address("plain"), name, secret={**login, "password": "wrong"}) as here:
-            here.tells("cannot log in")
+            here.tells("authentication failed")
 
 
 def test_sasl_session_with_apache_kafka_expires(source, name):

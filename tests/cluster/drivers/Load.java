@@ -8,7 +8,7 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * What load.py does, by Kafka's own client:
+ * The equivalent of load.py for Kafka's Java client:
  * {@code Load producer BOOTSTRAP TOPIC PARTITIONS NAME PAUSE}, {@code Load consumer BOOTSTRAP TOPIC GROUP}.
  */
 public final class Load {

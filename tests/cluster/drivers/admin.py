@@ -1,4 +1,4 @@
-"""Administration by a Kafka client: `admin.py BOOTSTRAP COMMAND ARGUMENTS…`, an answer as JSON."""
+"""Runs one Kafka client command and prints the result as JSON: `admin.py BOOTSTRAP COMMAND ARGUMENTS…`."""
 import json
 import sys
 
@@ -32,14 +32,14 @@ def topics():
 
 
 def partitions(name):
-    """Leaders by partition."""
+    """Returns the leader of each partition."""
     client = admin()
     found = again(lambda: client.describe_topics([name]))
     return {one["partition_index"]: one["leader_id"] for one in found[0]["partitions"]}
 
 
 def racks():
-    """By broker."""
+    """Returns the rack of each broker."""
     client = admin()
     return {one["broker_id"]: one["rack"] for one in again(client.describe_cluster)["brokers"]}
 
@@ -61,7 +61,7 @@ def produce(name, *values):
 
 
 def consume(name, count, group):
-    """So many values, read by a member of a group."""
+    """Reads `count` values as a member of a consumer group."""
     consumer = again(lambda: KafkaConsumer(name, bootstrap_servers=bootstrap, group_id=group,
                                            auto_offset_reset="earliest", **SECURITY))
     values = []

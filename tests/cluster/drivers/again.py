@@ -1,15 +1,14 @@
-"""What all drivers share: trying again, as applications do: what a client library gives up while a
-broker is away works a little later."""
+"""Retry helpers for the drivers. A call that fails while a broker is down succeeds a little later."""
 import os
 import sys
 import time
 
 from kafka.errors import KafkaError
 
-# Seconds that a driver tries for.
+# Total retry time, in seconds.
 PATIENCE = int(os.environ["MILENA_TEST_PATIENCE"])
 DEADLINE = time.monotonic() + PATIENCE
-# A producer with these gives nothing up before.
+# Producer options that keep it retrying until the deadline.
 PATIENT = {"delivery_timeout_ms": PATIENCE * 1000, "max_block_ms": PATIENCE * 1000}
 
 
@@ -18,21 +17,21 @@ def is_over():
 
 
 def again(what):
-    """What it returns; a KafkaError is a reason to try again."""
+    """Calls `what` and returns its result, retrying on a KafkaError."""
     return until(lambda: (what(),))[0]
 
 
 def until(what):
-    """The first answer that is not empty."""
+    """Retries `what` until it returns a non-empty result."""
     while True:
         try:
             found = what()
             if found:
                 return found
             failure = "it found nothing"
-        # kafka-python answers with a KeyError where it forgets a partition that it has to ask for again.
+        # kafka-python raises KeyError when it has dropped a partition's metadata and must fetch it again.
         except (KafkaError, KeyError) as error:
             failure = error
         if is_over():
-            sys.exit(f"given up: {failure!r}")
+            sys.exit(f"timed out: {failure!r}")
         time.sleep(0.1)

@@ -1,5 +1,7 @@
-"""An application that is known by its ServiceAccount, by librdkafka's settings alone: `identity.py BOOTSTRAP TOPIC FOLDER VALUE`
-writes a value and reads until it comes; all values as JSON. The folder has what the pod's volume has: token and ca.crt."""
+"""Authenticates as a ServiceAccount using only librdkafka config: `identity.py BOOTSTRAP TOPIC FOLDER VALUE`.
+
+Produces VALUE, consumes until it arrives, and prints all values as JSON. FOLDER holds the pod's token and ca.crt.
+"""
 import json
 import os
 import sys
@@ -30,13 +32,13 @@ def delivered(error, _):
 producer = Producer({**login, "message.timeout.ms": PATIENCE * 1000})
 producer.produce(topic, value, on_delivery=delivered)
 if producer.flush(PATIENCE):
-    sys.exit("given up: nobody has taken the record")
+    sys.exit("timed out: the record was not acknowledged")
 consumer = Consumer({**login, "group.id": "orders", "auto.offset.reset": "earliest", "enable.auto.commit": False})
 consumer.subscribe([topic])
 seen, end = [], time.monotonic() + PATIENCE
 while value not in seen:
     if time.monotonic() > end:
-        sys.exit(f"given up: there was only {seen}")
+        sys.exit(f"timed out: consumed only {seen}")
     message = consumer.poll(1)
     if message and not message.error():
         seen.append(message.value().decode())

@@ -1,10 +1,10 @@
-"""One client under a steady load, with its library's default settings, but that producers give up later:
+"""Runs one client at a steady rate, with the library's default config except for longer producer timeouts:
 `load.py librdkafka|kafka-python producer BOOTSTRAP TOPIC PARTITIONS NAME PAUSE`,
 `load.py librdkafka|kafka-python consumer BOOTSTRAP TOPIC GROUP`.
 
 A producer sends numbered records until its input ends, and prints `TIME PARTITION OFFSET NUMBER` for each that was
 acknowledged, with -1 for an offset that the library does not know; a consumer prints `TIME PARTITION OFFSET VALUE`. Times
-are of the monotonic clock, one for all processes of the machine. What the library did not hide goes to standard error.
+come from the system-wide monotonic clock. Errors that the library reports to the application go to standard error.
 """
 import os
 import sys
@@ -20,7 +20,7 @@ threading.Thread(target=lambda: (sys.stdin.read(), stop.set()), daemon=True).sta
 
 
 def tell(partition, offset, what):
-    # One call a line: several threads write.
+    # Write each line with a single call, because several threads print.
     os.write(1, b"%.3f %d %d %s\n" % (time.monotonic(), partition, offset, what))
 
 
@@ -86,8 +86,9 @@ def consume_kafka_python(group):
         try:
             found = consumer.poll(timeout_ms=100)
         except KafkaConnectionError:
-            # With two of three brokers down: it looks for its coordinator at one of them, then for metadata at the other,
-            # and does not catch that (`ensure_coordinator_ready_async` of 3.0.12). The next poll goes on.
+            # With two of three brokers down, kafka-python looks up its coordinator on one, then fetches
+            # metadata from the other, and does not catch the error (`ensure_coordinator_ready_async` in
+            # 3.0.12). The next poll recovers.
             continue
         for records in found.values():
             for record in records:

@@ -1,5 +1,7 @@
-"""How clients encrypt and log in, in the settings of both libraries. MILENA_TEST_SECURITY has kafka-python's options as JSON, and
-as `token` the path of a file with a token."""
+"""TLS and SASL config for both client libraries.
+
+MILENA_TEST_SECURITY holds kafka-python's options as JSON, plus `token`, the path of a token file.
+"""
 import json
 import os
 from pathlib import Path
@@ -8,7 +10,7 @@ from kafka.net.sasl.oauth import AbstractTokenProvider
 
 GIVEN = json.loads(os.environ.get("MILENA_TEST_SECURITY", "{}"))
 TOKEN = GIVEN.pop("token", None)
-# The same options, as librdkafka calls them.
+# librdkafka's names for the same options.
 NAMES = {
     "security_protocol": "security.protocol",
     "ssl_cafile": "ssl.ca.location",
@@ -30,7 +32,7 @@ SECURITY = {**GIVEN, "sasl_oauth_token_provider": TokenFile()} if TOKEN else GIV
 
 
 def of_librdkafka(bootstrap):
-    """For librdkafka."""
+    """Returns the security config for librdkafka."""
     settings = {NAMES[name]: value for name, value in GIVEN.items()}
     if TOKEN:
         settings |= {

@@ -1,8 +1,7 @@
-"""Prints the values of all records of a topic up to its present end: `reader.py BOOTSTRAP TOPIC [ISOLATION]`, where
-ISOLATION is Kafka's isolation level, read_committed perhaps.
+"""Prints every value in a topic up to its current end: `reader.py BOOTSTRAP TOPIC [ISOLATION_LEVEL]`.
 
-What fails is tried again: names of pods that were just made anew lead to their old addresses
-for as long as DNS caches them, and a connection there takes 10 seconds to fail.
+Failures are retried: the name of a re-created pod resolves to its old address while DNS caches it, and a connection
+to that address takes 10 seconds to fail.
 """
 import sys
 

@@ -1,5 +1,7 @@
-"""A schema registry over TLS: `registry.py URL FOLDER` prints the status and the text of the answer as JSON. The folder has ca.crt,
-and a token where one is to be sent."""
+"""Queries a schema registry over TLS and prints the status and body as JSON: `registry.py URL FOLDER`.
+
+FOLDER holds ca.crt and, optionally, a bearer token.
+"""
 
 import json
 import os

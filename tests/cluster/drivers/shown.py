@@ -1,4 +1,4 @@
-"""The certificates that servers show, as JSON: `shown.py PORT HOST…`. Null for one that does not answer."""
+"""Prints each server's certificate as JSON, or null if it does not respond: `shown.py PORT HOST…`."""
 import json
 import ssl
 import sys

@@ -1,8 +1,8 @@
 """Runs transactions until its input ends: `transactions.py BOOTSTRAP TOPIC PARTITIONS ID…`, each transactional id in a
 thread of its own. Each transaction writes one record into each partition, and every fourth is aborted.
 
-Prints `OUTCOME NAME` for each at once, with one of committed, aborted and unsure, and in the end `longest SECONDS`: what
-the slowest took. Unsure is one whose producer had to be made anew while it was committed.
+Prints `OUTCOME NAME` as each transaction ends, and finally `longest SECONDS` for the slowest one. OUTCOME is committed,
+aborted, or unsure, which means that the producer had to be re-created during the commit.
 """
 import os
 import sys
@@ -19,7 +19,7 @@ longest = dict.fromkeys(ids, 0.0)
 
 
 def patiently(step):
-    """Takes a step of a transaction, again and again where the client says that this may help."""
+    """Runs one step of a transaction, retrying while the client reports a retriable error."""
     while True:
         try:
             return step(PATIENCE)
@@ -36,7 +36,7 @@ def connect(id):
 
 
 def run(producer, name, commit):
-    """One transaction, and how it ended."""
+    """Runs one transaction and returns its outcome."""
     producer.begin_transaction()
     ending = False
     try:
@@ -63,10 +63,11 @@ def keep_running(id):
         try:
             outcome = run(producer, name, number % 4 != 3)
         except LookupError as ended:
-            # The next producer of that id ends what this one left.
+            # A new producer with the same transactional ID completes the open transaction.
             producer, outcome = connect(id), ended.args[0]
         longest[id] = max(longest[id], time.monotonic() - begun)
-        # One call a line: there are several threads, and print writes the line's end apart.
+        # Write each line with a single call: several threads print, and `print` writes the newline
+        # separately.
         os.write(1, f"{outcome} {name}\n".encode())
         number += 1
 

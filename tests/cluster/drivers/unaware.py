@@ -1,4 +1,7 @@
-"""Prints the brokers that do not know a topic: `unaware.py TOPIC_ID HOST…`. Libraries choose whom they ask, so this one has none."""
+"""Prints the brokers whose metadata lacks a topic: `unaware.py TOPIC_ID HOST…`.
+
+Uses raw sockets, because client libraries choose which broker to ask.
+"""
 import socket
 import struct
 import sys

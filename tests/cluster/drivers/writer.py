@@ -1,7 +1,7 @@
-"""Writes numbered records until its input ends, and prints the number of each that was acknowledged, at once:
-`writer.py BOOTSTRAP TOPIC`. What the producer gave up is told on standard error as `NUMBER: why`.
+"""Produces numbered records until stdin closes, printing each number when it is acknowledged.
 
-Each number is sent once; it is the producer that tries again, as in any application.
+Usage: `writer.py BOOTSTRAP TOPIC`. Failed records go to standard error as `NUMBER: error`. Each number is sent
+once; retries are left to the producer, as in any application.
 """
 import os
 import sys
@@ -28,7 +28,8 @@ def connect():
 def acknowledged(number):
     def tell(_):
         room.release()
-        # One call a line: acknowledgements come on two threads, and print writes the line's end apart.
+        # Write each line with a single call: callbacks run on two threads, and `print` writes the newline
+        # separately.
         os.write(1, b"%d\n" % number)
     return tell
 

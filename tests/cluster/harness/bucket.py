@@ -1,4 +1,4 @@
-"""Clusters whose bucket is a folder of this machine, which their pods share."""
+"""Clusters that use a host directory, shared by their pods, as object storage."""
 import contextlib
 import shutil
 

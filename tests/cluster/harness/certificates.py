@@ -1,4 +1,4 @@
-"""Certificates as people make them that have an authority of their own, in Secrets as cert-manager keeps them."""
+"""Certificates issued by a user's own CA, stored in Secrets in cert-manager's format."""
 import json
 import subprocess
 from pathlib import Path
@@ -20,7 +20,7 @@ class Made:
                     "-keyout", self.key, "-out", self.certificate]
 
     def secret(self, name, key=None):
-        """Its Secret; with the key of another one it cannot be used."""
+        """Returns a TLS Secret. Pass another certificate's `key` to make it invalid."""
         entries = {"tls.crt": self.certificate.read_text(), "tls.key": (key or self.key).read_text()}
         return {"apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/tls", "metadata": {"name": name},
                 "stringData": entries}
@@ -33,7 +33,7 @@ def authority(folder, name):
 
 
 def server(folder, name, signer, *hosts):
-    """What that authority signs for a server with these names."""
+    """Issues a server certificate for `hosts`, signed by `signer`."""
     made = Made(folder, name)
     names = ",".join(f"DNS:{host}" for host in hosts)
     openssl(*made.new, "-subj", f"/CN={name}", "-CA", signer.certificate, "-CAkey", signer.key,
@@ -42,9 +42,9 @@ def server(folder, name, signer, *hosts):
 
 
 def shown(hosts, port):
-    """The certificates that new connections see at these hosts."""
+    """Returns the certificates that these hosts present to new connections."""
     def ask():
         found = set(json.loads(machine.inside(*machine.python("shown.py", port, *hosts))))
         return None not in found and found
 
-    return until(f"each of {hosts} shows a certificate", ask)
+    return until(f"each of {hosts} presents a certificate", ask)

@@ -1,17 +1,17 @@
-"""What people change while clients go on. Each is through when it returns, and every replica in sync."""
+"""Planned changes made under client load. Each returns when it is complete and all replicas are in sync."""
 from harness import machine, replicas
 from harness.kube import kubectl
 from harness.wait import until
 
 
 def made_anew(scene, spec):
-    """The change of the KafkaCluster makes every broker anew, one after the other."""
+    """Patches the KafkaCluster and waits for the resulting rolling restart."""
     def pods():
         return {pod["metadata"]["uid"] for pod in scene.space.list("pods", f"milena.dev/cluster={scene.name}")}
 
     before = pods()
     scene.space.patch("kafkacluster", scene.name, {"spec": spec})
-    until("every broker was made anew", lambda: len(now := pods()) == 3 and not now & before, every=0.3)
+    until("every broker pod is re-created", lambda: len(now := pods()) == 3 and not now & before, every=0.3)
     scene.space.wait_ready("kafkacluster", scene.name)
     replicas.await_whole(scene.space, scene.name)
 
@@ -26,15 +26,17 @@ def image(scene, _load):
 
 
 def drain(scene, load):
-    """The budget lets one broker go at a time; its volume is on the node, so it waits for the node's return."""
+    """Drains a broker's node. The PodDisruptionBudget allows one eviction, and the local volume keeps the pod
+    pending.
+    """
     broker = scene.spare_broker()
     node = scene.disks[broker].node
     try:
         kubectl("drain", node, "--ignore-daemonsets", "--delete-emptydir-data")
-        until("the broker leads nothing",
+        until("the broker leads no partition",
               lambda: all(state.leader != broker for state in replicas.states(scene.space, scene.name).values()))
         load.flows()
-        until("no second broker may be evicted meanwhile",
+        until("the PodDisruptionBudget blocks a second eviction",
               lambda: scene.space.get("poddisruptionbudget", scene.name)["status"]["disruptionsAllowed"] == 0)
     finally:
         kubectl("uncordon", node)
@@ -45,11 +47,11 @@ def drain(scene, load):
 def fewer_and_more_replicas(scene, _load):
     for count in (2, 3):
         scene.space.patch("kafkatopic", scene.topic, {"spec": {"replicas": count}})
-        until(f"{count} replicas of each", lambda count=count: all(
+        until(f"every partition has {count} replicas", lambda count=count: all(
             len(state.replicas) == count and state.is_whole for state in replicas.of_topic(scene.space, scene.topic).values()))
 
 
-# Name in the table of gaps -> change.
+# The changes, keyed by their name in the benchmark results.
 CHANGES = {
     "a setting that needs a restart": setting,
     "an image of another tag": image,

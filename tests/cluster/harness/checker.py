@@ -1,4 +1,4 @@
-"""The acknowledged-write checker: what was acknowledged must be there, whatever happened meanwhile."""
+"""Checks that no acknowledged record is lost or duplicated."""
 import collections
 import threading
 
@@ -7,7 +7,7 @@ from harness.wait import PATIENCE, until
 
 
 class Checker:
-    """Writes in the background to a topic from inside the cluster, and checks in the end."""
+    """Produces to a topic in the background from inside the cluster, and verifies the topic on exit."""
 
     def __init__(self, topic, bootstrap="demo-bootstrap:9092", security=None):
         self.topic, self.bootstrap, self.security = topic, bootstrap, security
@@ -31,7 +31,7 @@ class Checker:
             self.trouble.append(line)
 
     def more(self, count=200):
-        """Waits until so many more have been acknowledged."""
+        """Waits until `count` more records are acknowledged."""
         target = len(self.acknowledged) + count
         until(f"{count} more records are acknowledged; {self.trouble[-3:]}", lambda: len(self.acknowledged) >= target)
 
@@ -49,11 +49,11 @@ class Checker:
         self.check()
 
     def check(self):
-        """Every acknowledged record can be read, once."""
+        """Asserts that every acknowledged record can be read exactly once."""
         read = machine.inside(
             *machine.python("reader.py", self.bootstrap, self.topic), security=self.security).split()
         missing = set(self.acknowledged) - set(read)
         assert not missing, f"{len(missing)} acknowledged records are lost, for example {sorted(missing)[:5]}"
         twice = [value for value, count in collections.Counter(read).items() if count > 1]
         unsure = {line.split(":")[0] for line in self.trouble}
-        assert not set(twice) - unsure, f"records are there twice: {twice[:5]}"
+        assert not set(twice) - unsure, f"duplicate records: {twice[:5]}"

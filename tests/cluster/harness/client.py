@@ -8,14 +8,14 @@ DEMO = "demo-bootstrap:9092"
 
 
 def ask(command, *arguments, bootstrap=DEMO, security=None):
-    """One command of drivers/admin.py; its answer."""
+    """Runs one command of drivers/admin.py and returns its result."""
     return json.loads(machine.inside(*machine.python("admin.py", bootstrap, command, *arguments), security=security))
 
 
 def await_known(space, cluster, topic_id):
-    """Waits until every broker knows the topic: they hear of it beside the operator, which says Ready.
+    """Waits until every broker has the topic in its metadata, which can be after the operator reports Ready.
 
-    For what is tried only once, and for a name that another topic had before. The cluster has the plain listener.
+    Use it before a request that is not retried, or when a topic name is reused. Requires the plaintext listener.
     """
     count = space.get("kafkacluster", cluster)["spec"]["brokers"]
     brokers = [f"{cluster}-broker-{broker}.{space.name}.svc" for broker in range(count)]
@@ -23,7 +23,7 @@ def await_known(space, cluster, topic_id):
 
 
 def make_known(space, wanted):
-    """Applies a KafkaTopic, and waits until it is Ready and every broker knows it; its id."""
+    """Applies a KafkaTopic, waits until it is Ready and known to every broker, and returns its topic ID."""
     name = wanted["metadata"]["name"]
     space.apply(wanted)
     space.wait_ready("kafkatopic", name)

@@ -1,26 +1,26 @@
-"""What a KafkaCluster says of itself, and its brokers' pods."""
+"""Helpers for a KafkaCluster's status and broker pods."""
 from harness.wait import until
 
 
 def condition(space, name, kind):
-    """A condition of a KafkaCluster; empty while it has none of that type."""
+    """Returns a KafkaCluster's condition of the given type, or an empty one if it is absent."""
     every = space.get("kafkacluster", name).get("status", {}).get("conditions", [])
     return next((one for one in every if one["type"] == kind), {"status": None, "reason": None, "message": ""})
 
 
 def await_reason(space, name, kind, reason):
-    """Waits until a condition has that reason, or with None is gone; its message."""
-    return until(f"{kind} of {name} says {reason}",
+    """Waits until a condition has the given reason (None: until it is absent), and returns its message."""
+    return until(f"{kind} of {name} has reason {reason}",
                  lambda: (found := condition(space, name, kind))["reason"] == reason and found)["message"]
 
 
 def pods(space, name):
-    """The brokers' pods by their names."""
+    """Returns the broker pods by name."""
     return {pod["metadata"]["name"]: pod for pod in space.list("pods", f"milena.dev/cluster={name}")}
 
 
 def uids(space, name):
-    """By the names of the brokers' pods: what tells a pod from its successor."""
+    """Returns each broker pod's UID by pod name. The UID changes when a pod is re-created."""
     return {one: pod["metadata"]["uid"] for one, pod in pods(space, name).items()}
 
 

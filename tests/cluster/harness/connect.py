@@ -1,4 +1,4 @@
-"""Images for Kafka Connect, made from this machine's Java and Kafka's jars, and the objects that use them."""
+"""Builds Kafka Connect images from the local JDK and Kafka's jars, and the custom resources that use them."""
 
 import contextlib
 import os
@@ -21,7 +21,7 @@ CACHE = (
     / "connect"
 )
 MODULES = "java.se,jdk.unsupported,jdk.crypto.ec,jdk.management,jdk.zipfs"
-# What brokers and Kafka Streams alone need, and what comes as a plugin.
+# Jars that only brokers or Kafka Streams need, or that are installed as plugins.
 NOT_FOR_WORKERS = re.compile(
     r"rocksdb|scala|kafka_2|kafka-streams|kafka-.*coordinator|connect-file|slf4j-simple"
 )
@@ -52,7 +52,7 @@ def copy(source, root, path):
 
 
 def fill_worker(root):
-    """Laid out as Apache Kafka's own image is."""
+    """Fills a worker image, using the layout of the Apache Kafka image."""
     java = root / "opt/java"
     subprocess.run(
         [
@@ -120,7 +120,7 @@ def fill_debezium(root):
 
 
 def load_images(*images):
-    """Builds each, once for a release of Kafka, and gives it to every node."""
+    """Builds each image, cached per Kafka release, and loads it onto every node."""
     CACHE.mkdir(parents=True, exist_ok=True)
     for image in images:
         fill = {WORKER: fill_worker, PLUGINS: fill_plugins, DEBEZIUM: fill_debezium}[
@@ -144,7 +144,7 @@ def load_images(*images):
 
 @contextlib.contextmanager
 def postgres(password):
-    """A PostgreSQL that pods reach: its address, and a function that runs SQL there."""
+    """Starts a PostgreSQL that pods can reach. Yields its address and a function that runs SQL."""
     address = kubectl(
         "get", "nodes", "-o", "jsonpath={.items[0].status.addresses[0].address}"
     )
@@ -208,7 +208,7 @@ def connect(name, **spec):
         }
         for one in ("files", "mirror")
     ]
-    # The optimising compiler would only keep a core busy.
+    # The optimizing JIT compiler would only waste CPU.
     options = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m"]
     return {
         "apiVersion": GROUP,

@@ -1,4 +1,4 @@
-"""Cuts in the network: packets between two addresses vanish, as on a broken switch."""
+"""Network partitions: packets are dropped silently, as by a broken switch."""
 import contextlib
 
 from harness import machine
@@ -22,7 +22,7 @@ def family(address):
 
 @contextlib.contextmanager
 def between(address, others):
-    """Nothing passes between the address and the others; connections that are open feel it, too."""
+    """Drops all packets between `address` and `others`, including those of established connections."""
     rules = []
     for other in others:
         rules += [f"add rule inet faults forward {family(one)} saddr {one} {family(two)} daddr {two} drop"
@@ -33,7 +33,7 @@ def between(address, others):
 
 @contextlib.contextmanager
 def from_api_server(address):
-    """The API server is a process of the nodes' own network: pods reach it at 6443 of any address there."""
+    """Blocks access to the API server, which pods reach on port 6443 of any address in the node network."""
     with applied([f"add rule inet faults input {family(address)} saddr {address} tcp dport 6443 drop",
                   f"add rule inet faults output {family(address)} daddr {address} tcp sport 6443 drop"]):
         yield
@@ -41,7 +41,7 @@ def from_api_server(address):
 
 @contextlib.contextmanager
 def from_everything(address):
-    """Nothing reaches the address, and nothing comes from it."""
+    """Drops all packets to and from `address`."""
     with applied([f"add rule inet faults {chain} {family(address)} {side} {address} drop"
                   for chain in ("forward", "input", "output") for side in ("saddr", "daddr")]):
         yield
@@ -53,7 +53,7 @@ def applied(rules):
     try:
         yield
     finally:
-        # Two cuts at a time are rules of one table: only what was added goes.
+        # Concurrent partitions share one table, so delete only the rules added here.
         for chain in ("forward", "input", "output"):
             for line in nft("-a", "list", "chain", "inet", "faults", chain).splitlines():
                 rule, mark, handle = line.strip().partition(" # handle ")
@@ -66,5 +66,5 @@ def is_rule(listed, chain, added):
 
 
 def heal():
-    """No cut is left, whatever became of the test that made it."""
+    """Removes all network partitions, including those left by a failed test."""
     nft("delete", "table", "inet", "faults", check=False)

@@ -1,4 +1,4 @@
-"""Small file systems of their own, one a volume: they can be filled, fail and get lost without any other noticing."""
+"""One small file system per volume, so that each can fill up, fail, or be lost independently."""
 import contextlib
 import fcntl
 import os
@@ -9,9 +9,9 @@ import subprocess
 from harness import machine
 
 SIZE = 768 << 20
-# Brokers run as this user; fsGroup is not for volumes that a test made by hand.
+# The brokers' user ID. fsGroup does not apply to these manually created volumes.
 USER = 65532
-# FS_IOC_SHUTDOWN of ext4, and its way without writing anything more: every write and sync fails from then on.
+# ext4's FS_IOC_SHUTDOWN, and the flag that skips the final flush. Every later write and sync fails.
 SHUTDOWN, NOLOGFLUSH = 0x8004587D, 2
 
 
@@ -20,7 +20,7 @@ def run(*command):
 
 
 class Disk:
-    """A volume of a broker on a node, the first one or another, as an ext4 file system in a file."""
+    """One volume of a broker on a node, backed by an ext4 image file."""
 
     def __init__(self, space, cluster, broker, node, number=0):
         template = "data" if number == 0 else f"data-{number}"
@@ -33,7 +33,7 @@ class Disk:
         return self.home / "mount" / "data"
 
     def make(self):
-        """A new and empty file system, and the PersistentVolume that only this broker's claim gets."""
+        """Creates an empty file system and a PersistentVolume reserved for this broker's claim."""
         self.lives += 1
         mount, image = self.home / "mount", self.home / f"{self.lives}.ext4"
         mount.mkdir(parents=True)
@@ -56,7 +56,7 @@ class Disk:
         })
 
     def fill(self):
-        """Takes every byte that is left."""
+        """Uses up all free space."""
         with (self.home / "mount" / "filler").open("wb", buffering=0) as file:
             for size in (1 << 20, 1 << 12):
                 with contextlib.suppress(OSError):
@@ -67,18 +67,18 @@ class Disk:
         (self.home / "mount" / "filler").unlink(missing_ok=True)
 
     def fail(self):
-        """Every write and sync fails from here on."""
+        """Makes every later write and sync fail."""
         mount = os.open(self.path.parent, os.O_RDONLY)
         fcntl.ioctl(mount, SHUTDOWN, struct.pack("I", NOLOGFLUSH))
         os.close(mount)
 
     def partitions(self, topic):
-        """The partitions of a topic that have a log here."""
+        """Returns the partitions of a topic that have a log on this disk."""
         logs = (one.name.rpartition("-") for one in self.path.iterdir() if one.is_dir())
         return {int(number) for name, _, number in logs if name == topic and number.isdigit()}
 
     def destroy(self):
-        """The file system is gone, and its volume."""
+        """Deletes the file system and its PersistentVolume."""
         subprocess.run(["umount", "-l", str(self.home / "mount")], check=False, capture_output=True)
         shutil.rmtree(self.home, ignore_errors=True)
         self.space.run("delete", "persistentvolume", f"{self.space.name}-{self.claim}-{self.lives}",

@@ -1,4 +1,4 @@
-"""Etcd as a person backs it up and restores it: its data directory, while the control plane stands still."""
+"""Backs up and restores etcd by copying its data directory while it is stopped."""
 import contextlib
 import os
 import shutil
@@ -11,7 +11,7 @@ from harness.kube import Refused, kubectl
 from harness.wait import until
 
 DATA = machine.STATE / "etcd"
-# What watches the API server knows nothing of versions that go back: a restore ends with starting all of it anew.
+# API server clients cannot handle resource versions that go backward, so a restore restarts them all.
 WATCHERS = ("kube-controller-manager", "kube-scheduler", "kube-proxy", "kubelet-1", "kubelet-2", "kubelet-3")
 
 
@@ -20,7 +20,7 @@ def pid(name):
 
 
 def runs(process):
-    """Its first thread may be a zombie while others still have its ports."""
+    """Returns whether a process is alive. Its main thread can be a zombie while other threads still hold ports."""
     try:
         state = Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split()[0]
         return state != "Z" or len(os.listdir(f"/proc/{process}/task")) > 1
@@ -29,7 +29,7 @@ def runs(process):
 
 
 def backup(name):
-    """A copy of what etcd has now."""
+    """Copies etcd's data directory and returns the path of the copy."""
     copy = machine.STATE / f"backup-{name}"
     machine.control_plane("etcd", signal.SIGSTOP)
     try:
@@ -40,7 +40,7 @@ def backup(name):
 
 
 def stop(name, how=signal.SIGTERM):
-    """Ends a program of the control plane; its command line."""
+    """Stops a control plane component and returns its command line."""
     process = pid(name)
     command = Path(f"/proc/{process}/cmdline").read_text().rstrip("\0").split("\0")
     with contextlib.suppress(ProcessLookupError):
@@ -64,7 +64,7 @@ def is_ready():
 
 
 def restore(copy):
-    """Puts a copy in the place of what etcd has, and starts the control plane anew."""
+    """Replaces etcd's data with a backup and restarts the control plane."""
     # Nodes that are stopped have no kubelet.
     watchers = {name: stop(name, signal.SIGKILL) for name in WATCHERS if runs(pid(name))}
     server, store = stop("kube-apiserver", signal.SIGKILL), stop("etcd", signal.SIGKILL)
@@ -72,7 +72,7 @@ def restore(copy):
     shutil.move(copy, DATA)
     start("etcd", store)
     health = ["/bin/busybox", "wget", "-q", "-O", "-", "http://127.0.0.1:2379/health"]
-    until("etcd answers", lambda: machine.inside(*health, check=False))
+    until("etcd is healthy", lambda: machine.inside(*health, check=False))
     start("kube-apiserver", server)
     until("the API server is back", is_ready, every=0.5)
     for name, command in watchers.items():

@@ -1,4 +1,4 @@
-"""What can go wrong with a broker. Each fault is a context: it begins, it is held for a while, it ends."""
+"""Broker faults. Each is a context manager that injects the fault, holds it, and then heals it."""
 import contextlib
 import os
 import signal
@@ -10,15 +10,15 @@ from harness.wait import until
 
 
 class Scene:
-    """A cluster with one broker a node, each on disks of its own, and one topic."""
+    """A cluster with one broker per node, dedicated disks, and one topic."""
 
     partitions = 6
-    # Seconds that a fault lasts which does not end by itself, and that a process is stopped.
+    # Seconds to hold a fault that does not heal by itself, and seconds to keep a process paused.
     hold, pause = 10, 20
 
     def __init__(self, space, name, operator, volumes, topic):
         self.space, self.name, self.operator, self.volumes, self.topic = space, name, operator, volumes, topic
-        # The first of each.
+        # Each broker's first disk.
         self.disks = {broker: disks[0] for broker, disks in volumes.items()}
         self.bootstrap = f"{name}-bootstrap.{space.name}.svc:9092"
 
@@ -33,15 +33,15 @@ class Scene:
         return until(f"broker {broker} runs", lambda: machine.find_pid(self.pod(broker), self.space.name))
 
     def await_another(self, broker, process):
-        """The broker runs again, as another process."""
-        until(f"broker {broker} is another process than {process}",
+        """Waits until the broker has restarted with a new PID."""
+        until(f"broker {broker} has a PID other than {process}",
               lambda: machine.find_pid(self.pod(broker), self.space.name) not in (None, process))
 
     def dns(self):
         return Namespace("kube-system").list("pods", "k8s-app=kube-dns")
 
     def spare_broker(self):
-        """One whose node may be lost: the cluster's DNS, which is one, runs on another."""
+        """Returns a broker whose node can be stopped because it does not run the only DNS pod."""
         busy = {pod["spec"].get("nodeName") for pod in self.dns()}
         return next(broker for broker, disk in self.disks.items() if disk.node not in busy)
 
@@ -60,7 +60,7 @@ def killed(scene, broker):
 
 @contextlib.contextmanager
 def paused(scene, broker):
-    """SIGSTOP: the process hangs, its connections stay."""
+    """Sends SIGSTOP: the process hangs, but its connections stay open."""
     process = scene.process(broker)
     os.kill(process, signal.SIGSTOP)
     try:
@@ -73,7 +73,7 @@ def paused(scene, broker):
 
 @contextlib.contextmanager
 def deleted(scene, broker):
-    """The pod is deleted in order, and made anew."""
+    """Deletes the pod gracefully and waits until it is re-created."""
     process = scene.process(broker)
     scene.space.delete("pod", scene.pod(broker), "--wait=false")
     yield
@@ -95,8 +95,10 @@ def powered_off(scene, broker):
 
 @contextlib.contextmanager
 def node_lost(node, *processes):
-    """A node goes as a whole. Here its processes are killed one by one: these are stopped before, so that no other sees one end
-    before the other."""
+    """Simulates the sudden loss of a node.
+
+    `stop-node` kills processes one by one, so `processes` are paused first. Otherwise one could see another exit.
+    """
     for process in processes:
         os.kill(process, signal.SIGSTOP)
     number = node.removeprefix("node-")
@@ -109,7 +111,7 @@ def node_lost(node, *processes):
 
 @contextlib.contextmanager
 def cut_from_brokers(scene, broker):
-    """Nothing passes between the broker and the others; clients and the control plane reach all."""
+    """Partitions the broker from the other brokers. Clients and the control plane still reach all of them."""
     others = [scene.address(other) for other in scene.disks if other != broker]
     with cuts.between(scene.address(broker), others):
         yield
@@ -126,7 +128,7 @@ def cut_from_operator(scene, broker):
 
 @contextlib.contextmanager
 def cut_from_api_server(scene, broker):
-    """The broker's Lease expires although it works."""
+    """Lets the Lease of a healthy broker expire."""
     with cuts.from_api_server(scene.address(broker)):
         yield
         time.sleep(scene.hold)
@@ -134,7 +136,7 @@ def cut_from_api_server(scene, broker):
 
 @contextlib.contextmanager
 def cut_from_everything(scene, broker):
-    """Its machine is still there, and nothing hears it any more: neither a refusal nor an end of its connections."""
+    """Drops all of the broker's packets. Peers see neither refused nor closed connections."""
     with cuts.from_everything(scene.address(broker)):
         yield
         time.sleep(scene.hold)
@@ -152,13 +154,13 @@ def disk_full(scene, broker):
 
 @contextlib.contextmanager
 def volume_lost(scene, broker, number=0):
-    """Volume, claim and pod are gone: the broker begins on an empty disk, under its own number."""
+    """Deletes the volume, claim, and pod. The broker restarts with the same ID on an empty disk."""
     disk = scene.volumes[broker][number]
-    # None where it fails again and again.
+    # None if the broker is crash-looping.
     process = machine.find_pid(scene.pod(broker), scene.space.name)
     scene.space.run("delete", "persistentvolumeclaim", disk.claim, "--wait=false")
     scene.space.run("delete", "pod", scene.pod(broker), "--force", "--grace-period=0", "--wait=false")
-    until("the claim is gone or another one", lambda: is_anew(scene, disk))
+    until("the claim is deleted or re-created", lambda: is_anew(scene, disk))
     disk.destroy()
     disk.make()
     yield
@@ -172,14 +174,14 @@ def is_anew(scene, disk):
 
 @contextlib.contextmanager
 def operator_killed(scene, _broker):
-    """The operator that decides is away for a moment."""
+    """Kills all operator replicas and waits until one is back."""
     running = {pod["metadata"]["name"]: machine.find_pid(pod["metadata"]["name"], scene.operator.name)
                for pod in scene.operators()}
     for process in filter(None, running.values()):
         os.kill(process, signal.SIGKILL)
 
     def is_back():
-        """One that was started again is ready: the other's node may be stopped meanwhile."""
+        """Requires only one restarted replica to be ready, because the other's node may be stopped."""
         again = [name for name, process in running.items()
                  if machine.find_pid(name, scene.operator.name) not in (None, process)]
         pods = (scene.operator.get("pod", name) for name in again)
@@ -189,7 +191,7 @@ def operator_killed(scene, _broker):
     until("the operator is back", is_back)
 
 
-# Name in the table of gaps -> fault.
+# The faults, keyed by their name in the benchmark results.
 FAULTS = {
     "killed (kill -9)": killed,
     "paused (SIGSTOP)": paused,

@@ -1,4 +1,4 @@
-"""Fixtures: the operator, clusters, namespaces; and what a failed test shows."""
+"""Fixtures for the operator, clusters, and namespaces, and diagnostics for failed tests."""
 import pytest
 
 from harness import lanes, operators, prometheus, replicas
@@ -10,7 +10,8 @@ from harness.wait import until
 def operator(pytestconfig):
     """The operator's namespace."""
     if lanes.is_lane(pytestconfig):
-        # Once a machine it takes both processors for minutes, which the brokers of other lanes would lack.
+        # Build this first: once per machine it uses all CPUs for minutes, which would starve other lanes'
+        # brokers.
         lanes.run_once(pytestconfig, prometheus.engine)
     lanes.run_once(pytestconfig, operators.install)
     return Namespace(operators.SYSTEM)
@@ -25,7 +26,7 @@ def applied_demo(operator):
 
 @pytest.fixture
 def demo(applied_demo):
-    """The cluster of the page, with three brokers, shared by the tests that leave it as it was. It has got over the last one."""
+    """The shared three-broker `demo` cluster, ready and fully in sync. Tests must leave it as they found it."""
     applied_demo.wait_ready("kafkacluster", "demo")
     until("every replica is in sync", lambda: not replicas.lacking(applied_demo, "demo"))
     return applied_demo
@@ -33,14 +34,14 @@ def demo(applied_demo):
 
 @pytest.fixture
 def space(request, operator):
-    """A namespace of its own."""
+    """A dedicated namespace for the test."""
     with namespace(request.node.name) as space:
         yield space
 
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item):
-    """A failed test shows what a person would look at first."""
+    """Adds operator logs, resources, and Events to the report of a failed test."""
     report = (yield).get_result()
     if report.failed and report.when != "teardown":
         try:

@@ -1,4 +1,4 @@
-"""kubectl and helm, as a user types them."""
+"""Wrappers for kubectl and helm."""
 import contextlib
 import json
 import re
@@ -8,7 +8,7 @@ from harness import machine, reads
 from harness.wait import PATIENCE, Refused, until
 
 GROUP = "milena.dev/v1alpha1"
-# For clusters on which many tests read: each new group would wait three seconds for more members.
+# Config for clusters with many consumer groups. By default each new group waits 3 seconds for more members.
 GROUPS_BEGIN_AT_ONCE = {"group.initial.rebalance.delay.ms": 0}
 
 
@@ -29,7 +29,7 @@ def helm(*arguments, check=True):
 
 
 class Namespace:
-    """One namespace, and what is done in it."""
+    """Runs kubectl commands and API reads in one namespace."""
 
     def __init__(self, name="default"):
         self.name = name
@@ -42,11 +42,11 @@ class Namespace:
         return self.run("apply", *options, "-f", "-", input=text)
 
     def get(self, kind, name):
-        """The object, or None."""
+        """Returns the object, or None if it does not exist."""
         return self._read(kind, f"/{name}")
 
     def list(self, kind, labels="", fields=""):
-        """The objects of a kind that selectors of labels and of fields take."""
+        """Returns the objects of a kind that match the label and field selectors."""
         return self._read(kind, "", labelSelector=labels, fieldSelector=fields)["items"]
 
     def _read(self, kind, rest, **query):
@@ -59,15 +59,15 @@ class Namespace:
         return self.run("patch", kind, name, f"--type={how}", "-p", json.dumps(patch))
 
     def ready(self, kind, name):
-        """The condition of type Ready, or None."""
+        """Returns the Ready condition, or None."""
         return condition_of(self.get(kind, name) or {})
 
     def wait_observed(self, kind, name):
-        """Waits until the operator has seen the object as it is now."""
-        until(f"{kind} {name} as it is now was seen", lambda: is_observed(self.get(kind, name)))
+        """Waits until the operator has observed the object's current generation."""
+        until(f"the current generation of {kind} {name} is observed", lambda: is_observed(self.get(kind, name)))
 
     def wait_ready(self, kind, name):
-        """Waits until the object, as it is now, says Ready; of a KafkaCluster also until its Services lead to its brokers."""
+        """Waits until the current generation is Ready and, for a KafkaCluster, its Services accept connections."""
         def is_ready():
             one = self.get(kind, name) or {}
             condition = condition_of(one)
@@ -83,7 +83,7 @@ class Namespace:
             raise AssertionError(f"{error}\n{self.ready(kind, name)}\n{self.picture()}") from None
 
     def _connect_to_services(self, cluster):
-        """Ready speaks of pods. EndpointSlices, kube-proxy and DNS follow them, each in its own time."""
+        """Checks the Services, because EndpointSlices, kube-proxy, and DNS lag behind pod readiness."""
         services = {one["metadata"]["name"]: one["spec"] for one in self.list("services", f"milena.dev/cluster={cluster}")}
         others = [name for name in services if re.fullmatch(rf"{cluster}-(zookeeper|broker-\d+)", name)]
         places = [(f"{name}.{self.name}.svc", services[name]["clusterIP"], services[name]["ports"][0]["port"])
@@ -91,19 +91,19 @@ class Namespace:
         machine.refuse_findings("reach.py", *(part for place in places for part in place))
 
     def wait_reason(self, kind, name, reason):
-        """Waits for a reason of the Ready condition; the condition."""
+        """Waits until the Ready condition has the given reason, and returns the condition."""
 
         def has():
             condition = self.ready(kind, name)
             return condition if condition and condition["reason"] == reason else None
 
-        return until(f"{kind} {name} says {reason}", has)
+        return until(f"{kind} {name} has reason {reason}", has)
 
     def events(self, about):
         return self.list("events", fields=f"involvedObject.name={about}")
 
     def wait_row(self, kind, name, first, *cells):
-        """Waits until `kubectl get` shows these cells from that column on; all of them."""
+        """Waits until `kubectl get` shows `cells` starting at column `first`, and returns the whole row."""
         def row():
             shown = self.run("get", kind, name, "--no-headers").split()
             return shown[first:first + len(cells)] == list(cells) and shown
@@ -111,20 +111,20 @@ class Namespace:
         return until(f"the row of {name} has {cells}", row)
 
     def picture(self):
-        """What a person would look at first."""
+        """Returns an overview of the namespace for failure messages."""
         return self.run("get", "kafkaclusters,kafkatopics,pods,statefulsets", "-o", "wide")
 
 
 @contextlib.contextmanager
 def namespace(name):
-    """A namespace of that name, as far as names may be like it."""
+    """Creates a temporary namespace, converting `name` to a valid namespace name."""
     name = re.sub("[^a-z0-9]+", "-", name.lower())[:50].strip("-")
     space = Namespace(name)
     until(f"the namespace {name} of an earlier run is gone", lambda: not space.get("namespace", name))
     metadata = {"name": name, "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}
     kubectl("create", "-f", "-", input=json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}))
     try:
-        until("pods can be made there", lambda: space.get("serviceaccount", "default"))
+        until("the default ServiceAccount exists", lambda: space.get("serviceaccount", "default"))
         yield space
     finally:
         kubectl("delete", "namespace", name, "--wait=false", "--ignore-not-found")
@@ -135,13 +135,13 @@ def is_observed(one):
 
 
 def is_serving(pod):
-    """It is ready, and not about to go."""
+    """Returns whether the pod is ready and not terminating."""
     ready = any(one["type"] == "Ready" and one["status"] == "True" for one in pod["status"].get("conditions", []))
     return ready and not pod["metadata"].get("deletionTimestamp")
 
 
 def condition_of(one):
-    """The object's condition of type Ready, or None."""
+    """Returns the object's Ready condition, or None."""
     conditions = one.get("status", {}).get("conditions", [])
     return next((condition for condition in conditions if condition["type"] == "Ready"), None)
 
@@ -154,7 +154,7 @@ def cluster(name="demo", brokers=3, size="1Gi", **spec):
 
 
 def topic(name, cluster="demo", partitions=1, annotations=None, replicas=1, **spec):
-    """A KafkaTopic; without `replicas` (None) it has the cluster's default."""
+    """Returns a KafkaTopic. With `replicas=None` it uses the cluster's default replication factor."""
     asked = {} if replicas is None else {"replicas": replicas}
     return {
         "apiVersion": GROUP, "kind": "KafkaTopic", "metadata": {"name": name, "annotations": annotations or {}},

@@ -1,7 +1,8 @@
-"""Tests wait for most of their time, so those of the gate run in three lanes side by side, each a worker of pytest-xdist.
+"""Runs the short tests in three parallel lanes (pytest-xdist workers), because they spend most of their time
+waiting.
 
-One lane has the tests on `demo`, in their order. The others take the rest, file by file. Tests marked `alone` come last, when
-nothing else runs.
+One lane runs the tests that use `demo`, in order. The others take the remaining tests file by file. Tests marked
+`alone` run last, when the other lanes are done.
 """
 import fcntl
 from pathlib import Path
@@ -9,12 +10,12 @@ from pathlib import Path
 import pytest
 
 LANES = 3
-# A file on which each lane has a shared lock for as long as it has tests.
+# A file on which each lane holds a shared lock while it has tests to run.
 RUNNING = pytest.StashKey()
 
 
 def pytest_xdist_auto_num_workers(config):
-    """Long tests break nodes and etcd under others, and `-s` shows nothing of a worker."""
+    """Disables lanes for long tests, which break nodes and etcd, and for `-s`, which cannot show worker output."""
     return LANES if config.option.markexpr == "not long" and config.option.capture != "no" else 0
 
 
@@ -23,12 +24,12 @@ def is_lane(config):
 
 
 def open_shared(config, name):
-    """A file of all lanes of this run."""
+    """Opens a file shared by all lanes of this run."""
     return (Path(config.option.basetemp).parent / name).open("a")
 
 
 def run_once(config, work):
-    """The first lane does the work, and the others wait for it."""
+    """Runs `work` in the first lane that gets here. The other lanes wait for it."""
     if not is_lane(config):
         work()
         return
@@ -40,7 +41,7 @@ def run_once(config, work):
 
 
 def group_of(item):
-    """Its place in the order in which lanes take tests, and the name of those that stay together."""
+    """Returns the test's scheduling priority and the name of its xdist group."""
     if alone := item.get_closest_marker("alone"):
         return 3 if alone.kwargs.get("last") else 2, "alone"
     return (0, "demo") if "demo" in item.fixturenames else (1, item.path.stem)
@@ -49,7 +50,8 @@ def group_of(item):
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
     if is_lane(config):
-        items.sort(key=group_of)
+        # The sort is stable, so the file order from conftest.py is kept within each priority.
+        items.sort(key=lambda item: group_of(item)[0])
         for item in items:
             item.add_marker(pytest.mark.xdist_group(group_of(item)[1]))
 
@@ -73,6 +75,6 @@ def pytest_sessionfinish(session):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_logreport(report):
-    """A failure is told by a name that runs the test again: without the group, which a worker puts behind it."""
+    """Strips the xdist group suffix, so that a reported test ID can be used to rerun the test."""
     if hasattr(report, "node"):
         report.nodeid = report.nodeid.rpartition("@")[0]

@@ -1,4 +1,4 @@
-"""Real clients under load: what they were told, how long they were told nothing, and whether all of it is true."""
+"""Runs real clients under load, measures their stalls, and verifies acknowledged records against consumed ones."""
 import collections
 import threading
 import time
@@ -12,7 +12,7 @@ PAUSE = 0.005
 
 
 class Client:
-    """A running driver, and each line that it has printed."""
+    """A running driver process and its output."""
 
     def __init__(self, start, kind, role, *arguments):
         self.name = f"{role} {kind}"
@@ -34,7 +34,7 @@ class Client:
             self.trouble.append(line.strip())
 
     def gap(self, begun, ended):
-        """The longest time between two records of any one partition, as far as it lies in that time, in seconds."""
+        """Returns the longest gap between two records of one partition that overlaps the interval, in seconds."""
         longest = 0.0
         for times in self.times.values():
             times = sorted(times)
@@ -53,8 +53,11 @@ class Client:
 
 
 class Producer(Client):
-    """Acknowledged records: by (partition, offset) their value; and those whose offset the library does not know, as
-    librdkafka does where a request failed and a later one shows that it was taken."""
+    """A producer. `acknowledged` maps (partition, offset) to the value.
+
+    `unplaced` holds acknowledged values without an offset. librdkafka reports those when a request failed and a
+    later response shows that it was written.
+    """
 
     def __init__(self, start, kind, bootstrap, topic, partitions, pause=PAUSE):
         self.kind, self.acknowledged, self.unplaced = kind, {}, set()
@@ -69,7 +72,7 @@ class Producer(Client):
 
 
 class Consumer(Client):
-    """What a member of a group was shown, by (partition, offset); and offsets that showed two values."""
+    """A group member. `seen` maps (partition, offset) to the value; `changed` lists offsets seen with two values."""
 
     def __init__(self, start, kind, bootstrap, topic):
         self.seen, self.changed = {}, []
@@ -99,13 +102,13 @@ class Load:
         return [*self.producers, *self.consumers]
 
     def flows(self, records=20):
-        """Waits until each client has got on by so many records in every partition."""
+        """Waits until every client has advanced by `records` in every partition."""
         marks = {client: {one: len(client.times[one]) + records for one in range(self.partitions)} for client in self.clients}
 
         def all_on():
             return all(len(client.times[one]) >= mark for client, all in marks.items() for one, mark in all.items())
 
-        until(f"every client gets on in every partition; {self.trouble()}", all_on)
+        until(f"every client makes progress in every partition; {self.trouble()}", all_on)
 
     def gaps(self, begun, ended):
         return {client.name: round(client.gap(begun, ended), 2) for client in self.clients}
@@ -114,14 +117,14 @@ class Load:
         return {client.name: client.trouble[-3:] for client in self.clients if client.trouble}
 
     def acknowledged(self):
-        """Everything, by (partition, offset)."""
+        """Returns all acknowledged values by (partition, offset)."""
         all = [dict(producer.acknowledged) for producer in self.producers]
         places = [place for one in all for place in one]
-        assert len(places) == len(set(places)), "one offset was told to two producers"
+        assert len(places) == len(set(places)), "two producers were acknowledged the same offset"
         return {place: value for one in all for place, value in one.items()}
 
     def check(self):
-        """Every consumer is shown what was acknowledged until now, at its offset, once, and in order."""
+        """Asserts that every consumer sees each record acknowledged so far at its offset, once, and in order."""
         acknowledged = self.acknowledged()
         unplaced = {value for producer in self.producers for value in list(producer.unplaced)}
         for consumer in self.consumers:
@@ -131,12 +134,12 @@ class Load:
 
             until(f"{consumer.name} has read everything", has_all, every=0.3)
             seen = dict(consumer.seen)
-            assert not consumer.changed, f"{consumer.name} was shown two records at one offset: {consumer.changed[:3]}"
+            assert not consumer.changed, f"{consumer.name} saw two different records at one offset: {consumer.changed[:3]}"
             check_records(acknowledged, seen)
-        assert not self.trouble(), f"the clients' own retries should have hidden everything: {self.trouble()}"
+        assert not self.trouble(), f"clients reported errors despite their retries: {self.trouble()}"
 
     def end(self):
-        """Ends the producers, then the consumers once they have seen all. Failures of ending are told last."""
+        """Stops the producers, verifies what was consumed, and stops the consumers."""
         for producer in self.producers:
             producer.end()
         self.check()
@@ -149,11 +152,11 @@ class Load:
 
 
 def check_records(acknowledged, seen):
-    """`seen` has every acknowledged record at its offset, none twice, and each producer's in order."""
+    """Asserts that `seen` has every acknowledged record at its offset, without duplicates, in producer order."""
     lost = {place: value for place, value in acknowledged.items() if seen.get(place) != value}
-    assert not lost, f"{len(lost)} of {len(acknowledged)} acknowledged records are not there: {sorted(lost.items())[:5]}"
+    assert not lost, f"{len(lost)} of {len(acknowledged)} acknowledged records are missing: {sorted(lost.items())[:5]}"
     twice = [value for value, count in collections.Counter(seen.values()).items() if count > 1]
-    assert not twice, f"{len(twice)} records of idempotent producers are there twice: {twice[:5]}"
+    assert not twice, f"{len(twice)} records of idempotent producers are duplicated: {twice[:5]}"
     last = collections.defaultdict(lambda: -1)
     for (partition, offset), value in sorted(seen.items()):
         kind, _, number = value.rpartition("-")

@@ -1,4 +1,4 @@
-"""The test cluster as a machine: commands where pods are reached, processes, nodes."""
+"""Host-level access to the test cluster: commands in the pod network, processes, and nodes."""
 import contextlib
 import json
 import os
@@ -10,26 +10,26 @@ from pathlib import Path
 from harness.wait import PATIENCE, Refused, until
 
 TOOL = os.environ["MILENA_CLUSTER_TOOL"]
-# Where the tool keeps the pids of the control plane.
+# The cluster tool's state directory, which holds the control plane's PID files.
 STATE = Path(os.environ.get("CLUSTER_DIR", "/var/tmp/milena-cluster"))
 
 
 def tool(*arguments):
     done = subprocess.run([TOOL, *map(str, arguments)], text=True, capture_output=True, check=False)
     if done.returncode != 0:
-        print(done.stderr)  # what a failed test shows
+        print(done.stderr)  # shown in the report of a failed test
         done.check_returncode()
     return done.stdout
 
 
 def environment(security):
-    """That of a driver whose client encrypts and logs in with these options of kafka-python."""
+    """Returns the environment for a driver that uses these kafka-python security options."""
     return {**os.environ, "MILENA_TEST_SECURITY": json.dumps(security or {})}
 
 
 def inside(*command, check=True, input=None, security=None):
-    """Runs a command as if it were in a pod; its standard output."""
-    # Drivers lose their patience first, and say with what.
+    """Runs a command in the pod network and returns its standard output."""
+    # Allow twice the drivers' timeout, so that a driver times out first and reports why.
     done = subprocess.run(
         [TOOL, "exec", *map(str, command)], text=True, capture_output=True, timeout=2 * PATIENCE, input=input, check=False,
         env=environment(security),
@@ -40,7 +40,7 @@ def inside(*command, check=True, input=None, security=None):
 
 
 def start_inside(*command, security=None):
-    """Starts a command as if it were in a pod, with pipes to it."""
+    """Starts a command in the pod network, with pipes for its standard streams."""
     return subprocess.Popen(
         [TOOL, "exec", *map(str, command)], text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
         stderr=subprocess.PIPE, bufsize=1, start_new_session=True, env=environment(security),
@@ -52,7 +52,7 @@ def host_and_port(address, port):
 
 
 def http_get(address, port, path, check=True):
-    """What a pod at that address answers."""
+    """Sends a GET request to a pod and returns the body."""
     try:
         return inside("/bin/busybox", "wget", "-q", "-O", "-", f"http://{host_and_port(address, port)}/{path}", check=check)
     except AssertionError as error:
@@ -60,23 +60,23 @@ def http_get(address, port, path, check=True):
 
 
 def python(driver, *arguments):
-    """The command line of one of the drivers, in the environment of this test run."""
+    """Returns the command line that runs a driver with this run's Python."""
     return [sys.executable, str(Path(__file__).parent.parent / "drivers" / driver), *map(str, arguments)]
 
 
 def refuse_findings(driver, *arguments):
-    """Runs a driver that prints what is not as it should be yet."""
+    """Runs a driver that prints unmet conditions, and raises `Refused` if it prints any."""
     if findings := inside(*python(driver, *arguments)):
         raise Refused(findings)
 
 
 def pid_of_pod(pod, namespace="default"):
-    """The pod's process. Kubernetes tells of a container that was started anew later than its broker serves."""
+    """Returns the pod's PID, waiting because Kubernetes can report a restarted container after it starts serving."""
     return int(until(f"{pod} has a process", lambda: tool("pid", pod, namespace).strip()))
 
 
 def find_pid(pod, namespace="default"):
-    """The pod's process, or None where none runs just now: a container that ended is still told of for a while."""
+    """Returns the pod's PID, or None if it is not running. Kubernetes reports an exited container for a while."""
     try:
         pid = int(tool("pid", pod, namespace))
         return pid if Path(f"/proc/{pid}/comm").read_text().startswith("milena") else None
@@ -89,7 +89,7 @@ def kill_pod_process(pod, namespace="default", how=signal.SIGKILL):
 
 
 def connections(pid, port):
-    """The sockets by which a process is connected to that port of others."""
+    """Returns the inodes of the process's established connections to the given remote port."""
     mine = set()
     for descriptor in Path(f"/proc/{pid}/fd").iterdir():
         with contextlib.suppress(FileNotFoundError):
@@ -100,7 +100,7 @@ def connections(pid, port):
 
 
 def tag_image(image, tag):
-    """Gives an image that every node has another tag; the new name."""
+    """Adds a tag to an image on every node and returns the new reference."""
     new = f"{image.rpartition(':')[0]}:{tag}"
     for node in STATE.glob("node-*/containerd.sock"):
         command = ["ctr", "-a", str(node), "-n", "k8s.io", "images", "tag", "--force", image, new]
@@ -109,5 +109,5 @@ def tag_image(image, tag):
 
 
 def control_plane(name, how):
-    """Sends a signal to a program of the control plane: kube-apiserver, etcd."""
+    """Sends a signal to a control plane component, such as kube-apiserver or etcd."""
     os.kill(int((STATE / "pid" / name).read_text()), how)

@@ -1,4 +1,4 @@
-"""The operator as it is installed, and its replicas: one works, the others wait."""
+"""Installs and inspects the operator. One replica is the leader and the others are on standby."""
 import contextlib
 import functools
 import json
@@ -20,28 +20,29 @@ VALUES = ["--set", "operator.image.tag=dev,broker.image.tag=dev,operator.log.for
 
 
 def install():
-    """The images go onto every node and the chart into the cluster, as a user does it, under the strictest rules for pods."""
+    """Loads the images onto every node and installs the chart under the `restricted` Pod Security Standard."""
     with ThreadPoolExecutor() as meanwhile:
         brokers_image = meanwhile.submit(machine.tool, "load", IMAGES / "broker.tar")
         machine.tool("load", IMAGES / "operator.tar")
         if not Namespace().get("namespace", SYSTEM):
             kubectl("create", "namespace", SYSTEM)
         kubectl("label", "namespace", SYSTEM, "default", "pod-security.kubernetes.io/enforce=restricted", "--overwrite")
-        # A cluster of an earlier run may have it; the images are new.
+        # A reused cluster may already have the release. The annotation restarts the operator with the new
+        # image.
         upgrade("--install", *VALUES, "--set-string", f"operator.podAnnotations.run={time.time()}")
         brokers_image.result()
 
 
 @functools.cache
 def archives():
-    """A folder with the chart as people get it: one archive. It goes with this process."""
+    """Returns a temporary directory that holds the packaged chart."""
     folder = tempfile.TemporaryDirectory(prefix="milena-chart-")
     helm("package", CHART, "-d", folder.name)
     return folder
 
 
 def upgrade(*arguments, chart=None):
-    """Returns when the operator's new pods are ready."""
+    """Runs `helm upgrade` and waits until the new operator pods are ready."""
     chart = chart or next(Path(archives().name).iterdir())
     helm("upgrade", "milena", chart, "-n", SYSTEM, *arguments, "--wait", f"--timeout={PATIENCE}s")
 
@@ -51,14 +52,14 @@ def pods(operator):
 
 
 def scale(operator, replicas):
-    """Returns when so many run, and no others."""
+    """Scales the operator and waits until exactly `replicas` pods run."""
     operator.run("scale", "deployment/milena", f"--replicas={replicas}")
-    until("the operator's pods are as many", lambda: len(pods(operator)) == replicas)
+    until("the operator has the requested number of pods", lambda: len(pods(operator)) == replicas)
     operator.run("rollout", "status", "deployment/milena")
 
 
 def working(operator):
-    """The pod that holds the Lease."""
+    """Returns the leader: the pod that holds the Lease."""
     return until("a pod holds the Lease", lambda: operator.get("pod", holder(operator)))
 
 
@@ -67,10 +68,10 @@ def holder(operator):
 
 
 def logged(operator):
-    """What the working operator has logged lately.
+    """Returns the leader's recent log entries.
 
-    Kubelets that share a machine delete each other's logs once a minute; until the file is made anew, kubectl prints an error
-    in the place of lines.
+    Kubelets that share a machine delete each other's logs once a minute. Until the file is re-created, kubectl
+    prints an error instead of log lines.
     """
     text = operator.run("logs", holder(operator))
     try:
@@ -80,20 +81,20 @@ def logged(operator):
 
 
 def busy_nodes(operator):
-    """Nodes without which no operator decides, or no name is found."""
+    """Returns the nodes that run the operator leader or a kube-system pod such as DNS."""
     needed = [working(operator), *Namespace("kube-system").list("pods")]
     return {pod["spec"]["nodeName"] for pod in needed}
 
 
 def figures(pod):
-    """What an operator's pod counts, by name and labels."""
+    """Returns an operator pod's metrics, keyed by name and labels."""
     text = machine.http_get(pod["status"]["podIP"], 8080, "metrics")
     return {line.rsplit(" ", 1)[0]: float(line.rsplit(" ", 1)[1]) for line in text.splitlines() if not line.startswith("#")}
 
 
 @contextlib.contextmanager
 def away(operator):
-    """None runs."""
+    """Scales the operator to zero for the duration of the block."""
     scale(operator, 0)
     try:
         yield
@@ -102,10 +103,10 @@ def away(operator):
 
 
 def await_decisions(space, cluster):
-    """Returns when the operator has looked at a cluster again, and decided on everything: its partitions and its brokers.
+    """Waits until the operator has fully reconciled a cluster's partitions and brokers.
 
-    It has placed a new topic, and then seen a change of the KafkaCluster that means nothing. What has not begun by now does not
-    come by itself.
+    Creates a topic, then makes a harmless config change and waits until it is observed. Any action that has not
+    started by then will not start without another change.
     """
     mark = f"mark-{time.time_ns()}"
     space.apply(topic(mark, cluster))
@@ -116,6 +117,6 @@ def await_decisions(space, cluster):
 
 
 def failures(operator):
-    """Exit codes of operators that have ended by themselves: not those that were asked to (0) or killed (137)."""
+    """Returns the exit codes of crashed operator containers, ignoring clean exits (0) and kills (137)."""
     last = [one["lastState"].get("terminated", {}) for pod in pods(operator) for one in pod["status"]["containerStatuses"]]
     return [one["exitCode"] for one in last if one and one["exitCode"] not in (0, 137)]

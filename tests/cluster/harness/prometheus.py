@@ -1,4 +1,4 @@
-"""Prometheus' own engine over what the cluster's pods say at /metrics, with the labels that the chart's PodMonitors give."""
+"""Evaluates PromQL with Prometheus' engine over the pods' metrics, labeled as by the chart's PodMonitors."""
 import functools
 import hashlib
 import json
@@ -15,7 +15,7 @@ CACHE = Path(os.environ.get("MILENA_TEST_CACHE", Path.home() / ".cache/milena-te
 
 @functools.cache
 def engine():
-    """The program, compiled once for each content of its files."""
+    """Builds tests/monitoring, cached by the hash of its sources, and returns the binary's path."""
     content = b"".join(file.read_bytes() for file in sorted(SOURCE.iterdir()))
     program = CACHE / "monitoring" / hashlib.sha256(content).hexdigest()[:16]
     if not program.exists():
@@ -30,12 +30,12 @@ def read(pod, port):
 
 
 def of_namespace(text, namespace):
-    """The operator's figures without those of other namespaces, where other tests start and break clusters."""
+    """Drops the operator's metrics for other namespaces, where other tests create and break clusters."""
     return re.sub(rf'^.*[{{,]namespace="(?!{namespace}").*\n', "", text, flags=re.MULTILINE)
 
 
 def scrape(space, operator, cluster):
-    """What Prometheus would read of the operator's and the cluster's pods, where `cluster` names the Kubernetes cluster."""
+    """Scrapes the operator and broker pods. The `cluster` label names the Kubernetes cluster."""
     of_operator = [{"labels": {"namespace": operator.name, "pod": pod["metadata"]["name"]}, "honorLabels": True,
                     "text": of_namespace(read(pod, 8080), space.name)} for pod in operators.pods(operator)]
     brokers = space.list("pods", f"milena.dev/cluster={cluster}")
@@ -45,7 +45,7 @@ def scrape(space, operator, cluster):
 
 
 def ask(scrapes, queries):
-    """How many series each query finds."""
+    """Returns the number of series that each query matches."""
     given = json.dumps({"scrapes": scrapes, "queries": queries})
     done = subprocess.run([engine()], input=given, check=True, capture_output=True, text=True)
     answers = json.loads(done.stdout)

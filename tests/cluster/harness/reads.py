@@ -1,5 +1,8 @@
-"""Objects as the API server has them, over HTTP. kubectl takes a third of a second of a processor for each, and a test that waits
-looks ten times a second: in a minute of these tests that was 40 % of what the processors did."""
+"""Reads objects from the API server over HTTP.
+
+Each kubectl call costs a third of a second of CPU time, and a waiting test polls 10 times per second. Polling with
+kubectl would take about 40% of the suite's CPU time.
+"""
 import atexit
 import functools
 import http.client
@@ -12,14 +15,14 @@ from harness.wait import PATIENCE, Refused
 
 @functools.cache
 def door():
-    """The port of a `kubectl proxy`, which knows the way and has the rights."""
+    """Starts `kubectl proxy`, which handles the address and credentials, and returns its port."""
     proxy = subprocess.Popen(["kubectl", "proxy", "--port=0"], stdout=subprocess.PIPE, text=True)
     atexit.register(proxy.kill)
     return int(proxy.stdout.readline().rpartition(":")[2])
 
 
 def read(path, **query):
-    """What is there, or None."""
+    """Returns the JSON at an API path, or None for a 404."""
     connection = http.client.HTTPConnection("127.0.0.1", door(), timeout=PATIENCE)
     try:
         connection.request("GET", f"{path}?{urlencode(query)}")
@@ -38,7 +41,9 @@ def read(path, **query):
 
 @functools.cache
 def kinds():
-    """By each name that kubectl takes for a kind: the path of its group, its plural, and whether it is in namespaces."""
+    """Maps each name that kubectl accepts for a kind to its API group path, its plural, and whether it is
+    namespaced.
+    """
     groups = ["/api/v1", *(f"/apis/{group['preferredVersion']['groupVersion']}" for group in read("/apis")["groups"])]
     found = {}
     for group in groups:
@@ -49,9 +54,9 @@ def kinds():
 
 
 def path(namespace, kind):
-    """Where objects of a kind are, in a namespace."""
+    """Returns the API path of a kind in a namespace."""
     if kind not in kinds():
-        # The definition may have come since.
+        # The CRD may have been created since the last discovery.
         kinds.cache_clear()
     if kind not in kinds():
         raise Refused(f"the API server has no {kind}")

@@ -1,4 +1,4 @@
-"""Partitions as the control plane has them, and their replicas as they lie on the disks."""
+"""Reads partition state from the control plane and replica logs from the disks."""
 import hashlib
 import struct
 from typing import NamedTuple
@@ -7,12 +7,12 @@ from harness.wait import until
 
 # KIP-98: base offset, length, leader epoch, magic, CRC, attributes, last offset delta.
 HEADER = struct.Struct(">qiibIhi")
-# Base offset and length come before what the length counts.
+# Bytes of the base offset and length fields, which the batch length excludes.
 BEFORE = 12
 
 
 class State(NamedTuple):
-    """A partition: its leader (None: there is none), its replicas in order, which of them are in sync, and its epochs."""
+    """A partition's leader (None if offline), ordered replicas, ISR, and epochs."""
 
     leader: int | None
     replicas: list[int]
@@ -22,12 +22,12 @@ class State(NamedTuple):
 
     @property
     def is_whole(self):
-        """It has a leader, and all its replicas are in sync."""
+        """Whether the partition has a leader and a full ISR."""
         return self.leader is not None and set(self.replicas) == self.isr
 
 
 def parse(text):
-    """What KafkaPartitions says of a partition."""
+    """Parses one partition entry of a KafkaPartitions resource."""
     fields = dict(field.partition("=")[::2] for field in text.split())
     return State(
         int(fields["leader"]) if fields["leader"].isdigit() else None,
@@ -51,9 +51,9 @@ def of_topic(space, topic):
 
 
 def lead_evenly(space, topic, count=3):
-    """Each of so many brokers leads as many partitions of a KafkaTopic as the others; the partitions then.
+    """Spreads a KafkaTopic's leaders evenly over `count` brokers and returns the partition states.
 
-    A broker that was away just now leads again only minutes later, unless it is asked for.
+    Without an explicit election, a broker that was just down regains leadership only after minutes.
     """
     wanted = {one: [(one + step) % count for step in range(count)] for one in of_topic(space, topic)}
     assigned = ";".join(f"{one}={','.join(map(str, brokers))}" for one, brokers in wanted.items())
@@ -63,7 +63,7 @@ def lead_evenly(space, topic, count=3):
         states = of_topic(space, topic)
         if all((states[one].leader, states[one].replicas) == (brokers[0], brokers) for one, brokers in wanted.items()):
             return states
-        # Again and again: a broker that asked to be relieved refuses for a while.
+        # Repeat the request: a broker that gave up leadership declines it for a while.
         space.run("annotate", "--overwrite", "kafkatopic", topic,
                   f"milena.dev/reassign={assigned}", f"milena.dev/elect-leaders={elected}")
         return False
@@ -72,17 +72,17 @@ def lead_evenly(space, topic, count=3):
 
 
 def lacking(space, cluster):
-    """Partitions without a leader or with a replica out of the ISR."""
+    """Returns the offline and under-replicated partitions."""
     return {key: state for key, state in states(space, cluster).items() if not state.is_whole}
 
 
 def await_whole(space, cluster):
-    """Every partition has a leader and all its replicas in sync."""
+    """Waits until every partition has a leader and a full ISR."""
     until("every replica is in sync", lambda: states(space, cluster) and not lacking(space, cluster), every=0.3)
 
 
 def batches(directory):
-    """The record batches of a partition's log, in order: (base offset, next offset, hash of every byte)."""
+    """Yields (base offset, next offset, hash) for each record batch in a partition's log."""
     for path in sorted(directory.glob("*.log")):
         data, at = path.read_bytes(), 0
         while at + HEADER.size <= len(data):
@@ -95,9 +95,9 @@ def batches(directory):
 
 
 def compare(directories, settled=False):
-    """The replicas of a partition hold the same bytes as far as all of them go; settled: to the end.
+    """Asserts that a partition's replicas are byte-identical up to the shortest log, or to the end if `settled`.
 
-    The last batch of a log that is written to may be half there.
+    The last batch of an active log may be incomplete.
     """
     logs = {one.parents[1].name: list(batches(one)) for one in directories}
     ends = {name: log[-1][1] for name, log in logs.items()}

@@ -1,8 +1,8 @@
-"""What Secrets and ConfigMaps say."""
+"""Reads Secrets and ConfigMaps."""
 import base64
 
 
 def entries(space, kind, name):
-    """The texts of a Secret or ConfigMap."""
+    """Returns the decoded data of a Secret or ConfigMap."""
     data = space.get(kind, name)["data"]
     return data if kind == "configmap" else {key: base64.b64decode(text).decode() for key, text in data.items()}

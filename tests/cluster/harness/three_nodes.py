@@ -1,4 +1,4 @@
-"""Fixtures: three brokers on three nodes, with clients that never stop. Every test leaves them whole."""
+"""Fixtures for three brokers on three nodes under continuous load. Every test must leave the cluster healthy."""
 import itertools
 import os
 
@@ -10,14 +10,13 @@ from harness.kube import cluster, kubectl, namespace, topic
 from harness.load import KINDS, Load
 from harness.wait import until
 
-# Of topics: no two tests on the same brokers have the same.
+# Topic name suffixes, so that tests that share brokers use different topics.
 NUMBERS = itertools.count()
 
 
 @pytest.fixture(scope="package")
 def trio(operator, request):
-    """Three brokers, one on each node, with a small disk of its own each, or as many as the parameter says; for all tests of
-    a folder."""
+    """Three brokers, one per node, shared by a test package. The parameter is the number of disks per broker."""
     count = getattr(request, "param", 1)
     nodes = sorted(kubectl("get", "nodes", "-o", "jsonpath={.items[*].metadata.name}").split())
     if len(nodes) < 3:
@@ -43,7 +42,7 @@ def trio(operator, request):
 
 @pytest.fixture
 def scene(trio, operator):
-    """The three brokers, and a topic with three replicas of which two are needed."""
+    """The three brokers and a topic with 3 replicas and `min.insync.replicas=2`."""
     space, volumes = trio
     made = Scene(space, "demo", operator, volumes, f"matrix-{next(NUMBERS)}")
     space.wait_ready("kafkacluster", made.name)
@@ -58,7 +57,7 @@ def scene(trio, operator):
 
 @pytest.fixture
 def load(scene):
-    """Clients of three kinds on the scene's topic, each with one that writes and one that reads."""
+    """A producer and a consumer from each of three client libraries, running on the scene's topic."""
     kinds = [*KINDS, "java"] if tools.are_there() else KINDS
     made = Load(scene.bootstrap, scene.topic, scene.partitions, kinds)
     try:

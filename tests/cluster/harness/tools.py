@@ -1,4 +1,4 @@
-"""Apache Kafka's own client and tools, where pods are reached: by the program that MILENA_KAFKA_TOOLS names."""
+"""Runs Apache Kafka's Java client and tools in the pod network, using the script in MILENA_KAFKA_TOOLS."""
 import functools
 import os
 import subprocess
@@ -8,12 +8,12 @@ from harness import machine
 
 TOOLS = os.environ.get("MILENA_KAFKA_TOOLS")
 DRIVERS = Path(__file__).parent.parent / "drivers"
-# A tool lives for two seconds; the optimising compiler would only keep a core busy.
+# A tool runs for about 2 seconds, so the optimizing JIT compiler would only waste CPU.
 OPTIONS = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error")
 
 
 def are_there():
-    """Whether there are any; in the gate there must be."""
+    """Returns whether the tools are available. They are required in CI."""
     assert TOOLS or not os.environ.get("CI"), "MILENA_KAFKA_TOOLS must name the program that runs Apache Kafka's tools"
     return bool(TOOLS)
 
@@ -24,18 +24,18 @@ def libs():
 
 
 def java(*arguments):
-    """The command line of a class, or of a source file."""
+    """Returns the command line that runs a Java class or source file."""
     return ["java", *OPTIONS, "-cp", f"{libs()}/*", *map(str, arguments)]
 
 
 @functools.cache
 def fetch_old():
-    """The tools of 2018 come with their first use, from where there is a network."""
+    """Downloads Kafka 1.1.0 on first use, outside the pod network, which has no internet access."""
     subprocess.run([TOOLS, "1.1.0", "kafka.admin.TopicCommand", "--help"], capture_output=True, check=False)
 
 
 def run_old(name, *arguments):
-    """Runs a program of Apache Kafka 1.1.0, by its class; what it printed."""
+    """Runs an Apache Kafka 1.1.0 tool by class name and returns its output."""
     fetch_old()
     return machine.inside(TOOLS, "1.1.0", name, *arguments)
 
@@ -45,5 +45,5 @@ def load(*arguments):
 
 
 def run(name, *arguments):
-    """Runs one of Kafka's tools, by its class; what it printed."""
+    """Runs a Kafka tool by class name and returns its output."""
     return machine.inside(*java(name, *arguments))

@@ -1,16 +1,16 @@
-"""Transactions in the background, each accounted for in the end: whole, or not there at all."""
+"""Runs transactions in the background and verifies that each one is atomic."""
 import collections
 import threading
 
 from harness import machine
 from harness.wait import PATIENCE, until
 
-# Their coordinators are the leaders of as many partitions of __transaction_state, on all brokers.
+# Enough transactional IDs that every broker coordinates some of them.
 IDS = [f"t{number}" for number in range(12)]
 
 
 class Transactions:
-    """Commits and aborts from inside the cluster, and checks in the end what a reader of committed records sees."""
+    """Commits and aborts transactions from inside the cluster, and verifies the `read_committed` view on exit."""
 
     def __init__(self, topic, partitions, bootstrap="demo-bootstrap:9092"):
         self.topic, self.partitions, self.bootstrap = topic, partitions, bootstrap
@@ -21,7 +21,7 @@ class Transactions:
         self.process = machine.start_inside(*command)
         self.thread = threading.Thread(target=self._read, daemon=True)
         self.thread.start()
-        # librdkafka logs each broker that it loses, and stands still where nobody reads that.
+        # Drain stderr: librdkafka logs every disconnect and blocks when the pipe is full.
         threading.Thread(target=self.said.extend, args=[self.process.stderr], daemon=True).start()
         self.more()
         return self
@@ -57,7 +57,7 @@ class Transactions:
         self.check()
 
     def check(self):
-        """Each transaction is there once in every partition or in none, as its producer was told."""
+        """Asserts that each transaction appears once in every partition or not at all, matching its outcome."""
         command = machine.python("reader.py", self.bootstrap, self.topic, "read_committed")
         seen = collections.defaultdict(list)
         for value in machine.inside(*command).split():

@@ -1,28 +1,28 @@
-"""Waiting for something to become true. No test is about time: a wait ends as soon as what it is for is there."""
+"""Polling helpers. No test asserts on timing, and a wait ends as soon as its condition holds."""
 import os
 import time
 
-# Seconds after which it is taken for missing. That is for what is broken, and far more than a slow machine needs.
+# Timeout in seconds. It only catches broken behavior, so it is far longer than a slow machine needs.
 PATIENCE = int(os.environ["MILENA_TEST_PATIENCE"])
-# Seconds between two looks. They grow with the wait: each costs the API server what the awaited thing needs, too.
+# Poll interval bounds in seconds. The interval grows, because polling competes for the API server.
 SHORTEST_PAUSE, LONGEST_PAUSE = 0.1, 0.3
 
 
 class Refused(Exception):
-    """The API server or a pod did not take it, or is not there; the text says why."""
+    """The API server or a pod rejected a request or is unreachable."""
 
 
 def until(what, check, *, every=None):
-    """The first true answer of `check`."""
+    """Polls `check` and returns its first truthy result. `what` describes the condition for the timeout message."""
     begun, last = time.monotonic(), None
     while True:
         try:
             last = check()
             if last:
                 return last
-        except (LookupError, TypeError, AttributeError, Refused) as error:  # an object, or a field of it, that is not there yet
+        except (LookupError, TypeError, AttributeError, Refused) as error:  # the object or field does not exist yet
             last = error
         waited = time.monotonic() - begun
         if waited > PATIENCE:
-            raise AssertionError(f"not within {PATIENCE} s: {what}; at last {last!r}")
+            raise AssertionError(f"timed out after {PATIENCE} s waiting until {what}; last result: {last!r}")
         time.sleep(min(max(SHORTEST_PAUSE, waited / 10), LONGEST_PAUSE) if every is None else every)

@@ -1,4 +1,4 @@
-"""Every change of the objects of a kind, in order: what looks now and then misses some."""
+"""Watches objects of a kind, to see the short-lived states that polling misses."""
 import json
 import queue
 import subprocess
@@ -9,7 +9,7 @@ from harness import reads
 
 
 class Watch:
-    """What changes in a namespace from now on, as the API server tells it."""
+    """Records the watch events of a namespace from the time of its creation."""
 
     def __init__(self, space, kind, labels=""):
         path = reads.path(space.name, kind)
@@ -30,7 +30,7 @@ class Watch:
         self.process.kill()
 
     def take(self):
-        """What has come since the last time: (when, what happened, the object)."""
+        """Yields (time, event type, object) for each event since the last call."""
         while not self.events.empty():
             at, line = self.events.get()
             event = json.loads(line)

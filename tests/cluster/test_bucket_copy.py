@@ -1,0 +1,29 @@
+"""Copying a cluster from its bucket, and cleaning up when the copy is deleted."""
+import pytest
+from harness import bucket
+from harness.client import ask
+from harness.clusters import await_reason
+from harness.kube import topic
+from harness.wait import until
+
+
+@pytest.mark.long
+def test_deleting_a_copy_keeps_the_source_data(space):
+    with bucket.folder(space) as path:
+        space.apply(bucket.with_bucket(path, "prod", config=bucket.TIERED), topic("orders", "prod"))
+        space.wait_ready("kafkatopic", "orders")
+        await_reason(space, "prod", "ObjectStorage", "Ready")
+        ask("produce", "orders", "theirs", bootstrap=f"prod-bootstrap.{space.name}:9092")
+        until("the segment is uploaded", lambda: any(".segment" in one.read_text() for one in path.glob("prod/topics/*/0/manifest.json")))
+        until("a restore point includes the topic", lambda: any('"orders"' in one.read_text() for one in path.glob("prod/catalog/*.json")))
+
+        space.apply(bucket.with_bucket(path, "pr", config=bucket.TIERED, copyOf={"url": bucket.url("prod")}))
+        space.wait_ready("kafkacluster", "pr")
+        client = {"bootstrap": f"pr-bootstrap.{space.name}:9092"}
+        ask("produce", "orders", "own", **client)
+        assert ask("consume", "orders", 2, "check", **client) == ["theirs", "own"]
+
+        space.delete("kafkacluster", "pr")
+        until("the copy's objects are deleted from the bucket", lambda: not list((path / "pr").iterdir()))
+        until("its topics are gone", lambda: {one["spec"]["cluster"] for one in space.list("kafkatopics")} == {"prod"})
+        assert list(path.glob("prod/topics/*/0/*.segment"))

@@ -1,0 +1,46 @@
+"""A broker is replaced automatically when its node and local volumes are lost."""
+import time
+
+import pytest
+from harness import machine, replicas
+from harness.checker import Checker
+from harness.clusters import await_reason, pods
+from harness.kube import Namespace, cluster, kubectl, topic
+from harness.wait import until
+
+pytestmark = pytest.mark.long
+TAINT = "node.kubernetes.io/out-of-service"
+WAYS = {
+    "deleted": lambda node: kubectl("delete", "node", node),
+    "out of service": lambda node: kubectl("taint", "node", node, f"{TAINT}=nodeshutdown:NoExecute"),
+}
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_broker_is_replaced_on_another_node(space, way):
+    space.apply(cluster("local", 3), topic("kept", "local", 6, replicas=3))
+    space.wait_ready("kafkacluster", "local")
+    replicas.await_whole(space, "local")
+    # Avoid the nodes of DNS and the volume provisioner, which have one pod each. The operator has two.
+    busy = {pod["spec"]["nodeName"] for one in ("kube-system", "local-path-storage") for pod in Namespace(one).list("pods")}
+    name, node = next((name, pod["spec"]["nodeName"]) for name, pod in pods(space, "local").items()
+                      if pod["spec"]["nodeName"] not in busy)
+    claim = space.get("pvc", f"data-{name}")["metadata"]["uid"]
+    with Checker("kept", f"local-bootstrap.{space.name}:9092") as writes:
+        writes.more()
+        machine.tool("stop-node", node.removeprefix("node-"))
+        try:
+            begun = time.monotonic()
+            WAYS[way](node)
+            until("the broker has a new volume", lambda: space.get("pvc", f"data-{name}")["metadata"]["uid"] != claim)
+            replicas.await_whole(space, "local")
+            print(f"{way}: {time.monotonic() - begun:.0f} s to full replication")
+            await_reason(space, "local", "BrokersReplaced", None)
+            assert pods(space, "local")[name]["spec"]["nodeName"] != node
+            assert {"NodeLost", "BrokerReplaced"} <= {event["reason"] for event in space.events("local")}
+            writes.more()
+        finally:
+            if way != "deleted":
+                kubectl("taint", "node", node, f"{TAINT}-")
+            machine.tool("start-node", node.removeprefix("node-"))
+            until("the node is back", lambda: kubectl("wait", f"node/{node}", "--for=condition=Ready", "--timeout=5s"))

@@ -1,0 +1,70 @@
+"""The chart's alerts and dashboard query metrics that exist."""
+import json
+import re
+
+import yaml
+from harness import client, operators, prometheus
+from harness.kube import helm, topic
+from harness.operators import CHART
+from harness.people import milena
+from harness.wait import Refused, until
+
+
+def monitoring(*values):
+    """Renders the monitoring resources, keyed by kind. The PodMonitor is the one for brokers."""
+    kinds = [f"monitoring.{one}.enabled=true" for one in ("podMonitors", "alerts", "dashboard")]
+    text = helm("template", "milena", CHART, "--set", ",".join([*kinds, *values]), "-s", "templates/monitoring.yaml")
+    return {one["kind"]: one for one in yaml.safe_load_all(text)}
+
+
+def test_the_label_cluster_can_be_left_to_prometheus():
+    def labels(*values):
+        endpoint, = monitoring(*values)["PodMonitor"]["spec"]["podMetricsEndpoints"]
+        return [rule["targetLabel"] for rule in endpoint["relabelings"]]
+
+    assert labels() == ["kafka_cluster", "cluster"]
+    assert labels("monitoring.dropClusterLabel=true") == ["kafka_cluster"]
+    assert not re.search(r"\bcluster(=|\)|}})", monitoring()["ConfigMap"]["data"]["milena.json"])
+
+
+def test_every_query_matches_series(demo, operator):
+    demo.apply(topic("watched", partitions=1))
+    demo.wait_ready("kafkatopic", "watched")
+    client.write_and_read("watched", ["a", "b"], group="watchers")
+    objects = monitoring()
+    prometheus.engine()
+    panels = json.loads(objects["ConfigMap"]["data"]["milena.json"])["panels"]
+    shown = [target["expr"] for panel in panels for target in panel["targets"]]
+    shown = [query.replace("$namespace", ".*").replace("$cluster", "demo").replace("$__rate_interval", "1m") for query in shown]
+    rules = [rule["expr"] for group in objects["PrometheusRule"]["spec"]["groups"] for rule in group["rules"]]
+    # An alert matches nothing on a healthy cluster, so check that the metrics it uses exist.
+    figures = sorted({name for rule in rules for name in re.findall(r"milena_\w+", rule)})
+    # Bucket metrics need object storage. tests/clients/test_buckets.py covers them.
+    figures = [name for name in figures if not name.startswith("milena_bucket_")]
+
+    def all_find_something():
+        found = prometheus.ask(prometheus.scrape(demo, operator, "demo"), shown + rules + figures)
+        # Mirror metrics need a KafkaMirror. tests/clients/test_mirror_commands.py covers them.
+        if empty := [query for query in shown + figures if not found[query] and not re.search("elections_total|_mirror_", query)]:
+            raise Refused(f"no series: {empty}")
+        # Retry, as an alert's `for` clause would: a replica of a new topic lags briefly.
+        if alerts := [rule for rule in rules if found[rule]]:
+            raise Refused(f"alerts: {alerts}")
+        return True
+
+    until("every query finds something, and no alert does", all_find_something, every=1)
+    demo.delete("kafkatopic", "watched")
+
+
+def test_the_log_level_of_one_module_changes_while_the_operator_runs(operator):
+    def debugged():
+        lines = operators.logged(operator)
+        return {line["target"].partition("::")[0] for line in lines if line["level"] in ("DEBUG", "TRACE")}
+
+    assert until("the operator's log is readable", lambda: [debugged()]) == [set()]
+    milena("log-levels", "--operator", "hyper_util=trace")
+    try:
+        assert until("the module logs at debug level", debugged, every=0.5) == {"hyper_util"}
+    finally:
+        milena("log-levels", "--operator", "--unset", "hyper_util")
+    assert not operator.get("lease", "milena")["metadata"].get("annotations")

@@ -1,0 +1,67 @@
+"""Upgrade from a released version and rollback under load, with mixed versions during the rolling restart."""
+import os
+from pathlib import Path
+
+import pytest
+from harness import clusters, machine, operators, replicas
+from harness.checker import Checker
+from harness.kube import cluster, topic
+from harness.wait import until
+
+# The directory where `tests/cluster/released DIR` wrote the release's chart and images.
+RELEASED = os.environ.get("MILENA_RELEASED")
+pytestmark = [pytest.mark.long, pytest.mark.skipif(not RELEASED, reason="MILENA_RELEASED names no release")]
+
+
+def tags(tag):
+    return ["--set", f"operator.image.tag={tag},broker.image.tag={tag}"]
+
+
+@pytest.fixture
+def release(operator):
+    """Installs the released operator. Both versions use the tag `dev`, so the release's images are retagged."""
+    folder = Path(RELEASED)
+    machine.tool("load", folder / "operator.tar", folder / "broker.tar")
+    for name in ("operator", "broker"):
+        machine.tag_image(f"milena.dev/{name}:dev", "released")
+    machine.tool("load", operators.IMAGES / "operator.tar", operators.IMAGES / "broker.tar")
+    operators.upgrade(*tags("released"), chart=folder / "chart")
+    yield
+    operators.upgrade(*operators.VALUES)
+
+
+def images(space):
+    return {pod["spec"]["containers"][0]["image"].rpartition(":")[2] for pod in space.list("pods", "milena.dev/cluster=old")}
+
+
+def await_all(space, tag):
+    """Waits until every broker runs that version and is in sync."""
+    until(f"every broker runs {tag}", lambda: images(space) == {tag})
+    space.wait_ready("kafkacluster", "old")
+    replicas.await_whole(space, "old")
+
+
+def test_upgrade_and_rollback_lose_nothing(release, space):
+    # The release ignores this config key. Later versions use it and restart brokers when it changes.
+    config = {"transaction.state.log.num.partitions": 5}
+    space.apply(cluster("old", 3, config=config), topic("kept", "old", partitions=6, replicas=3, config={"min.insync.replicas": 2}))
+    space.wait_ready("kafkatopic", "kept")
+    assert images(space) == {"released"}
+    with Checker("kept", f"old-bootstrap.{space.name}:9092") as checker:
+        checker.more()
+        before = clusters.uids(space, "old")
+        operators.upgrade("--set", "operator.image.tag=dev,broker.image.tag=released")
+        operators.await_decisions(space, "old")
+        space.wait_ready("kafkacluster", "old")
+        assert clusters.uids(space, "old") == before, "a new operator alone restarts no broker"
+        operators.upgrade(*operators.VALUES)
+        until("brokers of both releases run", lambda: images(space) == {"released", "dev"})
+        checker.more()
+        # Released brokers do not report their disk contents, which must not block topic creation.
+        space.apply(topic("between", "old"))
+        space.wait_ready("kafkatopic", "between")
+        await_all(space, "dev")
+        checker.more()
+        operators.upgrade(*tags("released"), chart=Path(RELEASED) / "chart")
+        await_all(space, "released")
+        checker.more()

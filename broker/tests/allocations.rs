@@ -1,5 +1,5 @@
-//! What a request takes of the allocator, however many batches and records it moves: a broker runs in this process, and
-//! every call in its threads is counted.
+//! Bounds the allocations per request, regardless of how many batches and records it carries. The broker runs
+//! in this process, and every allocation on its threads is counted.
 #![allow(unsafe_code, clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 use std::{
@@ -25,13 +25,13 @@ use uuid::Uuid;
 static CALLS: AtomicU64 = AtomicU64::new(0);
 
 thread_local! {
-    /// The test's own thread is the client.
+    /// Marks the test's own thread, whose allocations are not counted.
     static IS_CLIENT: Cell<bool> = const { Cell::new(false) };
 }
 
 struct Counting;
 
-// SAFETY: every call goes to the system's allocator as it came.
+// SAFETY: every call is forwarded unchanged to the system allocator.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         if !IS_CLIENT.get() {
@@ -50,20 +50,20 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static COUNTING: Counting = Counting;
 
-/// Asks until it takes the broker less than `most` calls of the allocator each time. Tables that grow with use grow first, and
-/// what the broker does beside requests may take some, too.
+/// Repeats a request until it averages fewer than `most` allocations. Retries because tables grow on first
+/// use and background tasks also allocate.
 fn takes(what: &str, most: f64, times: u32, mut ask: impl FnMut()) {
     wait_for(what, || {
         let before = CALLS.load(Ordering::Relaxed);
         (0..times).for_each(|_| ask());
         let calls = u32::try_from(CALLS.load(Ordering::Relaxed) - before).unwrap();
         let each = f64::from(calls) / f64::from(times);
-        println!("{what}: {each} calls of the allocator");
+        println!("{what}: {each} allocations");
         if each < most { Ok(()) } else { Err(each) }
     });
 }
 
-/// Sends a request, and waits for its answer.
+/// Sends a request and waits for its response.
 fn send(client: &mut Client, request: &[u8]) {
     client.stream.write_all(request).unwrap();
     client.receive().unwrap();
@@ -78,7 +78,7 @@ fn produce(topic: Uuid, acks: i16, partitions: i32, records: &Bytes) -> Vec<u8> 
     frame(13, 1, &request.with_topic_data(vec![topic]))
 }
 
-/// A consumer of a partition in a session.
+/// A consumer of one partition that uses a fetch session.
 struct Consumer {
     client: Client,
     topic: Uuid,
@@ -87,7 +87,7 @@ struct Consumer {
 }
 
 impl Consumer {
-    /// Fetches what there is, of which it expects so many batches of one record.
+    /// Fetches the available records and expects `batches` single-record batches.
     fn fetch(&mut self, batches: i32) {
         let asked =
             FetchPartition::default().with_fetch_offset(self.offset).with_partition_max_bytes(1 << 20);
@@ -104,7 +104,7 @@ impl Consumer {
     }
 }
 
-/// Rights are asked for, by name and by its beginning, and bytes are counted by zone.
+/// Enables literal and prefixed ACLs and per-zone traffic accounting, so that their cost is included.
 const RIGHTS: &str = "
 {apiVersion: milena.dev/v1alpha1, kind: KafkaCluster, metadata: {name: demo}, spec: {storage: {size: 1Gi}, authorization: {},
   zones: {leadNearProducers: true, ranges: {a: [127.0.0.0/8]}}}}
@@ -122,7 +122,7 @@ spec:
     - {resource: {type: topic, name: f, patternType: prefix}, operations: [Write, Read]}
 ";
 
-/// Its port, and the folder with its data.
+/// Starts the broker and returns its port and data directory.
 fn start() -> (u16, TempDir) {
     let port = free_ports(1);
     let data = tempfile::tempdir().unwrap();
@@ -140,7 +140,7 @@ fn start() -> (u16, TempDir) {
     (port, data)
 }
 
-/// Makes as many more topics, of which no request is.
+/// Creates `count` topics that no request uses.
 fn create_others(client: &mut Client, count: usize) {
     let other = |number| {
         let topic = CreatableTopic::default().with_name(name(&format!("other-{number}")));
@@ -152,7 +152,7 @@ fn create_others(client: &mut Client, count: usize) {
 }
 
 #[test]
-fn requests_take_little_of_the_allocator_whatever_else_there_is() {
+fn allocations_per_request_are_bounded() {
     IS_CLIENT.set(true);
     let (port, _data) = start();
     let mut client = Client::connect(port).unwrap();
@@ -164,7 +164,7 @@ fn requests_take_little_of_the_allocator_whatever_else_there_is() {
     let latest = ListOffsetsTopic::default().with_name(name("t")).with_partitions(vec![latest]);
     let latest = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![latest]);
     let requests = [
-        // The buffer that it comes in, and the count of its users.
+        // The request buffer and its reference count.
         ("Produce, acks=1", produce(topic, 1, 1, &small), 2.9),
         ("Produce, acks=all", produce(topic, -1, 1, &small), 2.9),
         ("Produce, 10 KB", produce(topic, 1, 1, &batch(10_000)), 2.9),
@@ -182,7 +182,7 @@ fn requests_take_little_of_the_allocator_whatever_else_there_is() {
             takes(&format!("{what}, beside {others} topics"), *most, 100, || send(&mut client, request));
         }
         for (batches, times) in [(1, 100), (50, 10)] {
-            // Each batch comes in a request of its own.
+            // Each batch is produced in a separate request.
             let most = f64::from(batches) * 3.0 + 25.0;
             takes(&format!("Fetch of {batches} batches, beside {others} topics"), most, times, || {
                 (0..batches).for_each(|_| send(&mut client, &produced));

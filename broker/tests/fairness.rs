@@ -1,4 +1,4 @@
-//! A client that sends as fast as it can keeps no other waiting.
+//! A client that sends at full speed does not starve other clients.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 use std::{
@@ -13,11 +13,12 @@ use kafka_protocol::{
 use milena_test_support::wire::{Client, Process, TEST_TIMEOUT_MS, batch, create, frame, left_out, until};
 use uuid::Uuid;
 
-/// Bytes of each request of the one that sends much: a turn has one of them.
+/// Size of the busy client's requests, in bytes. One request fills a turn.
 const LARGE: usize = 300_000;
-/// So many let the broker's socket take in some megabytes at once.
+/// Number of warm-up requests, which grow the broker's socket buffer to several megabytes.
 const BEFORE: usize = 100;
-/// Requests that are taken before those of others, at most, these included. Without turns it is all that wait, a dozen.
+/// Maximum number of requests handled until the other clients' are done, including theirs. Without fair
+/// scheduling, all queued requests (about 12) would come first.
 const SOON: i64 = 8;
 
 fn signal(broker: &Process, signal: &str) {
@@ -39,14 +40,14 @@ fn request(topic: Uuid, size: usize) -> Vec<u8> {
     frame(13, 1, &request.with_topic_data(vec![data]))
 }
 
-/// Where the record of the next answer is in the log.
+/// Returns the offset in the next Produce response.
 fn offset(client: &mut Client) -> i64 {
-    // Behind the correlation id and its tags.
+    // Skip the correlation ID and tagged fields.
     let mut answer = client.receive().unwrap().slice(5..);
     ProduceResponse::decode(&mut answer, 13).unwrap().responses[0].partition_responses[0].base_offset
 }
 
-/// Sends as much as the sockets hold; how many whole requests that is.
+/// Fills the socket buffers and returns the number of complete requests sent.
 fn fill(client: &Client, request: &[u8]) -> usize {
     client.stream.set_nonblocking(true).unwrap();
     let (all, mut sent) = (request.repeat(BEFORE), 0);
@@ -61,10 +62,10 @@ fn fill(client: &Client, request: &[u8]) -> usize {
     }
 }
 
-/// All of them have sent what they send before the broker looks at any of it, and the log tells in which order it did.
+/// All clients send while the broker is paused, so the log shows the order in which it handled the requests.
 #[test]
-fn requests_that_never_end_let_others_have_their_turn() {
-    // With one thread nobody else can look what has arrived.
+fn busy_client_does_not_starve_others() {
+    // With one worker thread, no other thread can poll the remaining sockets.
     let broker = Process::start_with(&[], &[("TOKIO_WORKER_THREADS", "1")]);
     let (mut many, mut others) = (broker.connect(), [0; 4].map(|_| broker.connect()));
     let topic = create(&mut many, "t", 1);
@@ -80,7 +81,7 @@ fn requests_that_never_end_let_others_have_their_turn() {
     let taken = others.map(|mut other| offset(&mut other) - before);
     println!("{taken:?} of {waiting}");
     if waiting <= 10 {
-        return left_out("the sockets of this machine hold too little to tell");
+        return left_out("the socket buffers are too small for this test");
     }
     assert!(taken.iter().all(|taken| *taken <= SOON), "{taken:?} of {waiting}");
 }

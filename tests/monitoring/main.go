@@ -1,7 +1,7 @@
-// Evaluates PromQL over what programs say at /metrics, with Prometheus' own engine.
+// Evaluates PromQL over /metrics output with Prometheus' own engine.
 //
-// Standard input is one JSON object: `scrapes`, each with the labels of its target, whether those of the program win
-// (honorLabels) and the text; and `queries`. The answer is, for each query, how many series it finds, or what is wrong with it.
+// Standard input is a JSON object with `scrapes` (each with target labels, honorLabels, and the text) and
+// `queries`. The output has, for each query, the number of matching series or an error.
 package main
 
 import (
@@ -41,7 +41,7 @@ type answer struct {
 	Error  string `json:"error,omitempty"`
 }
 
-// Each figure is there twice, half a minute apart: rates need two.
+// Each sample is stored twice, 30 seconds apart, because rate() needs two points.
 const apart = 30 * time.Second
 
 type sample struct {
@@ -57,7 +57,7 @@ func (s sample) FH() *histogram.FloatHistogram { return nil }
 func (s sample) Type() chunkenc.ValueType      { return chunkenc.ValFloat }
 func (s sample) Copy() chunks.Sample           { return s }
 
-// All series in memory, as storage that the engine reads.
+// memory is an in-memory store of series for the engine.
 type memory []storage.Series
 
 func (m memory) Querier(int64, int64) (storage.Querier, error) { return m, nil }

@@ -1,4 +1,4 @@
-//! A copy of another cluster: what it tells the operator, what goes when it is deleted, and whose its prefix is.
+//! Copies of another cluster: status reporting, cleanup on deletion, and ownership of the bucket prefix.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::{
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::scene::{Scene, topic, wait_for};
 
-/// Brokers take the URLs from their environment, and never reach these.
+/// Returns the spec of a copy. Its URLs are never used, because brokers read theirs from the environment.
 fn copy_spec() -> Value {
     json!({ "objectStorage": { "url": "s3://records/copy" }, "copyOf": { "url": "s3://records/production" } })
 }
@@ -38,7 +38,7 @@ impl Scene {
         self.says_of_its_bucket("Ready").await;
 
         assert!(copy.terminate());
-        assert!(own.join("cluster.json").exists(), "a restart is not the end");
+        assert!(own.join("cluster.json").exists(), "a restart must not delete the copy's data");
         copy.kill_and_restart();
         self.registered_in("demo-1", 2).await;
         self.says_of_its_bucket("Ready").await;
@@ -65,13 +65,14 @@ impl Scene {
         self.write_states([].into()).await;
         belongs_to(&first).await;
 
-        // Deleted and applied anew: its KafkaPartitions have stayed.
+        // The cluster is deleted and reapplied, and its KafkaPartitions remain.
         assert!(broker.terminate());
         let second = self.replace_cluster(json!({})).await;
         broker.kill_and_restart();
         belongs_to(&second).await;
 
-        // As in another Kubernetes cluster: the same names and volume, other uids, and the annotation of an earlier restore.
+        // Simulate another Kubernetes cluster: same names and volume, new UIDs, and an earlier restore's
+        // annotation.
         assert!(broker.terminate());
         let before = owners();
         self.api::<KafkaPartitions>().delete("demo-0", &DeleteParams::default()).await.unwrap();
@@ -190,7 +191,7 @@ impl Scene {
         topics_go_with(Some(&first)).await;
 
         self.api::<KafkaCluster>().delete("demo", &DeleteParams::orphan()).await.unwrap();
-        // The garbage collector's part.
+        // Do the garbage collector's work.
         self.patch_cluster(json!({ "finalizers": null })).await;
         topics_go_with(None).await;
         assert!(!watch.is_deleted().await);
@@ -202,7 +203,7 @@ impl Scene {
         assert!(watch.is_deleted().await);
     }
 
-    /// Broker 1 as a program.
+    /// Starts broker 1 as a process.
     fn start_pod(&self, more: &[(&str, &str)]) -> Process {
         let kubeconfig = self.data_dir.path().join("kubeconfig");
         std::fs::write(&kubeconfig, self.plane.kubeconfig()).unwrap();
@@ -218,7 +219,7 @@ impl Scene {
         Process::start_with(&[], &[&variables, more].concat())
     }
 
-    /// Makes the KafkaCluster anew, always with the same cluster id, and answers with its uid.
+    /// Re-creates the KafkaCluster with the same cluster ID and returns its UID.
     async fn replace_cluster(&self, mut spec: Value) -> String {
         let clusters = self.api::<KafkaCluster>();
         if clusters.get_opt("demo").await.unwrap().is_some() {

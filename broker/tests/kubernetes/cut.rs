@@ -1,4 +1,4 @@
-//! A leader that is cut off from the API server alone: its followers tell it which broker leads instead.
+//! A leader that loses only its API server connection learns about the new leader from its followers.
 
 use std::{
     future::pending,
@@ -25,13 +25,13 @@ use uuid::Uuid;
 
 use crate::scene::{Scene, wait_for};
 
-/// The leader, the one after it, and a third broker.
+/// The old leader, the new leader, and a third broker.
 const BROKERS: [i32; 3] = [3, 4, 5];
-/// Longer than a client of these tests waits for an answer.
+/// A request timeout longer than the test client waits for a response.
 const PATIENT_MS: i32 = 3_600_000;
 
 impl Scene {
-    /// Clients that wait for its answers hear so, too.
+    /// Clients with pending requests are also redirected to the new leader.
     pub async fn who_is_cut_off_hears_who_leads(&self) {
         let way = Way::to(self.plane.access.server.authority().unwrap().as_str().parse().unwrap()).await;
         let direct = self.plane.kubeconfig();
@@ -60,7 +60,7 @@ impl Scene {
         .await;
 
         way.cut.send_replace(true);
-        // Nobody can take it out of the in-sync replicas: producers wait.
+        // The old leader cannot shrink the ISR, so produce requests block.
         let [next_one, third_one] = others;
         drop(third_one);
         let (mut writer, mut reader) = (old.connect(), old.connect());
@@ -68,22 +68,26 @@ impl Scene {
         let before = asked();
         let writes = thread::spawn(move || produce(&mut writer, topic));
         let reads = thread::spawn(move || fetch(&mut reader, topic));
-        wait_for("both are waited for", async || match asked() {
+        wait_for("both requests have arrived", async || match asked() {
             now if now == (before.0 + 1, before.1 + 1) => Ok(()),
             now => Err(now),
         })
         .await;
-        assert!(!writes.is_finished() && !reads.is_finished(), "nothing is waited for");
+        assert!(!writes.is_finished() && !reads.is_finished(), "both requests must still be pending");
         led_by(next, 2).await;
         let elsewhere = (ResponseError::NotLeaderOrFollower.code(), next, 2);
         assert_eq!(writes.join().unwrap(), elsewhere);
         assert_eq!(reads.join().unwrap(), elsewhere);
-        assert_eq!(produce(&mut old.connect(), topic), elsewhere, "it takes nothing more");
-        assert_eq!(leader_by(&mut old.connect()), (next, 2), "its own picture is an old one");
+        assert_eq!(produce(&mut old.connect(), topic), elsewhere, "the old leader must reject writes");
+        assert_eq!(
+            leader_by(&mut old.connect()),
+            (next, 2),
+            "metadata must name the new leader despite the stale image"
+        );
         drop(next_one);
     }
 
-    /// A broker as a pod with an address of its own.
+    /// Starts a broker with its own IP address, as in a pod.
     pub fn start_one(&self, id: i32, kubeconfig: &str) -> Process {
         let file = self.data_dir.path().join(format!("kubeconfig-{id}"));
         std::fs::write(&file, kubeconfig).unwrap();
@@ -96,14 +100,14 @@ impl Scene {
             ("MILENA_NAMESPACE", "default"),
             ("MILENA_POD_NAME", &pod),
             ("MILENA_POD_IP", &address),
-            // Its usual port is that of metrics in these tests.
+            // These tests use the default internal port for metrics.
             ("MILENA_INTERNAL_LISTEN", &format!("{address}:9093")),
         ];
         Process::start_at(host, names::KAFKA_PORT, &[], &variables)
     }
 }
 
-/// The way to the API server for one broker.
+/// A proxy between one broker and the API server.
 struct Way {
     address: SocketAddr,
     cut: watch::Sender<bool>,
@@ -123,7 +127,7 @@ impl Way {
     }
 }
 
-/// Nobody is told of the cut: packets are lost, and connections stay open.
+/// Forwards a connection. During a network partition, data is dropped silently and the connection stays open.
 async fn carry(mut near: TcpStream, server: SocketAddr, mut is_cut: watch::Receiver<bool>) {
     let Ok(mut far) = TcpStream::connect(server).await else { return };
     tokio::select! {
@@ -134,7 +138,8 @@ async fn carry(mut near: TcpStream, server: SocketAddr, mut is_cut: watch::Recei
     pending().await
 }
 
-/// Writes a record that all in-sync replicas are to have: the error, and which broker leads instead in which leader epoch.
+/// Produces a record with `acks=all`. Returns the error code and the current leader and epoch from the
+/// response.
 pub fn produce(client: &mut Client, topic: Uuid) -> (i16, i32, i32) {
     let data = PartitionProduceData::default().with_records(Some(batch(10)));
     let topic = TopicProduceData::default().with_topic_id(topic).with_partition_data(vec![data]);
@@ -146,7 +151,7 @@ pub fn produce(client: &mut Client, topic: Uuid) -> (i16, i32, i32) {
     (partition.error_code, leader.leader_id.0, leader.leader_epoch)
 }
 
-/// Waits for a record as a consumer at the end does; the same.
+/// Fetches at the log end. Returns the same values as [`produce`].
 fn fetch(client: &mut Client, topic: Uuid) -> (i16, i32, i32) {
     let partition = FetchPartition::default()
         .with_fetch_offset(1)
@@ -165,7 +170,7 @@ fn fetch(client: &mut Client, topic: Uuid) -> (i16, i32, i32) {
     (partition.error_code, leader.leader_id.0, leader.leader_epoch)
 }
 
-/// The leader, and its leader epoch, as this broker says.
+/// Returns the leader and leader epoch in this broker's metadata.
 fn leader_by(client: &mut Client) -> (i32, i32) {
     let wanted = MetadataRequestTopic::default().with_name(Some(name("moved")));
     let answer = client.ask(9, &MetadataRequest::default().with_topics(Some(vec![wanted])));

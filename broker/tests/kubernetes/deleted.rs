@@ -1,4 +1,4 @@
-//! A topic that was deleted through Kubernetes: out of everybody's sight, and back with all that it had.
+//! A topic deleted through Kubernetes is hidden from clients and can be restored with all its records.
 
 use kafka_protocol::messages::{
     DescribeConfigsRequest, ListOffsetsRequest,
@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use crate::scene::{Scene, wait_for};
 
-/// Error and latest offset of the first partition of a topic.
+/// Returns the error code and latest offset of a topic's first partition.
 fn latest(client: &mut Client, topic: &str) -> (i16, i64) {
     let partition = ListOffsetsPartition::default().with_partition_index(0).with_timestamp(-1);
     let topic = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
@@ -37,7 +37,7 @@ async fn ends(process: &Process, topic: &str, wanted: (i16, i64)) {
     .await;
 }
 
-/// What the broker tells of deleted topics.
+/// Returns the broker's list of soft-deleted topics.
 fn told(process: &Process) -> Value {
     let key = "milena.deleted.topics";
     let resource = DescribeConfigsResource::default()
@@ -50,7 +50,7 @@ fn told(process: &Process) -> Value {
     serde_json::from_str(setting.value.as_deref().unwrap()).unwrap()
 }
 
-/// What the operator writes.
+/// Writes KafkaPartitions in place of the operator.
 struct Partitions<'a> {
     scene: &'a Scene,
     generation: String,
@@ -64,7 +64,7 @@ impl Partitions<'_> {
         (format!("{id}/0"), state)
     }
 
-    /// A topic that is put away.
+    /// Returns the entry for a soft-deleted topic.
     fn away(&self, topic: &KafkaTopic) -> (String, String) {
         let id = topic.topic_id().unwrap();
         let (_, state) = self.led(id, 1);
@@ -102,7 +102,7 @@ impl Partitions<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deleted_topic_keeps_its_log_whatever_takes_its_name() {
+async fn soft_deleted_topic_keeps_its_log_when_its_name_is_reused() {
     let Some(assets) = control_plane::assets() else { return };
     let scene = Scene::new(&assets).await;
     let mut process = scene.start_process(free_ports(1));
@@ -117,7 +117,7 @@ async fn a_deleted_topic_keeps_its_log_whatever_takes_its_name() {
     ends(&process, "orders", (0, 0)).await;
     (0..3).for_each(|_| produce(&mut process.connect(), id, 0, batch(10)));
 
-    // Deleted, and made anew under its name: that one is empty.
+    // A topic re-created with the same name is empty.
     topics.delete("orders", &DeleteParams::default()).await.unwrap();
     let away = partitions.away(&old);
     partitions.write(std::slice::from_ref(&away), &[]).await;
@@ -130,7 +130,7 @@ async fn a_deleted_topic_keeps_its_log_whatever_takes_its_name() {
     assert_eq!((&all[0]["name"], &all[0]["id"]), (&json!("orders"), &json!(id)));
     assert!(all[0]["bytes"].as_u64().unwrap() > 0 && all.as_array().unwrap().len() == 1, "{all}");
 
-    // Back under another name, after the broker was killed.
+    // Restore it under another name, after killing the broker.
     process.kill_and_restart();
     ends(&process, "orders", (0, 0)).await;
     scene.make("back", "demo", None).await;
@@ -144,7 +144,7 @@ async fn a_deleted_topic_keeps_its_log_whatever_takes_its_name() {
     ends(&process, "orders", (0, 0)).await;
     assert_eq!(told(&process), json!([]));
 
-    // Deleted for good: its log goes, and nobody else's.
+    // Permanent deletion removes only this topic's log.
     let again = topics.get("back").await.unwrap();
     topics.delete("back", &DeleteParams::default()).await.unwrap();
     partitions.write(&[partitions.away(&again), partitions.led(new, 1)], &[]).await;

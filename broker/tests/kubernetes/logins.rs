@@ -1,4 +1,4 @@
-//! Tokens of ServiceAccounts, as a real API server issues them and checks them, and while it is away.
+//! ServiceAccount token authentication against a real API server, including during an outage.
 
 use k8s_openapi::api::{
     authentication::v1::{TokenRequest, TokenRequestSpec},
@@ -18,13 +18,13 @@ use crate::scene::wait_for;
 
 const ORDERS: &str = "system:serviceaccount:default:orders";
 
-/// A listener for ServiceAccounts; none: the usual audience.
+/// Returns a ServiceAccount listener. `None` selects the default audience.
 fn listener(audience: Option<&str>) -> ServedListener {
     let authentication = json!({"type": "serviceaccount", "audience": audience});
     serde_json::from_value(json!({"name": "test", "port": 9, "authentication": authentication})).unwrap()
 }
 
-/// A token as the kubelet puts it into a pod.
+/// Requests a token like the one that the kubelet projects into a pod.
 pub async fn token(plane: &ControlPlane, audience: &str) -> String {
     let accounts: Api<ServiceAccount> = Api::namespaced(plane.client.clone(), "default");
     let spec = TokenRequestSpec { audiences: vec![audience.to_owned()], ..TokenRequestSpec::default() };
@@ -36,13 +36,13 @@ pub async fn token(plane: &ControlPlane, audience: &str) -> String {
 pub async fn make_account(plane: &ControlPlane) {
     let accounts: Api<ServiceAccount> = Api::namespaced(plane.client.clone(), "default");
     let account = serde_json::from_value(json!({"metadata": {"name": "orders"}})).unwrap();
-    // The API server makes the namespace in its first moments.
+    // The API server creates the namespace shortly after it starts.
     wait_for("there is a ServiceAccount", async || accounts.create(&PostParams::default(), &account).await)
         .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_application_is_its_service_account() {
+async fn service_account_token_authenticates_a_client() {
     let Some(assets) = control_plane::assets() else { return };
     let (mut plane, folder) = (ControlPlane::start(&assets).await, TempDir::new().unwrap());
     make_account(&plane).await;
@@ -60,7 +60,7 @@ async fn an_application_is_its_service_account() {
     assert_eq!(proven.principal.groups(), groups);
     assert!((3000..=3600).contains(&proven.lifetime.unwrap().as_secs()), "{proven:?}");
 
-    // Tokens for others, the one for the API server among them, open nothing here; nor does one that was changed.
+    // Tokens for other audiences, including the API server's, are rejected, and so are modified tokens.
     let for_others = token(&plane, "other").await;
     assert!(tokens.check(&usual, &for_others).await.unwrap_err().to_string().contains("wrong audience"));
     assert!(tokens.check(&listener(Some("other")), &for_others).await.is_ok());
@@ -70,12 +70,12 @@ async fn an_application_is_its_service_account() {
     let before = reviews(&plane).await;
     let refused = tokens.check(&usual, &changed).await.unwrap_err();
     assert!(refused.to_string().contains("invalid signature"), "{refused}");
-    assert_eq!(reviews(&plane).await, before, "a forged token costs the API server nothing");
+    assert_eq!(reviews(&plane).await, before, "a forged token must not cause a TokenReview");
 
-    // A ServiceAccount that is gone is nobody, for a broker that has not seen it before.
+    // A broker with an empty cache rejects the token of a deleted ServiceAccount.
     let accounts: Api<ServiceAccount> = Api::namespaced(plane.client.clone(), "default");
     accounts.delete("orders", &DeleteParams::default()).await.unwrap();
-    // The API server itself remembers for some seconds.
+    // The API server caches token reviews for a few seconds.
     wait_for("its token is refused", async || match checks().check(&usual, &first).await {
         Ok(proven) => Err(proven),
         Err(refused) => Ok(refused),
@@ -83,7 +83,7 @@ async fn an_application_is_its_service_account() {
     .await;
     make_account(&plane).await;
 
-    // What a broker knows already, and what it has not seen yet; one that has been started meanwhile, too.
+    // During an outage, both known and new tokens work, also on a broker that started during it.
     let second = token(&plane, "milena").await;
     wait_for("the API server's keys are kept", async || {
         let kept = std::fs::read_dir(folder.path()).unwrap().count();
@@ -104,7 +104,7 @@ async fn an_application_is_its_service_account() {
     }
 }
 
-/// How often the API server was asked whose a token is.
+/// Returns the number of TokenReviews that the API server has served.
 async fn reviews(plane: &ControlPlane) -> u64 {
     let request = hyper::Request::get("/metrics").body(Vec::new()).unwrap();
     let metrics = plane.client.request_text(request).await.unwrap();

@@ -1,4 +1,5 @@
-//! ControlPlane against a real API server. The operator's part, the state of partitions, is written by the test.
+//! Tests the broker's `ControlPlane` against a real API server. The tests write partition state in place of
+//! the operator.
 #![allow(clippy::expect_used, clippy::indexing_slicing, clippy::panic, clippy::unwrap_used)]
 
 mod catch_up;
@@ -52,7 +53,7 @@ use uuid::Uuid;
 use scene::{Scene, sees, topic, wait_for};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_takes_its_place_in_a_cluster() {
+async fn control_plane_lifecycle() {
     let Some(assets) = control_plane::assets() else { return };
     let mut scene = Scene::new(&assets).await;
     let broker = scene.start_broker().await;
@@ -74,7 +75,7 @@ async fn a_broker_takes_its_place_in_a_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_process_is_a_broker_as_the_operator_starts_it() {
+async fn broker_process_runs_as_in_a_pod() {
     let Some(assets) = control_plane::assets() else { return };
     let mut scene = Scene::new(&assets).await;
     scene.a_process_serves().await;
@@ -85,19 +86,19 @@ async fn a_process_is_a_broker_as_the_operator_starts_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_process_tells_the_operator_of_its_disks_and_its_traffic() {
+async fn broker_reports_disk_usage_and_traffic() {
     let Some(assets) = control_plane::assets() else { return };
     Scene::new(&assets).await.a_process_tells_its_usage().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_gets_the_plans_of_mirrors_and_remembers_them() {
+async fn broker_receives_and_persists_mirror_plans() {
     let Some(assets) = control_plane::assets() else { return };
     Scene::new(&assets).await.mirrors_are_planned_and_remembered().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_right_to_write_leases_makes_no_broker() {
+async fn lease_write_access_does_not_grant_membership() {
     let Some(assets) = control_plane::assets() else { return };
     Scene::new(&assets).await.a_lease_makes_no_broker().await;
 }
@@ -115,20 +116,20 @@ async fn a_recent_backup_does_not_fence_a_running_original() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_begins_from_a_bucket_and_ends_with_its_cluster() {
+async fn copy_starts_from_a_bucket_and_is_deleted_with_its_cluster() {
     let Some(assets) = control_plane::assets() else { return };
     Scene::new(&assets).await.a_copy_deletes_what_it_wrote_at_its_end_alone().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_prefix_and_a_copys_topics_follow_a_cluster_that_is_made_anew() {
+async fn recreated_cluster_keeps_its_prefix_and_copied_topics() {
     let Some(assets) = control_plane::assets() else { return };
     let scene = Scene::new(&assets).await;
     scene.a_restored_backup_takes_the_prefix_only_when_told().await;
     scene.a_copy_that_was_orphaned_gives_its_topics_to_its_successor().await;
 }
 
-/// How the attempts have ended, in their order.
+/// Submits ISR changes and returns their outcomes in order.
 async fn change_isr(broker: &Kubernetes, changes: Vec<IsrChange>) -> Vec<Outcome> {
     let mut outcomes = vec![None; changes.len()];
     let answered =
@@ -151,12 +152,12 @@ impl Scene {
         let good = secret(r#"{"listeners": [{"name": "plain", "port": 9094}]}"#);
         secrets.create(&PostParams::default(), &good).await.unwrap();
         timeout(TEST_TIMEOUT, wanted.wait_for(|wanted| port(wanted) == Some(9094))).await.unwrap().unwrap();
-        // What cannot be served changes nothing.
+        // An invalid listener config keeps the previous listeners.
         secrets.patch(&name, &PatchParams::default(), &Patch::Merge(secret("{"))).await.unwrap();
         let refused =
             timeout(TEST_TIMEOUT, wanted.wait_for(|wanted| wanted.refused.is_some())).await.unwrap();
         assert_eq!(port(&refused.unwrap()), Some(9094));
-        // Without the Secret they stay as they are until there is another one: no port is opened for everybody.
+        // Deleting the Secret also keeps them, instead of falling back to an unauthenticated listener.
         secrets.delete(&name, &DeleteParams::default()).await.unwrap();
         let other = secret(r#"{"listeners": [{"name": "plain", "port": 9095}]}"#);
         secrets.create(&PostParams::default(), &other).await.unwrap();
@@ -181,12 +182,15 @@ impl Scene {
         assert_eq!(made.spec.topic_name.as_deref(), Some("Orders.v1"));
         assert_eq!((made.spec.partitions, made.spec.cluster.as_str()), (2, "demo"));
         assert_eq!(made.labels()[names::CLUSTER], "demo");
-        assert!(broker.image().borrow().topic("Orders.v1").is_none(), "without partitions it is not there");
+        assert!(
+            broker.image().borrow().topic("Orders.v1").is_none(),
+            "a topic without partition state is not visible"
+        );
         self.lead(id, 2, 1).await;
         sees(broker, |image| image.topic("Orders.v1").is_some_and(|topic| topic.partition_count() == 2))
             .await;
 
-        // One made by kubectl is seen, too; one of another cluster is not.
+        // A topic created with kubectl is visible, but another cluster's topic is not.
         self.make("mine", "demo", None).await;
         self.make("others", "elsewhere", None).await;
         let id = self.api::<KafkaTopic>().get("mine").await.unwrap().topic_id().unwrap();
@@ -212,7 +216,7 @@ impl Scene {
         assert_eq!(refused.code, ResponseError::InvalidTopicException);
     }
 
-    /// Names that others have taken: by another cluster, and by an object that nobody acts on yet.
+    /// Covers name conflicts with another cluster's KafkaTopic and with one that is not reconciled yet.
     async fn names_are_found(&self, broker: &Kubernetes) {
         let id = broker.create_topic(topic("others", 1)).await.unwrap();
         let made = self.api::<KafkaTopic>().get(&names::object_name_in("demo", "others")).await.unwrap();
@@ -225,7 +229,8 @@ impl Scene {
             loop {
                 match broker.create_topic(topic("Claimed", 1)).await {
                     Err(refused) => return refused,
-                    // The watch was not there yet; Kafka's own name is free in the API server.
+                    // The watch has not delivered the other KafkaTopic yet, and the default resource name was
+                    // free.
                     Ok(_) => {
                         let object = names::object_name("Claimed");
                         self.api::<KafkaTopic>().delete(&object, &DeleteParams::default()).await.unwrap();
@@ -237,7 +242,8 @@ impl Scene {
         assert_eq!(refused.code, ResponseError::TopicAlreadyExists);
     }
 
-    /// Each change is made on the state that it names or not at all, whatever becomes of its neighbours in the object.
+    /// Each change applies only to the state it was based on, independently of other partitions in the same
+    /// resource.
     async fn in_sync_replicas_change_by_compare_and_swap(&self, broker: &Kubernetes) {
         let topic_id = self.api::<KafkaTopic>().get("mine").await.unwrap().topic_id().unwrap();
         self.lead(topic_id, 3, 1).await;
@@ -267,7 +273,7 @@ impl Scene {
         let joins = |partition| change(partition, state(1, alone), state(2, both));
         let outcomes = change_isr(broker, vec![joins(0), joins(1)]).await;
         assert_eq!(outcomes, [Outcome::Succeeded, Outcome::Succeeded]);
-        // One of them comes too late, and is in nobody's way.
+        // One change is stale and must not block the other.
         let outcomes = change_isr(broker, vec![joins(0), joins(2)]).await;
         assert_eq!(outcomes, [Outcome::Conflict, Outcome::Succeeded]);
         let there = self.api::<KafkaPartitions>().get("demo-0").await.unwrap().spec.partitions;
@@ -283,8 +289,8 @@ impl Scene {
         self.lead(topic_id, 1, 3).await;
     }
 
-    /// A leader that removes a dead broker from all that it leads writes each object once, and once more where something
-    /// there has changed meanwhile, however many partitions that is.
+    /// Removing a dead broker from any number of ISRs takes one write per resource, plus one more after a
+    /// conflict.
     async fn many_changes_of_one_object_are_one_write(&self, broker: &Kubernetes) {
         const COUNT: i32 = 256;
         let topic_id = self.api::<KafkaTopic>().get("mine").await.unwrap().topic_id().unwrap();
@@ -315,7 +321,7 @@ impl Scene {
         let outcomes = change_isr(broker, (0..half).map(|index| leaves(index, 5)).collect()).await;
         assert!(outcomes.iter().all(|outcome| *outcome == Outcome::Succeeded), "{outcomes:?}");
         assert_eq!(generation().await, before + 1);
-        // Ten of them are made on states that are there no more.
+        // Ten of the changes are based on stale state.
         let outcomes = change_isr(broker, (half - 10..COUNT).map(|index| leaves(index, 5)).collect()).await;
         assert!(outcomes[..10].iter().all(|outcome| *outcome == Outcome::Conflict), "{outcomes:?}");
         assert!(outcomes[10..].iter().all(|outcome| *outcome == Outcome::Succeeded), "{outcomes:?}");
@@ -331,7 +337,7 @@ impl Scene {
         let refused = broker.grow_topic("mine", 3, Moves::default()).await.unwrap_err();
         assert_eq!(refused.code, ResponseError::InvalidPartitions);
         assert_eq!(api.get("mine").await.unwrap().spec.partitions, 4);
-        // Where new ones are to be, and with how many replicas, stands beside their number.
+        // The new partitions' assignment and replica count are written together with the partition count.
         let assignment = Moves([(4, vec![1, 2])].into());
         broker.grow_topic("mine", 5, assignment.clone()).await.unwrap();
         broker.grow_topic("mine", 5, assignment).await.unwrap();
@@ -363,18 +369,19 @@ impl Scene {
         sees(broker, |image| image.topic("mine").is_none()).await;
         broker.delete_topic(id).await.unwrap();
         assert!(broker.image().borrow().known.contains(&id), "its deletion is not recorded yet");
-        // What people delete through Kubernetes is kept; this is for good, which the operator reads in the Lease.
+        // Deletion through the Kafka API is permanent, unlike deletion through Kubernetes. The Lease tells
+        // the operator.
         let said = async || {
             let lease = self.lease().await;
             lease.annotations().get(names::DELETED_FOR_GOOD).cloned()
         };
-        wait_for("it says so", async || {
+        wait_for("the Lease lists the deletion", async || {
             let said = said().await;
             if said.as_deref() == Some(&format!("{id}={id}")) { Ok(()) } else { Err(said) }
         })
         .await;
         self.write_states(BTreeMap::new()).await;
-        wait_for("no longer than needed", async || match said().await {
+        wait_for("the Lease annotation is removed", async || match said().await {
             None => Ok(()),
             other => Err(other),
         })
@@ -387,7 +394,7 @@ impl Scene {
         };
         let name = "leader.replication.throttled.rate";
         broker.alter_brokers(None, change("log.retention.ms", Some("5"))).await.unwrap();
-        // As a tool does that throttles each of many brokers: all write at once.
+        // Write concurrently, as a tool does that sets a throttle on many brokers.
         let all = (0..20).map(|id| broker.alter_brokers(Some(id), change(name, Some("6"))));
         assert!(join_all(all).await.iter().all(Result::is_ok));
         let spec = self.api::<KafkaCluster>().get("demo").await.unwrap().spec;
@@ -410,7 +417,7 @@ impl Scene {
         sees(broker, |image| image.settings.groups.is_empty()).await;
     }
 
-    /// Nothing but the Lease is written.
+    /// An idle broker writes only its Lease.
     async fn idle_is_renewals_alone(&self) {
         let before = (self.versions().await, self.lease().await);
         let mut last = before.1.resource_version();
@@ -426,7 +433,7 @@ impl Scene {
         assert_eq!(lease.annotations(), before.1.annotations());
     }
 
-    /// Name and version of every object but the Leases.
+    /// Returns the name and resource version of every object except Leases.
     async fn versions(&self) -> Vec<(String, Option<String>)> {
         let all = ListParams::default();
         let mut versions = Vec::new();
@@ -455,7 +462,7 @@ impl Scene {
         assert!(image.topic("kept").is_some());
         assert!(image.brokers[&0].alive);
 
-        // A request that comes shortly before the API server does is answered, whatever that one says in time.
+        // A request sent just before the API server returns either succeeds or fails with a retriable error.
         let (made, ()) =
             tokio::join!(broker.create_topic(topic("patient", 1)), self.plane.start_api_server());
         if let Err(refused) = &made {
@@ -469,13 +476,17 @@ impl Scene {
         self.lead(id, 1, 3).await;
         sees(broker, |image| image.topic("kept").is_some()).await;
         timeout(TEST_TIMEOUT, registration.wait_for(|state| state.reachable)).await.unwrap().unwrap();
-        assert_eq!(self.lease().await.spec.unwrap().lease_transitions, Some(1), "the same life");
+        assert_eq!(
+            self.lease().await.spec.unwrap().lease_transitions,
+            Some(1),
+            "the broker epoch must not change"
+        );
     }
 
     async fn a_stop_is_told(&self, broker: Kubernetes) {
         broker.drain();
-        wait_for("it wants to be rid of its leadership", async || {
-            self.lease().await.annotations().get(names::DRAINING).cloned().ok_or("nothing is said")
+        wait_for("the Lease has the draining annotation", async || {
+            self.lease().await.annotations().get(names::DRAINING).cloned().ok_or("no annotation")
         })
         .await;
         timeout(TEST_TIMEOUT, broker.release()).await.unwrap();
@@ -485,7 +496,7 @@ impl Scene {
 
     async fn a_start_without_api_server_goes_by_memory(&mut self) {
         self.plane.stop_api_server();
-        // Of two log directories the first has lost it.
+        // Only the second log directory still has the last known state.
         std::fs::remove_file(self.dirs.opened()[0].path().join("last-known-state")).unwrap();
         let broker = self.start_broker().await;
         let mut images = broker.image();
@@ -494,7 +505,7 @@ impl Scene {
         let kept = known.topic("kept").unwrap();
         assert_eq!(kept.partition(0).unwrap().leader_epoch, 3);
         assert_eq!(known.settings.all["num.partitions"].as_str(), "3");
-        // It is tried for longer than a Lease lasts, and what is known stays.
+        // The request is retried for longer than the Lease duration, and the cached image stays.
         let refused = broker.grow_topic("kept", 9, Moves::default()).await.unwrap_err();
         assert_eq!(refused.code, ResponseError::NotController);
         assert!(Arc::ptr_eq(&known, &images.borrow()));
@@ -503,11 +514,11 @@ impl Scene {
         sees(&broker, |image| !image.from_memory && image.topic("kept").is_some()).await;
         self.is_registered(2).await;
 
-        // A Lease that is deleted comes back, of the same life.
+        // A deleted Lease is re-created with the same broker epoch.
         self.api::<Lease>().delete("demo-0", &DeleteParams::default()).await.unwrap();
         self.is_registered(2).await;
 
-        // A backup of etcd is older than what the broker has seen: it does not act on it.
+        // The broker ignores partition state older than what it has seen, as after an etcd restore.
         let id = broker.image().borrow().topic("kept").unwrap().id;
         self.lead(id, 1, 2).await;
         sees(&broker, |image| image.topic("kept").is_some_and(|topic| topic.partition(0).is_none())).await;

@@ -1,4 +1,4 @@
-//! What a broker knows of KafkaMirrors, and what it changes in them for Kafka clients.
+//! How a broker reads KafkaMirrors and updates them on behalf of Kafka clients.
 
 use k8s_openapi::api::core::v1::Secret;
 use kafka_protocol::ResponseError;
@@ -77,7 +77,7 @@ impl Scene {
             })
             .await;
         }
-        // What a client sets has an object of its own, and outlives the mirror's.
+        // A quota set by a client gets its own resource, which outlives the mirror's.
         let alice = QuotaEntity { user: Some(QuotaSubject::Named("CN=alice".to_owned())), client: None };
         broker.alter_quotas(alice, limit(3.0)).await.unwrap();
         broker.put_user(&object, None).await.unwrap();
@@ -87,7 +87,7 @@ impl Scene {
         .await;
     }
 
-    /// What the operator writes.
+    /// Writes the mirror's plan in place of the operator.
     async fn plan(&self, phase: Phase) {
         let records = json!({ "old": { "plan": { "name": "old", "phase": phase } } }).to_string();
         let name = names::credentials_secret("demo");

@@ -1,4 +1,4 @@
-//! A broker that is told 0.0.0.0, as the operator's template says in every cluster.
+//! A broker that listens on 0.0.0.0, as the operator configures it in every cluster.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener, TcpStream};
 
@@ -12,7 +12,8 @@ const BROKER: i32 = 9;
 const ISTIO: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 6);
 
 impl Scene {
-    /// Every port takes IPv4 and IPv6, and Istio's sidecar is neither a port-forward nor one client.
+    /// Every port accepts IPv4 and IPv6. Connections from Istio's sidecar are not treated as a port-forward
+    /// or as a single client.
     pub async fn clients_come_by_both_families_and_through_sidecars(&self) {
         let kubeconfig = self.data_dir.path().join("kubeconfig-networks");
         std::fs::write(&kubeconfig, self.plane.kubeconfig()).unwrap();
@@ -60,7 +61,7 @@ impl Scene {
     }
 }
 
-/// The host that a client is told for the broker.
+/// Returns the host that the broker advertises to this client.
 fn told(client: &mut Client) -> Result<String, &'static str> {
     let request = MetadataRequest::default().with_topics(Some(Vec::new()));
     client.ask_raw(9, &request).ok_or("the connection is refused")?;

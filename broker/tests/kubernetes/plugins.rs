@@ -1,4 +1,4 @@
-//! Logins at a real API server through a credential plugin.
+//! Authentication to a real API server through an exec credential plugin.
 
 use std::{
     fs,
@@ -14,14 +14,14 @@ use serde_json::{Value, json};
 use crate::scene::{Scene, wait_for};
 
 const VERSION: &str = "client.authentication.k8s.io/v1beta1";
-/// Notes what it is told, and prints the token that is in the file `$1`.
+/// A plugin that logs its input and prints the token in the file `$1`.
 const PLUGIN: &str = r#"
 echo "$PROFILE $KUBERNETES_EXEC_INFO" >> "$1.runs"
 echo "{\"apiVersion\": \"$VERSION\", \"kind\": \"ExecCredential\", \"status\": {\"token\": \"$(cat "$1")\"}}"
 "#;
 
 impl Scene {
-    /// A user's `exec` that runs the plugin by that command.
+    /// Returns a kubeconfig `exec` entry that runs the plugin as `command`.
     fn exec(&self, command: &str) -> Value {
         let script = self.data_dir.path().join("login");
         fs::write(&script, format!("#!/bin/sh{PLUGIN}")).unwrap();
@@ -40,7 +40,7 @@ impl Scene {
         fs::write(self.data_dir.path().join("token"), token).unwrap();
     }
 
-    /// What the plugin was told in each run since the last look.
+    /// Returns the plugin's input for each run since the last call.
     fn take_runs(&self) -> Vec<String> {
         let file = self.data_dir.path().join("token.runs");
         let runs = fs::read_to_string(&file).unwrap();
@@ -48,7 +48,7 @@ impl Scene {
         runs.lines().map(str::to_owned).collect()
     }
 
-    /// It gets as far as to see that there is no such cluster, or says why not.
+    /// The CLI either authenticates and finds no such cluster, or reports why the plugin failed.
     pub fn milena_logs_in_through_a_plugin(&self) {
         let mut config: Value = serde_json::from_str(&self.plane.kubeconfig()).unwrap();
         let token = config["users"][0]["user"]["token"].as_str().unwrap().to_owned();
@@ -72,10 +72,10 @@ impl Scene {
         says(milena("./none"), "none is not found. Ask the platform team for it.");
         self.set_token("wrong");
         says(milena("./login"), "log in again");
-        assert_eq!(self.take_runs().len(), 1, "credentials that were just made are not made again");
+        assert_eq!(self.take_runs().len(), 1, "fresh credentials must not be requested again");
     }
 
-    /// As in a command that runs for longer than its token is good.
+    /// Simulates a command that outlives its token.
     pub async fn refused_credentials_of_a_plugin_are_replaced(&self) {
         let accounts = self.api::<ServiceAccount>();
         let metadata = ObjectMeta { name: Some("brief".to_owned()), ..ObjectMeta::default() };
@@ -96,12 +96,12 @@ impl Scene {
         wait_for("the token is taken", async || client.apiserver_version().await).await;
         self.take_runs();
         client.apiserver_version().await.unwrap();
-        assert_eq!(self.take_runs().len(), 0, "it is kept");
+        assert_eq!(self.take_runs().len(), 0, "the token must be cached");
 
         let config: Value = serde_json::from_str(&self.plane.kubeconfig()).unwrap();
         self.set_token(config["users"][0]["user"]["token"].as_str().unwrap());
         accounts.delete("brief", &DeleteParams::default()).await.unwrap();
-        // The API server remembers a good token for some seconds.
+        // The API server caches a valid token for a few seconds.
         wait_for("the plugin is asked again", async || {
             client.apiserver_version().await.expect("no request fails meanwhile");
             self.take_runs().pop().ok_or("not yet")

@@ -1,4 +1,4 @@
-//! The program as the operator starts it.
+//! The broker binary, started as the operator starts it.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use kafka_protocol::messages::{
@@ -24,8 +24,8 @@ use uuid::Uuid;
 use crate::scene::{Scene, wait_for};
 
 impl Scene {
-    /// It registers, leads, goes on leading when it is killed and started again without the API server, and gives its
-    /// Lease back at the end.
+    /// The broker registers, leads, keeps leading after a kill and restart without the API server, and
+    /// releases its Lease on shutdown.
     pub async fn a_process_serves(&mut self) {
         let internal_port = free_ports(1);
         let mut process = self.start_process(internal_port);
@@ -48,9 +48,9 @@ impl Scene {
         self.plane.start_api_server().await;
         self.registered_in("demo-1", 2).await;
         self.what_cannot_be_remembered_is_not_acted_on(&mut process, &generation, id).await;
-        assert!(process.terminate(), "it did not stop in order");
+        assert!(process.terminate(), "the shutdown was not clean");
         let marker = process.data.path().join(".kafka_cleanshutdown");
-        assert!(!marker.exists(), "the next start would take what it remembers for all there was");
+        assert!(!marker.exists(), "the next start would treat its saved state as complete");
         let spec = self.api::<Lease>().get("demo-1").await.unwrap().spec.unwrap();
         assert_eq!(spec.holder_identity, None);
         std::fs::remove_dir(process.data.path().join("last-known-state.new")).unwrap();
@@ -58,12 +58,12 @@ impl Scene {
         self.what_lies_on_disks_is_told_to_another_cluster(&mut process, internal_port, id).await;
     }
 
-    /// Broker 1, a process as the operator starts it.
+    /// Starts broker 1 as the operator does.
     pub fn start_process(&self, internal_port: u16) -> Process {
         self.start_process_with(internal_port, &[])
     }
 
-    /// The same with more in its environment.
+    /// Starts broker 1 with additional environment variables.
     pub fn start_process_with(&self, internal_port: u16, more: &[(&str, &str)]) -> Process {
         let kubeconfig = self.data_dir.path().join("kubeconfig");
         std::fs::write(&kubeconfig, self.plane.kubeconfig()).unwrap();
@@ -81,7 +81,7 @@ impl Scene {
         Process::start_with(&[], &[&variables, more].concat())
     }
 
-    /// Every object is gone, and the volume is in a new cluster of the same name.
+    /// All resources are deleted, and the volume joins a new cluster with the same name.
     async fn what_lies_on_disks_is_told_to_another_cluster(
         &self,
         process: &mut Process,
@@ -107,7 +107,7 @@ impl Scene {
         assert_eq!((served.name.as_str(), served.partitions, &served.logs), ("served", 1, &[0].into()));
         assert_eq!((answer.broker, served.in_sync.keys().copied().collect()), (1, vec![1]));
         assert!(topics[&later].logs.is_empty() && topics[&later].in_sync.contains_key(&0), "{topics:?}");
-        // What gets its id back is served from where it lies.
+        // A topic that gets its old ID back is served from the existing log.
         let lease = wait_for("it registers in the new cluster", async || {
             self.api::<Lease>().get_opt("demo-1").await.unwrap().ok_or("no Lease")
         })
@@ -121,13 +121,13 @@ impl Scene {
         assert!(!self.disk_topics(port).await.unwrap().topics.unwrap().contains_key(&id));
     }
 
-    /// What a broker says that lies in its log directories and is not served.
+    /// Returns the topics that are in the broker's log directories but not served.
     pub async fn disk_topics(&self, port: u16) -> Result<disk_topics::Response, String> {
         let frame = self.ask_as_operator(port, &disk_topics::Request::default().encode()).await?;
         Ok(disk_topics::Response::decode(&frame).unwrap())
     }
 
-    /// What broker 1 answers to the operator, which has told it its key.
+    /// Registers an operator key with broker 1, sends it a request, and returns the response.
     pub async fn ask_as_operator(&self, port: u16, question: &[u8]) -> Result<Vec<u8>, String> {
         let lease = self.api::<Lease>().get_opt("demo-1").await.unwrap().ok_or("no Lease")?;
         let (key, epoch) = (KeyPair::generate().unwrap(), lease.spec.unwrap().lease_transitions.unwrap());
@@ -146,7 +146,7 @@ impl Scene {
         asked.await.map_err(|error: std::io::Error| error.to_string())
     }
 
-    /// A backup of the volume was made between two lives, and is put back after the later one.
+    /// The volume is backed up between two incarnations and restored after the second.
     async fn what_is_put_back_from_a_copy_counts_as_another_disks(
         &self,
         process: &mut Process,
@@ -160,27 +160,31 @@ impl Scene {
         assert_eq!(
             self.generation_in(epoch).await,
             generation,
-            "what it could not remember is nothing to it"
+            "state that was not persisted must not change the generation"
         );
         leads(process).await;
         assert!(process.terminate());
         process.kill_change_restart(|data| copy(data, &backup));
-        assert_eq!(self.generation_in(epoch + 1).await, generation, "stopped in order");
+        assert_eq!(self.generation_in(epoch + 1).await, generation, "after a clean shutdown");
         assert!(process.terminate());
         process.kill_change_restart(|data| {
             std::fs::remove_dir_all(data).unwrap();
             copy(&backup, data);
         });
         let next = generation.replace("-0", "-1");
-        assert_eq!(self.generation_in(epoch + 2).await, next, "the later life's records are not in it");
+        assert_eq!(
+            self.generation_in(epoch + 2).await,
+            next,
+            "the backup lacks the later incarnation's records"
+        );
     }
 
-    /// The generation in the Lease once it is of that broker epoch.
+    /// Returns the log generation in the Lease once it has the given broker epoch.
     async fn generation_in(&self, epoch: i32) -> String {
         self.registered_in("demo-1", epoch).await.annotations()[names::LOG_GENERATION].clone()
     }
 
-    /// A start writes its last known state anew, where nothing is in the way of that.
+    /// Blocks the rewrite of `last-known-state`. The broker must not act on state that it could not persist.
     async fn what_cannot_be_remembered_is_not_acted_on(
         &self,
         process: &mut Process,
@@ -188,7 +192,7 @@ impl Scene {
         id: Uuid,
     ) {
         let in_the_way = process.data.path().join("last-known-state.new");
-        wait_for("the broker's own draft is gone", async || std::fs::create_dir(&in_the_way)).await;
+        wait_for("the broker's temporary file is gone", async || std::fs::create_dir(&in_the_way)).await;
         process.kill_and_restart();
         leads(process).await;
         let other = self.api::<KafkaTopic>().get("later").await.unwrap().topic_id().unwrap();
@@ -196,7 +200,7 @@ impl Scene {
         let others = "replicas=0 leader=0 leaderEpoch=2 partitionEpoch=2 isr=0.9f2c41d7-0 elr=".to_owned();
         self.write_states([(format!("{id}/0"), own), (format!("{other}/0"), others)].into()).await;
         until("the partition of another broker", || leader_epoch(process, "later") == Some(2)).await;
-        assert_eq!(leader_epoch(process, "served"), Some(1), "acted on before it was remembered");
+        assert_eq!(leader_epoch(process, "served"), Some(1), "acted on state before persisting it");
         std::fs::remove_dir(&in_the_way).unwrap();
         until("the newest state", || leader_epoch(process, "served") == Some(2)).await;
         leads(process).await;
@@ -208,7 +212,7 @@ impl Scene {
     }
 }
 
-/// Waits until the broker answers as the leader of the partition.
+/// Waits until the broker responds as the partition's leader.
 async fn leads(process: &Process) {
     wait_for("it leads", async || match list_offset(&mut process.connect()) {
         (0, 0) => Ok(()),
@@ -217,7 +221,7 @@ async fn leads(process: &Process) {
     .await;
 }
 
-/// As `cp -a` does.
+/// Copies a directory like `cp -a`.
 fn copy(from: &std::path::Path, to: &std::path::Path) {
     let done = std::process::Command::new("cp").arg("-a").args([from, to]).status().unwrap();
     assert!(done.success());
@@ -227,7 +231,7 @@ async fn until(what: &str, seen: impl Fn() -> bool) {
     wait_for(what, async || seen().then_some(()).ok_or("never")).await;
 }
 
-/// The leader epoch of a topic's first partition; none where there is no such topic.
+/// Returns the leader epoch of a topic's first partition, or `None` if the topic is unknown.
 fn leader_epoch(process: &Process, topic: &'static str) -> Option<i32> {
     let wanted = MetadataRequestTopic::default().with_name(Some(TopicName(StrBytes::from_static_str(topic))));
     let request =
@@ -236,7 +240,7 @@ fn leader_epoch(process: &Process, topic: &'static str) -> Option<i32> {
     answer.topics[0].partitions.first().map(|partition| partition.leader_epoch)
 }
 
-/// Error and latest offset of the partition of topic `served`.
+/// Returns the error code and latest offset of the topic `served`.
 fn list_offset(client: &mut Client) -> (i16, i64) {
     let partition = ListOffsetsPartition::default().with_partition_index(0).with_timestamp(-1);
     let name = TopicName(StrBytes::from_static_str("served"));

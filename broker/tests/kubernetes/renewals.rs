@@ -1,5 +1,6 @@
-//! What the Leases of many brokers cost the API server. Each broker is its whole control plane, without logs or clients.
-//! `MILENA_SIMULATED_BROKERS=100` with `--nocapture` gives the figures of docs/production/sizing.md.
+//! Measures the API server load from many brokers' Leases. Each broker is only a control plane, without logs
+//! or clients. `MILENA_SIMULATED_BROKERS=100` with `--nocapture` prints the results used in
+//! docs/installing.md.
 
 use std::time::Instant;
 
@@ -19,7 +20,7 @@ use serde_json::json;
 
 use crate::scene::{GENERATION, Scene, sees, wait_for};
 
-/// What the API server has counted.
+/// The API server's request and watch event counters.
 #[derive(Clone, Copy, Debug)]
 struct Counts {
     requests: f64,
@@ -44,7 +45,7 @@ impl Scene {
         (Kubernetes::start(place, GENERATION, &dirs, names::INTERNAL_PORT, access).await.unwrap(), dirs)
     }
 
-    /// What an operator of this version says in the status, and one of 0.1.0 does not.
+    /// Sets or clears the membership condition, which the 0.1.0 operator does not write.
     async fn say_members_are_known(&self, are_known: bool) {
         let condition = json!({
             "type": members::CONDITION, "status": "True", "reason": "Known", "message": "",
@@ -73,7 +74,7 @@ impl Scene {
         }
     }
 
-    /// Watch events of Leases for each renewal, over so many.
+    /// Returns the average number of Lease watch events per renewal, measured over `renewals` renewals.
     async fn events_per_renewal(&self, renewals: i32) -> f64 {
         let (before, began) = (self.counts().await, Instant::now());
         let after = wait_for("Leases are renewed", async || {
@@ -86,17 +87,17 @@ impl Scene {
         let [requests, renewals, events] =
             [rate(|all| all.requests), rate(|all| all.renewals), rate(|all| all.events)];
         println!(
-            "a second: {requests:.0} requests, {renewals:.0} of them renewals, {events:.0} watch events"
+            "per second: {requests:.0} requests, {renewals:.0} of them renewals, {events:.0} watch events"
         );
         events / renewals
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn brokers_see_the_news_in_each_others_leases_and_no_renewals() {
+async fn brokers_watch_lease_changes_but_not_renewals() {
     let Some(assets) = control_plane::assets() else { return };
     let simulated = std::env::var("MILENA_SIMULATED_BROKERS").ok().map(|count| count.parse().unwrap());
-    // Figures take in that every watch is begun anew twice a minute.
+    // Measure long enough to include the restart of every watch, which happens twice a minute.
     let (count, renewals): (i32, i32) = simulated.map_or((4, 8), |count| (count, count * 30));
     let scene = Scene::new(&assets).await;
     let spec = KafkaPartitionsSpec { cluster: "demo".into(), ..KafkaPartitionsSpec::default() };
@@ -106,13 +107,13 @@ async fn brokers_see_the_news_in_each_others_leases_and_no_renewals() {
     let mut brokers = join_all((1..count).map(|id| scene.start_control_plane(id))).await;
     wait_for("renewals are sent to no broker", async || match scene.events_per_renewal(renewals).await {
         0.0 => Ok(()),
-        // Among many, some watch is always begun anew, and is told what there is.
+        // With many brokers, some watch is always restarting and receives the current state.
         events if simulated.is_some() && events < 1.0 => Ok(()),
         events => Err(events),
     })
     .await;
 
-    // One that starts now finds the others, although they do nothing but renew; and they find it.
+    // A new broker discovers the others although they only renew, and they discover it.
     brokers.insert(0, scene.start_control_plane(0).await);
     let (first, second) = (&brokers[0].0, &brokers[1].0);
     for broker in [first, second] {
@@ -125,12 +126,12 @@ async fn brokers_see_the_news_in_each_others_leases_and_no_renewals() {
     sees(first, |image| !image.brokers[&1].alive).await;
     brokers.remove(1);
     drop(brokers.remove(1));
-    // The operator's word on a broker that went without one.
+    // The operator marks a broker that stopped without releasing its Lease.
     let mark = json!({ "metadata": { "labels": { names::RENEWAL: null }, "annotations": { names::BELIEVED_DEAD: "1" } } });
     let (leases, first) = (scene.api::<Lease>(), &brokers[0].0);
-    wait_for("it is believed dead", async || {
+    wait_for("the broker is considered dead", async || {
         leases.patch("demo-2", &PatchParams::default(), &Patch::Merge(&mark)).await.unwrap();
-        // It is beyond the two that the KafkaCluster asks for.
+        // Broker 2 leaves the image, because the KafkaCluster has only two brokers.
         if first.image().borrow().brokers.contains_key(&2) {
             Err(leases.get("demo-2").await.unwrap().annotations().clone())
         } else {
@@ -139,7 +140,7 @@ async fn brokers_see_the_news_in_each_others_leases_and_no_renewals() {
     })
     .await;
 
-    // Under an operator of 0.1.0 all is as it is between brokers of that version.
+    // With a 0.1.0 operator, brokers watch every renewal, as that version does.
     scene.say_members_are_known(false).await;
     wait_for("renewals are sent to every broker", async || match scene.events_per_renewal(renewals).await {
         events if events >= f64::from(count - 2) / 2.0 => Ok(()),

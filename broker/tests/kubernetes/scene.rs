@@ -1,4 +1,4 @@
-//! Cluster `demo` in a real API server, with its operator's part played by the test.
+//! The cluster `demo` in a real API server, with the test acting as the operator.
 
 use std::{collections::BTreeMap, fmt::Debug, path::Path, sync::Arc, time::Duration};
 
@@ -22,16 +22,16 @@ use uuid::Uuid;
 
 pub const GENERATION: Generation = Generation { disk: 0x9f2c_41d7, unclean_starts: 0 };
 
-/// Cluster `demo` with its API server, and the data directory of its broker 0.
+/// The cluster `demo`, its API server, and the data directory of broker 0.
 pub struct Scene {
     pub plane: ControlPlane,
     pub data_dir: TempDir,
-    /// Two log directories in it.
+    /// Two log directories inside the data directory.
     pub dirs: LogDirs,
 }
 
 impl Scene {
-    /// An API server with the KafkaCluster.
+    /// Starts an API server and creates the KafkaCluster.
     pub async fn new(assets: &Path) -> Scene {
         let plane = ControlPlane::start(assets).await;
         plane.install().await;
@@ -43,7 +43,7 @@ impl Scene {
         scene
     }
 
-    /// The KafkaCluster as a user applies it.
+    /// Creates the KafkaCluster as a user would.
     pub async fn make_cluster(&self) {
         let cluster = json!({
             "apiVersion": "milena.dev/v1alpha1",
@@ -55,7 +55,7 @@ impl Scene {
         self.api::<KafkaCluster>().create(&PostParams::default(), &cluster).await.unwrap();
     }
 
-    /// Objects of the namespace.
+    /// Returns the API for a kind in the test namespace.
     pub fn api<K>(&self) -> Api<K>
     where
         K: Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()>,
@@ -63,7 +63,7 @@ impl Scene {
         Api::namespaced(self.plane.client.clone(), "default")
     }
 
-    /// Broker 0, in this process.
+    /// Starts broker 0's control plane in this process.
     pub async fn start_broker(&self) -> Kubernetes {
         let place = BrokerIdentity {
             cluster: "demo".into(),
@@ -75,15 +75,15 @@ impl Scene {
         };
         let port = names::INTERNAL_PORT;
         let start = Kubernetes::start(place, GENERATION, &self.dirs, port, self.plane.access.clone());
-        timeout(TEST_TIMEOUT, start).await.expect("no picture of the cluster").unwrap()
+        timeout(TEST_TIMEOUT, start).await.expect("no metadata image was received").unwrap()
     }
 
-    /// The Lease of broker 0.
+    /// Returns the Lease of broker 0.
     pub async fn lease(&self) -> Lease {
         self.api::<Lease>().get("demo-0").await.unwrap()
     }
 
-    /// Waits for the Lease of this start.
+    /// Waits until broker 0's Lease has the given broker epoch.
     pub async fn is_registered(&self, epoch: i32) -> Lease {
         let lease = self.registered_in("demo-0", epoch).await;
         assert_eq!(lease.labels()[names::CLUSTER], "demo");
@@ -103,7 +103,7 @@ impl Scene {
         lease
     }
 
-    /// The Lease of that pod, once it is of that broker epoch.
+    /// Waits until a pod's Lease has the given broker epoch, and returns it.
     pub async fn registered_in(&self, pod: &str, epoch: i32) -> Lease {
         wait_for("the broker registers", async || {
             let lease = self.api::<Lease>().get_opt(pod).await.unwrap().ok_or(None)?;
@@ -113,12 +113,12 @@ impl Scene {
         .await
     }
 
-    /// What the operator does for a topic: one leader, broker 0, for each partition.
+    /// Makes broker 0 the leader of every partition of a topic, as the operator would.
     pub async fn lead(&self, id: Uuid, partitions: i32, epoch: i32) {
         self.lead_by(0, &GENERATION.to_string(), id, partitions, epoch).await;
     }
 
-    /// The same with another leader.
+    /// Makes `leader` the leader of every partition of a topic.
     pub async fn lead_by(&self, leader: i32, generation: &str, id: Uuid, partitions: i32, epoch: i32) {
         let state = format!(
             "replicas={leader} leader={leader} leaderEpoch={epoch} partitionEpoch={epoch} \
@@ -128,7 +128,7 @@ impl Scene {
             .await;
     }
 
-    /// Writes the states of all partitions that there are.
+    /// Replaces the state of all partitions.
     pub async fn write_states(&self, states: BTreeMap<String, String>) {
         let spec = KafkaPartitionsSpec { cluster: "demo".into(), partitions: states, ..Default::default() };
         let object = KafkaPartitions::new("demo-0", spec);
@@ -136,7 +136,7 @@ impl Scene {
         self.api::<KafkaPartitions>().patch("demo-0", &parameters, &Patch::Apply(&object)).await.unwrap();
     }
 
-    /// Makes a KafkaTopic as a user does.
+    /// Creates a KafkaTopic as a user would.
     pub async fn make(&self, object: &str, cluster: &str, topic: Option<&str>) {
         let spec = KafkaTopicSpec {
             cluster: cluster.into(),
@@ -151,7 +151,7 @@ impl Scene {
     }
 }
 
-/// Looks until there is what was expected. A failure tells what there was instead.
+/// Polls until `look` succeeds. On timeout, panics with the last error.
 pub async fn wait_for<T, E: Debug>(what: &str, mut look: impl AsyncFnMut() -> Result<T, E>) -> T {
     let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
@@ -175,7 +175,7 @@ pub fn topic(name: &str, partitions: i32) -> NewTopic {
     }
 }
 
-/// Waits until the broker's picture is as expected.
+/// Waits until the broker's metadata image satisfies `expected`.
 pub async fn sees(broker: &Kubernetes, expected: impl Fn(&ClusterImage) -> bool) {
     let mut images = broker.image();
     let seen = images.wait_for(|image: &Arc<ClusterImage>| expected(image));

@@ -1,4 +1,4 @@
-//! The schema registry of a broker in a pod: the operator registers, and a ServiceAccount has the rights that RBAC gives it.
+//! The schema registry in Kubernetes: the operator registers schemas, and RBAC authorizes ServiceAccounts.
 
 use std::{
     io::{Read as _, Write as _},
@@ -23,7 +23,7 @@ use crate::{
     scene::{Scene, wait_for},
 };
 
-/// Status and JSON of the answer; null where there is none yet.
+/// Returns the response's status and JSON body. The body is null if the registry does not respond yet.
 fn ask(port: u16, token: &str, line: &str, body: &str) -> (u16, Value) {
     let exchange = || {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
@@ -42,7 +42,7 @@ fn ask(port: u16, token: &str, line: &str, body: &str) -> (u16, Value) {
 }
 
 impl Scene {
-    /// A listener for ServiceAccounts, of which `orders` may write to the topic of its name.
+    /// Adds a ServiceAccount listener and allows the account `orders` to write to the topic `orders`.
     async fn let_orders_write(&self, port: u16) {
         make_account(&self.plane).await;
         let params = PostParams::default();
@@ -70,16 +70,16 @@ impl Scene {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_service_account_has_the_subjects_of_its_topics() {
+async fn subject_access_follows_topic_permissions() {
     let Some(assets) = control_plane::assets() else { return };
     let (scene, internal_port) = (Scene::new(&assets).await, free_ports(3));
     let port = internal_port + 1;
     let _process =
         scene.start_process_with(internal_port, &[("MILENA_SCHEMAS_LISTEN", &format!("127.0.0.1:{port}"))]);
-    // Not before: the listener takes the place of the port by which the start was waited for.
+    // Do this after the start, because the listener replaces the port that the start waits for.
     scene.let_orders_write(internal_port + 2).await;
     let lease = scene.registered_in("demo-1", 1).await;
-    // As the broker names it, if it is asked before it has seen the topic.
+    // Use the name that the broker would choose if a request arrived before it saw the topic.
     let object = names::object_name("_schemas");
     scene.make(&object, "demo", Some("_schemas")).await;
     let id = scene.api::<KafkaTopic>().get(&object).await.unwrap().topic_id().unwrap();

@@ -1,4 +1,4 @@
-//! A broker whose volume is put back from a snapshot (rule 3).
+//! A broker whose volume is restored from a snapshot (rule 3).
 
 use std::{collections::BTreeSet, fs, path::Path};
 
@@ -23,7 +23,7 @@ use crate::{
 
 const METRIC: &str = "milena_restored_from_snapshot";
 
-/// Makes `to` what `from` is. Files that are there keep their inodes, as where a file system is rolled back.
+/// Makes `to` identical to `from`. Existing files keep their inodes, as in a file system rollback.
 fn mirror(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for old in fs::read_dir(to).unwrap().map(Result::unwrap) {
@@ -47,7 +47,7 @@ fn snapshot(process: &Process) -> TempDir {
     snapshot
 }
 
-/// The latest offset, where the broker leads.
+/// Returns the latest offset, or the error code if the broker is not the leader.
 fn latest(process: &Process) -> Result<i64, i16> {
     let partition = ListOffsetsPartition::default().with_timestamp(-1).with_current_leader_epoch(-1);
     let topic = ListOffsetsTopic::default().with_name(name("orders")).with_partitions(vec![partition]);
@@ -56,13 +56,13 @@ fn latest(process: &Process) -> Result<i64, i16> {
     if found.error_code == 0 { Ok(found.offset) } else { Err(found.error_code) }
 }
 
-/// Broker 1, of which the test is the operator.
+/// Broker 1, with the test acting as its operator.
 struct Broker {
     process: Process,
     topic: Uuid,
     epoch: i32,
     generation: String,
-    /// All that it has had.
+    /// All log generations that the broker has had.
     generations: BTreeSet<String>,
 }
 
@@ -90,7 +90,7 @@ impl Broker {
         self.epoch = lease.spec.unwrap().lease_transitions.unwrap();
     }
 
-    /// It is elected, and takes a record, of which its Lease tells.
+    /// Elects the broker, produces a record, and waits until the log mark in its Lease advances.
     async fn leads(&mut self, scene: &Scene) {
         self.generations.insert(self.generation.clone());
         scene.lead_by(1, &self.generation, self.topic, 1, self.epoch).await;
@@ -114,7 +114,7 @@ impl Broker {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn data_from_a_snapshot_has_a_generation_that_no_state_names() {
+async fn restored_snapshot_gets_a_new_generation() {
     let Some(assets) = control_plane::assets() else { return };
     let mut scene = Scene::new(&assets).await;
     let mut broker = Broker::start(&scene).await;
@@ -125,13 +125,13 @@ async fn data_from_a_snapshot_has_a_generation_that_no_state_names() {
 
     broker.process.kill_and_restart();
     broker.registers(&scene).await;
-    assert!(broker.generations.contains(&broker.generation), "killed, and nothing else");
+    assert!(broker.generations.contains(&broker.generation), "a kill alone keeps the generation");
     broker.leads(&scene).await;
     assert_eq!(broker.process.metric(METRIC), 0);
 
     let running = snapshot(&broker.process);
     broker.leads(&scene).await;
-    for what in ["rolled back within a life, on the same boot", "the same snapshot again"] {
+    for what in ["rolled back within one incarnation, on the same boot", "the same snapshot again"] {
         broker.process.kill_change_restart(|data| mirror(running.path(), data));
         broker.is_found_out(&scene, what).await;
     }
@@ -140,7 +140,7 @@ async fn data_from_a_snapshot_has_a_generation_that_no_state_names() {
     let stopped = snapshot(&broker.process);
     broker.process.kill_and_restart();
     broker.registers(&scene).await;
-    assert!(broker.generations.contains(&broker.generation), "stopped in order, and nothing else");
+    assert!(broker.generations.contains(&broker.generation), "a clean shutdown keeps the generation");
     broker.leads(&scene).await;
     scene.plane.stop_api_server();
     broker.process.kill_change_restart(|data| mirror(stopped.path(), data));
@@ -152,7 +152,7 @@ async fn data_from_a_snapshot_has_a_generation_that_no_state_names() {
     broker.process.kill_and_restart();
     broker.is_found_out(&scene, "started while the API server was away").await;
 
-    // Nothing is left to tell of the lives since, which have counted on from the snapshot's generation.
+    // Without the Lease, nothing records the later incarnations, whose generations followed the snapshot's.
     assert!(broker.process.terminate());
     scene.api::<Lease>().delete("demo-1", &DeleteParams::default()).await.unwrap();
     broker.process.kill_change_restart(|data| {

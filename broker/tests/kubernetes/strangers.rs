@@ -1,4 +1,4 @@
-//! Who may write Leases is no broker for that, nor the operator.
+//! Permission to write Leases is not enough to impersonate a broker or the operator.
 
 use std::io;
 
@@ -23,11 +23,11 @@ use crate::{
     scene::{Scene, wait_for},
 };
 
-/// Two brokers, and one that there is not.
+/// Two real brokers and one that does not exist.
 const BROKERS: [i32; 3] = [6, 7, 8];
 
 impl Scene {
-    /// Brokers know each other by what only they and the operator may write.
+    /// Brokers authenticate each other with data that only they and the operator can write.
     pub async fn a_lease_makes_no_broker(&self) {
         let operator = KeyPair::generate().unwrap();
         self.members_are_known(&operator).await;
@@ -52,7 +52,7 @@ impl Scene {
         })
         .await;
 
-        // All that a Lease can say for somebody, renewed just now.
+        // Forge a complete, freshly renewed Lease.
         let key = KeyPair::generate().unwrap();
         let mut lease = self.api::<Lease>().get(&format!("demo-{follower}")).await.unwrap();
         lease.metadata.resource_version = None;
@@ -79,7 +79,7 @@ impl Scene {
         self.members_are_of_an_earlier_release().await;
     }
 
-    /// What the operator writes before brokers start.
+    /// Writes the membership that the operator creates before brokers start.
     async fn members_are_known(&self, operator: &KeyPair) {
         let spec = KafkaPartitionsSpec { cluster: "demo".to_owned(), ..KafkaPartitionsSpec::default() };
         let mut object = KafkaPartitions::new(&object_name("demo"), spec);
@@ -92,7 +92,7 @@ impl Scene {
         self.set_conditions(json!([condition])).await;
     }
 
-    /// An operator of an earlier release has no such condition.
+    /// Removes the membership condition, which earlier operator releases do not write.
     async fn members_are_of_an_earlier_release(&self) {
         self.set_conditions(json!([])).await;
     }
@@ -103,7 +103,7 @@ impl Scene {
     }
 }
 
-/// Says to broker 6 who it is, with that key.
+/// Connects to broker 6 and claims to be `from`, using `key`.
 async fn greet(at: (std::net::IpAddr, u16), key: &KeyPair, from: Member) -> io::Result<()> {
     let connector = TlsConnector::from(Tls::new(key).unwrap().client);
     let mut stream = connector.connect(Tls::server_name().unwrap(), TcpStream::connect(at).await?).await?;

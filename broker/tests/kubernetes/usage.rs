@@ -1,4 +1,4 @@
-//! What a broker tells the operator of its disks and its traffic.
+//! The disk usage and traffic that a broker reports to the operator.
 
 use kafka_protocol::messages::{
     FetchRequest,
@@ -12,7 +12,7 @@ use milena_test_support::wire::{Client, batch, free_ports, produce};
 use crate::scene::{Scene, wait_for};
 
 impl Scene {
-    /// Of two partitions one is written to, and the other one is read.
+    /// Produces to one of two partitions and consumes from the other.
     pub async fn a_process_tells_its_usage(&self) {
         let port = free_ports(1);
         let process = self.start_process(port);
@@ -35,7 +35,7 @@ impl Scene {
             errors => Err(errors),
         })
         .await;
-        // Which partitions have traffic since the last question, and the answer.
+        // Returns the partitions with traffic since the last request, and the response.
         let ask = async || {
             let frame =
                 wait_for("it answers", async || self.ask_as_operator(port, &Request {}.encode()).await).await;

@@ -1,4 +1,4 @@
-//! Users in a real API server: what clients change of them, and what RBAC gives them.
+//! KafkaUsers in a real API server: changes made by clients, and RBAC authorization.
 
 use std::sync::Arc;
 
@@ -85,7 +85,7 @@ impl Scene {
         broker.alter_credentials("Alice", Box::new(|credentials| credentials.sha512 = None)).await.unwrap();
         sees(broker, |image| image.users.credentials.is_empty()).await;
 
-        // An object that a broker made, and that says nothing any more, goes.
+        // A KafkaUser created by a broker is deleted once it is empty.
         broker.alter_quotas(own, quota(None)).await.unwrap();
         broker.alter_quotas(of_others, quota(None)).await.unwrap();
         let remove = AclChanges { add: Vec::new(), remove: vec![binding()] };
@@ -117,7 +117,7 @@ impl Scene {
         let billing =
             billing.in_groups(vec!["system:serviceaccounts".to_owned(), "system:authenticated".to_owned()]);
         wait_for("the API server knows the Role", async || {
-            // One that was asked before would remember the answer for a while.
+            // Use a new authorizer each time, because it caches decisions.
             let authorizer = Authorizer::default();
             authorizer.follow(&users, false);
             let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! A running broker learns the zones of clients from the cluster's members, and tells the operator where records come from.
+//! A running broker learns client zones from the cluster membership and reports producers' zones to the
+//! operator.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::{
@@ -14,7 +15,8 @@ use uuid::Uuid;
 use crate::scene::{Scene, wait_for};
 
 impl Scene {
-    /// Broker 1 leads that topic, and answers the operator at that port. It and the client come to be in zone a.
+    /// Places broker 1 and the client in zone `a`. The broker leads `topic` and serves the operator on
+    /// `port`.
     pub async fn it_tells_where_records_come_from(&self, client: &mut Client, port: u16, topic: Uuid) {
         let parameters = PatchParams::default();
         let allowed = Patch::Merge(json!({ "spec": { "zones": { "leadNearProducers": true } } }));

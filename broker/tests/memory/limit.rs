@@ -41,7 +41,7 @@ fn create_with(client: &mut Client, topic: &str, settings: &[(&'static str, &'st
     answer.topics[0].topic_id
 }
 
-/// A small batch that decompresses to so many megabytes.
+/// Builds a small batch that decompresses to `megabytes` MB.
 fn compressed(codec: Compression, megabytes: u32) -> Bytes {
     let (mut builder, value) = (BatchBuilder::new(0).compression(codec), vec![b'x'; 100_000]);
     for key in 0..megabytes * 10 {
@@ -50,7 +50,7 @@ fn compressed(codec: Compression, megabytes: u32) -> Bytes {
     builder.build().unwrap()
 }
 
-/// The frame of a request that has the batch so many times.
+/// Builds a Produce frame that contains the batch `times` times.
 fn request(topic: Uuid, batch: &Bytes, times: usize) -> Vec<u8> {
     let data = vec![PartitionProduceData::default().with_records(Some(batch.clone())); times];
     let topic = TopicProduceData::default().with_topic_id(topic).with_partition_data(data);
@@ -61,7 +61,7 @@ fn request(topic: Uuid, batch: &Bytes, times: usize) -> Vec<u8> {
     )
 }
 
-/// Error and message of the first partition; none where the broker hangs up.
+/// Returns the first partition's error code and message, or `None` if the broker closes the connection.
 fn send(broker: &Process, request: &[u8]) -> Option<(i16, String)> {
     let mut client = broker.connect();
     client.stream.write_all(request).ok()?;
@@ -70,7 +70,8 @@ fn send(broker: &Process, request: &[u8]) -> Option<(i16, String)> {
     Some((first.error_code, first.error_message.as_deref().unwrap_or_default().to_owned()))
 }
 
-/// The most that the broker has held, without its program's file: that is large where it is not optimised, and can be dropped.
+/// Returns the broker's peak memory in KiB, excluding the mapped binary, which is large in debug builds and
+/// reclaimable.
 pub fn peak_kib(broker: &Process) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", broker.pid())).unwrap();
     let kib = |name: &str| -> u64 {
@@ -106,7 +107,7 @@ fn producers_fetchers_conversions_and_the_cleaner_fit_together() {
             threads.spawn(move || assert_eq!(send(broker, request), Some((0, String::new()))));
         }
         for request in fetches.iter().flat_map(|(request, clients)| vec![request; *clients]) {
-            // A reader that this machine holds up for seconds is disconnected, and comes again.
+            // A consumer that stalls for seconds on a slow machine is disconnected, so reconnect.
             threads.spawn(move || {
                 until("records arrive", || {
                     let mut stream = broker.connect().stream;
@@ -122,7 +123,7 @@ fn producers_fetchers_conversions_and_the_cleaner_fit_together() {
 }
 
 #[test]
-fn what_cannot_fit_is_refused() {
+fn oversized_requests_are_rejected() {
     let broker = start();
     let mut client = broker.connect();
     let plain = create(&mut client, "plain", 1);

@@ -1,5 +1,5 @@
-//! Memory is bounded whatever clients do: many connections, many partitions, clients that read slowly or not at all,
-//! huge fetches, requests without end.
+//! Memory stays bounded under any client behavior: many connections, many partitions, slow or stalled
+//! readers, huge fetches, and unlimited pipelining.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 mod limit;
@@ -24,7 +24,7 @@ use uuid::Uuid;
 
 const MIB: u64 = 1024;
 
-/// Waits until the broker takes no more memory than it may, beyond what it took before. Nobody waits for it meanwhile.
+/// Waits until the broker uses at most `kib` KiB more than `before`.
 fn takes_at_most(broker: &Process, before: u64, kib: u64, what: &str) {
     let taken = || broker.resident_kib().saturating_sub(before);
     println!("{what}: {} KiB taken, {kib} allowed", taken());
@@ -32,19 +32,19 @@ fn takes_at_most(broker: &Process, before: u64, kib: u64, what: &str) {
     broker.connect().ask(12, &MetadataRequest::default().with_topics(Some(Vec::new())));
 }
 
-/// Asks, and leaves the answer where it is.
+/// Sends a request without reading the response.
 fn ask_and_read_nothing(broker: &Process, request: &[u8]) -> TcpStream {
     let mut stream = broker.connect().stream;
     stream.write_all(request).unwrap();
     stream
 }
 
-/// Waits for the first byte of the answer: the broker has made it.
+/// Waits for the first byte of the response, which shows that the broker has built it.
 fn begins_to_arrive(stream: &TcpStream) {
     assert_eq!(stream.peek(&mut [0]).unwrap(), 1);
 }
 
-/// Reads an answer to its end; how long it was.
+/// Reads a whole response and returns its length.
 fn read_answer(stream: &mut TcpStream) -> io::Result<u64> {
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;
@@ -61,7 +61,7 @@ fn fill(client: &mut Client, topic: Uuid, mib: usize) {
     }
 }
 
-/// Everything from the start, in one answer if it may be.
+/// Builds a request that fetches the whole log in one response.
 fn everything(topic: Uuid, by_name: Option<&str>) -> FetchRequest {
     let asked = FetchPartition::default().with_partition_max_bytes(i32::MAX);
     let topic = match by_name {
@@ -143,7 +143,7 @@ fn groups_without_members() {
 }
 
 #[test]
-fn huge_fetches_that_nobody_reads_wait_on_disk() {
+fn unread_fetch_responses_stay_on_disk() {
     let broker = Process::start(&[]);
     let mut client = broker.connect();
     let topic = create(&mut client, "t", 1);
@@ -153,20 +153,21 @@ fn huge_fetches_that_nobody_reads_wait_on_disk() {
     let mut held: Vec<TcpStream> = (0..50).map(|_| ask_and_read_nothing(&broker, &request)).collect();
     held.iter().for_each(begins_to_arrive);
     takes_at_most(&broker, before, 16 * MIB, "50 answers of 55 MiB");
-    // A client that reads gets all of it.
+    // A client that does read receives the whole response.
     assert!(read_answer(&mut held[49]).unwrap() > 50_000_000);
 }
 
-/// Beyond the budget no large answer is begun and small ones are, and a client that reads nothing is in no other's way for long.
+/// Over budget, large responses wait while small ones proceed, and a client that does not read is soon
+/// disconnected.
 #[test]
-fn answers_that_wait_in_memory_have_a_budget() {
+fn queued_responses_have_a_memory_budget() {
     const BUDGET: u64 = 1_048_576;
     let broker = Process::start(&["--config", &format!("milena.queued.max.response.bytes={BUDGET}")]);
     let mut client = broker.connect();
     let topic = create(&mut client, "t", 1);
     fill(&mut client, topic, 8);
-    let mut unread = wait_for("an answer takes the budget", || {
-        // Clients of old versions get message sets, which are made in memory.
+    let mut unread = wait_for("a response uses up the budget", || {
+        // Old clients get message sets, which are converted in memory.
         let stream = ask_and_read_nothing(&broker, &legacy_fetch());
         begins_to_arrive(&stream);
         let queued = broker.metric("milena_queued_response_bytes");
@@ -175,11 +176,11 @@ fn answers_that_wait_in_memory_have_a_budget() {
     let mut next = ask_and_read_nothing(&broker, &legacy_fetch());
     produce(&mut client, topic, 0, batch(10));
     assert!(read_answer(&mut next).is_ok());
-    assert!(read_answer(&mut unread).is_err(), "it was given up before the next one began");
+    assert!(read_answer(&mut unread).is_err(), "the stalled client must be disconnected first");
     until("the memory is free again", || broker.metric("milena_queued_response_bytes") == 0);
 }
 
-/// Fetch 3 of everything, which the schemas no longer have.
+/// Builds a Fetch v3 for the whole log by hand, because `kafka-protocol` no longer has that version.
 fn legacy_fetch() -> Vec<u8> {
     let mut body: Vec<u8> = Vec::new();
     body.extend(1_i16.to_be_bytes());
@@ -203,7 +204,7 @@ fn legacy_fetch() -> Vec<u8> {
 }
 
 #[test]
-fn requests_without_end_wait_in_the_socket() {
+fn pipelined_requests_wait_in_the_socket() {
     const CLIENTS: u64 = 20;
     let broker = Process::start(&[]);
     let mut client = broker.connect();
@@ -214,25 +215,25 @@ fn requests_without_end_wait_in_the_socket() {
     let held: Vec<TcpStream> = (0..CLIENTS).map(|_| ask_and_read_nothing(&broker, &requests)).collect();
     held.iter().for_each(begins_to_arrive);
     produce(&mut client, topic, 0, batch(10));
-    assert_eq!(broker.asked("Fetch"), before + CLIENTS, "one of each is answered");
+    assert_eq!(broker.asked("Fetch"), before + CLIENTS, "only one request per client is handled");
 }
 
-/// How much has to arrive in which time is in `server/frames.rs`.
+/// The minimum receive rate is defined in `server/frames.rs`.
 #[test]
-fn a_request_that_does_not_arrive_gives_its_memory_back() {
+fn stalled_request_releases_its_memory() {
     let settings = ["queued.max.request.bytes=2097152", "milena.request.progress.ms=2000"];
     let broker = Process::start(&["--config", settings[0], "--config", settings[1]]);
     let mut client = broker.connect();
     let topic = create(&mut client, "t", 1);
     let mut stalled = half_a_request(&broker, 2_000_000);
-    // There is no memory for another one until that one is given up.
+    // This request gets memory only after the stalled one is dropped.
     produce(&mut client, topic, 0, batch(1_000_000));
     assert_eq!(stalled.read(&mut [0; 1]).unwrap_or(0), 0, "it is closed");
     let mut dripping = half_a_request(&broker, 2_000_000);
-    until("one that drips is given up, too", || dripping.write_all(&[0; 100]).is_err());
+    until("a slow sender is also disconnected", || dripping.write_all(&[0; 100]).is_err());
 }
 
-/// A connection on which the beginning of a request of that size was sent.
+/// Opens a connection and sends only the start of a request of `size` bytes.
 fn half_a_request(broker: &Process, size: u32) -> TcpStream {
     let mut stream = broker.connect().stream;
     stream.write_all(&size.to_be_bytes()).unwrap();

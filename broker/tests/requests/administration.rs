@@ -1,4 +1,5 @@
-//! What administrators' tools ask for and there is none of, or not all: ACLs, a quorum, offsets of unknown partitions.
+//! Admin requests for things that are absent or emulated: ACLs without an authorizer, the quorum, and offsets
+//! of unknown partitions.
 
 use milena_test_support::wire::{Process, create, name, until};
 
@@ -31,7 +32,7 @@ fn without_an_authorizer_acls_are_refused_in_every_version() {
             answer.filter_results.iter().map(|one| said(one.error_code, &one.error_message)).collect();
         assert_eq!(messages, ["No Authorizer is configured."; 2], "version {version}");
     }
-    // Version 0 has no type of pattern: any topic, any principal, from any host, any operation.
+    // Version 0 has no pattern type. Match any topic, principal, host, and operation.
     let mut answer =
         client.exchange(ApiKey::DescribeAcls as i16, 0, b"\x02\xff\xff\xff\xff\xff\xff\x01\x01").unwrap();
     let answer: DescribeAclsResponse = Decodable::decode(&mut answer, 1).unwrap();
@@ -39,7 +40,7 @@ fn without_an_authorizer_acls_are_refused_in_every_version() {
 }
 
 #[test]
-fn the_quorum_is_the_broker_that_clients_see_as_controller() {
+fn quorum_consists_of_the_advertised_controller() {
     let broker = Process::start_several(3, &["--brokers", "3"]);
     let mut client = broker.connect();
     let controller = client.ask(9, &MetadataRequest::default()).controller_id;
@@ -69,7 +70,7 @@ fn the_quorum_is_the_broker_that_clients_see_as_controller() {
 }
 
 #[test]
-fn offsets_are_deleted_of_partitions_that_there_are() {
+fn offset_delete_applies_to_existing_partitions() {
     let broker = Process::start(&[]);
     let mut client = broker.connect();
     create(&mut client, "sample", 1);
@@ -79,7 +80,7 @@ fn offsets_are_deleted_of_partitions_that_there_are() {
     let commit = OffsetCommitRequest::default()
         .with_group_id(group.clone())
         .with_topics(vec![topic.with_partitions(vec![partition])]);
-    // A client that looks for a coordinator has the topic of committed offsets made.
+    // FindCoordinator creates the offsets topic.
     let find = FindCoordinatorRequest::default().with_key(group.0.clone());
     until("the group has a coordinator", || client.ask(3, &find).error_code == 0);
     until("it takes commits", || client.ask(8, &commit).topics[0].partitions[0].error_code == 0);

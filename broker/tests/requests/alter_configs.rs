@@ -1,4 +1,4 @@
-//! Settings that clients change while brokers run: of topics, of one broker, of all.
+//! Dynamic config changes for topics, single brokers, and the cluster-wide default.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// The error, and its message.
+/// Sends IncrementalAlterConfigs and returns the error code and message.
 pub fn alter(client: &mut Client, kind: i8, name: &str, edits: &[(&str, i8, &str)]) -> (i16, String) {
     let configs = edits.iter().map(|(name, operation, value)| {
         let value = (*operation != DELETE).then(|| text(value));
@@ -59,7 +59,7 @@ pub fn replace(client: &mut Client, kind: i8, name: &str, settings: &[(&str, &st
     assert_eq!(answer.responses[0].error_code, 0, "{:?}", answer.responses[0].error_message);
 }
 
-/// Value and sources by name, the one that counts first, as `source:name=value`.
+/// Returns each config's value and its synonyms in order of precedence, formatted as `source:name=value`.
 pub fn describe(client: &mut Client, kind: i8, name: &str) -> BTreeMap<String, (String, Vec<String>)> {
     let asked = DescribeConfigsResource::default()
         .with_resource_type(kind)
@@ -77,9 +77,9 @@ pub fn describe(client: &mut Client, kind: i8, name: &str) -> BTreeMap<String, (
     answer.configs.into_iter().map(row).collect()
 }
 
-/// MirrorMaker 2 takes out each setting that has its default in the cluster that it copies from.
+/// MirrorMaker 2 deletes every config that has its default value in the source cluster.
 #[test]
-fn taking_out_what_is_not_set_is_no_reason_to_refuse_the_rest() {
+fn deleting_an_unset_config_succeeds() {
     let broker = Process::start(&[]);
     let mut client = broker.connect();
     create(&mut client, "sample", 1);
@@ -94,7 +94,7 @@ fn taking_out_what_is_not_set_is_no_reason_to_refuse_the_rest() {
     let (code, message) = alter(&mut client, TOPIC, "sample", &[("no.such", SET, "1")]);
     assert_eq!(code, ResponseError::InvalidConfig.code(), "{message}");
 
-    // Lists begin as their defaults, and have nothing twice.
+    // Appending to a list starts from its default and skips duplicates.
     done(&mut client, TOPIC, "sample", &[("cleanup.policy", APPEND, "compact,compact,delete")]);
     assert_eq!(describe(&mut client, TOPIC, "sample")["cleanup.policy"].0, "delete,compact");
     done(&mut client, TOPIC, "sample", &[("cleanup.policy", SUBTRACT, "delete,none")]);
@@ -105,9 +105,9 @@ fn taking_out_what_is_not_set_is_no_reason_to_refuse_the_rest() {
     }
 }
 
-/// `kafka-reassign-partitions.sh --throttle` names each replica that moves.
+/// `kafka-reassign-partitions.sh --throttle` lists every moving replica in one value.
 #[test]
-fn values_are_as_long_as_in_kafka() {
+fn value_length_limit_matches_kafka() {
     let broker = Process::start(&[]);
     let mut client = broker.connect();
     create(&mut client, "sample", 1);
@@ -122,11 +122,11 @@ fn values_are_as_long_as_in_kafka() {
 }
 
 #[test]
-fn settings_of_one_broker_go_before_those_of_all_and_are_kept() {
+fn per_broker_config_overrides_the_default_and_persists() {
     const NAME: &str = "log.retention.ms";
     let args = ["--brokers", "3", "--config", "log.retention.ms=1000", "--config", "log.retention.hours=2"];
     let mut process = Process::start_several(3, &args);
-    // A release before this one has kept a rate in the data directory.
+    // Earlier releases stored this rate in the data directory.
     let rate = "leader.replication.throttled.rate";
     process.kill_change_restart(|data| {
         std::fs::write(data.join("dynamic-settings"), format!("{rate}=77\n")).unwrap()
@@ -137,7 +137,7 @@ fn settings_of_one_broker_go_before_those_of_all_and_are_kept() {
     let (mut first, mut other) = (process.connect(), second(&process));
     done(&mut first, BROKER, "", &[(NAME, SET, " 2000")]);
     done(&mut other, BROKER, "1", &[(NAME, SET, "3000"), ("log.cleanup.policy", APPEND, "compact")]);
-    // What librdkafka's own tests set: no effect, and no harm.
+    // librdkafka's tests set this config. It is accepted and has no effect.
     replace(&mut first, BROKER, "0", &[("sasl.kerberos.min.time.before.relogin", "58000"), (rate, "78")]);
 
     let started = "4:log.retention.ms=1000 4:log.retention.hours=2 5:log.retention.hours=168";
@@ -156,7 +156,7 @@ fn settings_of_one_broker_go_before_those_of_all_and_are_kept() {
         assert_eq!(of(&mut other, "1", "log.cleanup.policy").unwrap().0, "delete,compact");
         assert_eq!(of(&mut first, "0", rate).unwrap().0, "78");
         let of_all = describe(&mut other, BROKER, "");
-        assert_eq!(of_all.keys().collect::<Vec<_>>(), [NAME], "what was set for all, and nothing else");
+        assert_eq!(of_all.keys().collect::<Vec<_>>(), [NAME], "only the cluster-wide config is listed");
         assert_eq!(of_all[NAME].1, [format!("3:{NAME}=2000")]);
     }
     assert!(!process.data.path().join("dynamic-settings").exists());
@@ -173,7 +173,7 @@ fn settings_of_one_broker_go_before_those_of_all_and_are_kept() {
 }
 
 #[test]
-fn a_rate_that_an_earlier_release_kept_counts_until_it_is_changed() {
+fn rate_stored_by_an_earlier_release_applies_until_changed() {
     let mut process = Process::start(&[]);
     let rate = "follower.replication.throttled.rate";
     process.kill_change_restart(|data| {
@@ -181,7 +181,7 @@ fn a_rate_that_an_earlier_release_kept_counts_until_it_is_changed() {
     });
     let mut client = process.connect();
     assert_eq!(describe(&mut client, BROKER, "0")[rate].0, "5");
-    milena_test_support::wire::until("it is kept with the objects", || {
+    milena_test_support::wire::until("the rate is stored with the resources", || {
         !process.data.path().join("dynamic-settings").exists()
     });
     assert_eq!(describe(&mut client, BROKER, "0")[rate].0, "5");
@@ -190,7 +190,7 @@ fn a_rate_that_an_earlier_release_kept_counts_until_it_is_changed() {
 }
 
 #[test]
-fn what_cannot_change_while_brokers_run_says_where_it_does() {
+fn static_config_error_says_where_to_change_it() {
     let broker = Process::start(&[]);
     let mut client = broker.connect();
     let invalid = ResponseError::InvalidRequest.code();

@@ -1,4 +1,4 @@
-//! Partitions on the brokers that a client names for them.
+//! Manual replica assignments in CreateTopics and CreatePartitions.
 
 use milena_test_support::wire::{
     TEST_TIMEOUT_MS,
@@ -16,7 +16,7 @@ fn ids(nodes: &[i32]) -> Vec<BrokerId> {
     nodes.iter().copied().map(BrokerId).collect()
 }
 
-/// Asks for a topic, with numbers beside its assignment or without.
+/// Sends CreateTopics with an assignment and, optionally, partition and replica counts.
 fn create(
     three: &Three,
     assignment: &[(i32, &[i32])],
@@ -35,7 +35,7 @@ fn create(
     three.any().ask(7, &request.with_validate_only(only)).topics.remove(0)
 }
 
-/// Asks for more partitions; the error code.
+/// Sends CreatePartitions and returns the error code.
 fn grow(three: &Three, count: i32, assignment: &[&[i32]], only: bool) -> i16 {
     let one = |replicas: &&[i32]| CreatePartitionsAssignment::default().with_broker_ids(ids(replicas));
     let topic = CreatePartitionsTopic::default()
@@ -47,7 +47,7 @@ fn grow(three: &Three, count: i32, assignment: &[&[i32]], only: bool) -> i16 {
     three.any().ask(3, &request.with_validate_only(only)).results[0].error_code
 }
 
-/// By partition: the replicas.
+/// Returns the replicas of each partition.
 fn replicas(three: &Three) -> Vec<Vec<i32>> {
     let mut all = three.partitions();
     all.sort_by_key(|partition| partition.partition_index);
@@ -55,7 +55,7 @@ fn replicas(three: &Three) -> Vec<Vec<i32>> {
 }
 
 #[test]
-fn a_topic_lies_where_the_client_says() {
+fn manual_assignment_is_applied() {
     let three = Three::start();
     let wanted: &[(i32, &[i32])] = &[(1, &[1, 2]), (0, &[2, 0])];
     // INVALID_REQUEST, INVALID_REPLICA_ASSIGNMENT
@@ -95,7 +95,7 @@ fn a_topic_lies_where_the_client_says() {
     assert_eq!(replicas(&three), [[2, 0], [1, 2], [0, 1], [0, 2]]);
     Writer { id: 1, partition: 3, sequence: 0 }.write(&three);
     assert_eq!(read(&three, 3), ["3-0"]);
-    // No broker that could hold it is up.
+    // All assigned brokers are down.
     three.done(&["stop", "1"]);
     assert_eq!(grow(&three, 5, &[&[1, 0]], true), 0);
     three.done(&["stop", "2"]);

@@ -1,4 +1,5 @@
-//! A broker that starts with a clock that is days ahead. No test can set the clock: its files are made as much older.
+//! A broker that starts with its clock days ahead. Tests cannot set the clock, so they backdate the broker's
+//! files.
 
 use std::{
     fs::{self, File},
@@ -29,7 +30,7 @@ fn make_older(data: &Path, topics: &[&str]) {
 }
 
 #[test]
-fn time_that_a_broker_has_not_seen_pass_deletes_nothing_for_a_day() {
+fn clock_jump_delays_retention_for_a_day() {
     let mut broker = Process::start(&["--config", "log.retention.check.interval.ms=100"]);
     let mut client = broker.connect();
     let topics = ["week", "short"].map(|topic| create(&mut client, topic, &[("retention.ms", "-1")]));
@@ -41,7 +42,8 @@ fn time_that_a_broker_has_not_seen_pass_deletes_nothing_for_a_day() {
     done(&mut client, TOPIC, "week", &[("retention.ms", SET, "604800000")]);
     done(&mut client, TOPIC, "short", &[("retention.ms", SET, "1")]);
     until_span(&mut client, "short", (1, 1));
-    // No disk fills meanwhile, whichever clock producers have. And retention has seen every log since.
+    // New records still expire, whatever the producer's clock, so the disk does not fill. This also shows
+    // that retention has checked every log.
     for (time_ms, end) in [(now_ms(), 2), (now_ms() - AHEAD, 3)] {
         produce(&mut client, topics[1], 0, record(time_ms, 10));
         until_span(&mut client, "short", (end, end));
@@ -49,7 +51,7 @@ fn time_that_a_broker_has_not_seen_pass_deletes_nothing_for_a_day() {
     assert_eq!(span(&mut client, "week"), (0, 1));
     assert!(broker.metric("milena_clock_doubted_seconds") >= 8 * 86_400);
 
-    // It was switched off indeed, and has run for a day since.
+    // Simulate a day of uptime, after which the broker trusts the clock.
     broker.kill_change_restart(|data| {
         let noted = fs::read_to_string(data.join(NOTE)).unwrap();
         assert_eq!(noted.lines().count(), 2, "the jump outlasts a restart: {noted}");

@@ -1,4 +1,4 @@
-//! Records that are not in memory are read from the disk.
+//! Records that are not in the page cache are read from disk.
 
 use std::{fs::File, io::IoSliceMut, path::PathBuf};
 
@@ -14,7 +14,7 @@ use uuid::Uuid;
 const BATCHES: u32 = 64;
 const BATCH_BYTES: usize = 500_000;
 
-/// A batch whose bytes no other has.
+/// Builds a batch with unique content.
 fn batch(number: u32) -> bytes::Bytes {
     let mut builder = milena_records::BatchBuilder::new(0);
     let mut value = vec![u8::try_from(number % 251).unwrap(); BATCH_BYTES];
@@ -27,7 +27,7 @@ fn segment(broker: &Process) -> PathBuf {
     broker.data.path().join("t-0/00000000000000000000.log")
 }
 
-/// Writes everything out and drops it from memory. False where the file system keeps it there.
+/// Flushes the file and evicts it from the page cache. Returns false if the file system keeps it cached.
 fn make_cold(file: &File) -> bool {
     file.sync_all().unwrap();
     fadvise(file, 0, None, Advice::DontNeed).unwrap();

@@ -1,4 +1,4 @@
-//! Groups of the consumer protocol (KIP-848): what members, administrators and old clients are told.
+//! Consumer protocol groups (KIP-848), as seen by members, admin tools, and classic clients.
 
 use milena_test_support::wire::{Client, Process, create, name, wait_for};
 
@@ -20,7 +20,7 @@ fn group() -> GroupId {
     GroupId(text("group"))
 }
 
-/// A member that joins, and has the topic.
+/// Builds the first heartbeat of a member that subscribes to the topic.
 pub fn joining(member: &str) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest::default()
         .with_group_id(group())
@@ -30,7 +30,7 @@ pub fn joining(member: &str) -> ConsumerGroupHeartbeatRequest {
         .with_topic_partitions(Some(Vec::new()))
 }
 
-/// Asks until there is a coordinator: one that is only beginning refuses for a moment.
+/// Sends a heartbeat, retrying while the coordinator is loading.
 pub fn beat(client: &mut Client, request: &ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
     wait_for("the group has a coordinator", || {
         let key = FindCoordinatorRequest::default().with_key(group().0);
@@ -47,7 +47,7 @@ pub fn beat(client: &mut Client, request: &ConsumerGroupHeartbeatRequest) -> Con
     })
 }
 
-/// Asks until all coordinators of the broker are loaded: before that it lists none of their groups.
+/// Lists groups, retrying until all of the broker's coordinators are loaded.
 pub fn list_groups(client: &mut Client, version: i16, request: &ListGroupsRequest) -> ListGroupsResponse {
     wait_for("all coordinators are loaded", || match client.ask(version, request) {
         answer if answer.error_code == ResponseError::CoordinatorLoadInProgress.code() => Err("loading"),
@@ -128,7 +128,7 @@ fn a_member_joins_commits_and_leaves() {
     assert_eq!(commit(&mut client, 8, "a", epoch), code(ResponseError::UnsupportedVersion));
     assert_eq!(fetch(&mut client, Some("a"), epoch), (0, 3));
     assert_eq!(fetch(&mut client, Some("a"), epoch + 1).0, code(ResponseError::StaleMemberEpoch));
-    assert_eq!(fetch(&mut client, None, -1), (0, 3), "an administrator is no member");
+    assert_eq!(fetch(&mut client, None, -1), (0, 3), "an admin client needs no member ID");
 
     let described = describe(&mut client);
     assert_eq!((described.group_state.as_str(), described.assignor_name.as_str()), ("Stable", "uniform"));
@@ -150,7 +150,11 @@ fn a_member_joins_commits_and_leaves() {
     );
     let classic =
         client.ask(6, &DescribeGroupsRequest::default().with_groups(vec![group()])).groups[0].clone();
-    assert_eq!(classic.error_code, code(ResponseError::GroupIdNotFound), "tools ask by the other API then");
+    assert_eq!(
+        classic.error_code,
+        code(ResponseError::GroupIdNotFound),
+        "tools then fall back to the other API"
+    );
 
     let delete = DeleteGroupsRequest::default().with_groups_names(vec![group()]);
     assert_eq!(client.ask(2, &delete).results[0].error_code, code(ResponseError::NonEmptyGroup));
@@ -159,11 +163,11 @@ fn a_member_joins_commits_and_leaves() {
     assert_eq!(client.ask(2, &delete).results[0].error_code, 0);
     let gone = describe(&mut client);
     assert_eq!(gone.error_code, code(ResponseError::GroupIdNotFound));
-    assert_eq!(gone.error_message, Some(text("Group group not found.")), "people are shown it");
+    assert_eq!(gone.error_message, Some(text("Group group not found.")), "tools print this message");
 }
 
 #[test]
-fn a_member_is_told_what_is_wrong() {
+fn invalid_heartbeats_return_specific_errors() {
     let broker = Process::start(&["--config", "group.consumer.max.size=1"]);
     let mut client = broker.connect();
     create(&mut client, "sample", 1);
@@ -189,7 +193,7 @@ fn a_member_is_told_what_is_wrong() {
         assert!(answer.error_message.is_some_and(|message| !message.is_empty()), "{request:?}");
     }
     let joined = beat(&mut client, &regex("sam.*").with_instance_id(Some(text("i"))));
-    assert_eq!(partitions(&joined), [0], "the topic is found before the member is answered");
+    assert_eq!(partitions(&joined), [0], "the first response already has the assignment");
     for (request, error) in [
         (joining("b"), GroupMaxSizeReached),
         (joining("b").with_instance_id(Some(text("i"))), UnreleasedInstanceId),
@@ -204,7 +208,7 @@ fn a_member_is_told_what_is_wrong() {
 }
 
 #[test]
-fn a_group_is_as_it_was_after_a_kill() {
+fn group_state_survives_a_kill() {
     let mut broker = Process::start(&["--config", "group.consumer.assignment.interval.ms=0"]);
     let mut client = broker.connect();
     create(&mut client, "sample", 3);
@@ -218,7 +222,7 @@ fn a_group_is_as_it_was_after_a_kill() {
         if group.error_code == 0 { Ok(group) } else { Err(group.error_code) }
     });
     assert_eq!(after, before);
-    // The first member is to give something up: its epoch stays until it has.
+    // The first member keeps its epoch until it has revoked its partitions.
     let answer = beat(&mut broker.connect(), &joining("a").with_member_epoch(1).with_topic_partitions(None));
     assert_eq!((answer.error_code, answer.member_epoch, partitions(&answer).len()), (0, 1, 2));
     assert_ne!(Uuid::nil(), answer.assignment.unwrap().topic_partitions[0].topic_id);

@@ -1,4 +1,4 @@
-//! A broker that begins anew on an empty disk copies at a limited rate.
+//! Replication to a broker that restarts with an empty disk is throttled.
 
 use std::{fs, path::PathBuf};
 
@@ -25,12 +25,12 @@ fn stop(three: &Three, broker: i32) {
 }
 
 #[test]
-fn an_empty_disk_is_filled_at_the_rate_and_catches_up_with_faster_producers() {
+fn empty_replica_is_throttled_but_catches_up_with_faster_producers() {
     let three = Three::start();
     three.create(1);
     three.until("all are in sync", |partition| partition.isr_nodes.len() == 3);
     let leader = three.leader(0);
-    // The first broker's directory has the cluster's objects, too.
+    // Avoid the first broker, whose directory also holds the cluster's resources.
     let lost = if leader == 1 { 2 } else { 1 };
     let other = 3 - leader - lost;
     let mut client = three.connect(leader).unwrap();
@@ -56,14 +56,14 @@ fn an_empty_disk_is_filled_at_the_rate_and_catches_up_with_faster_producers() {
     three.done(&["stop", &lost.to_string()]);
     three.done(&["start", &lost.to_string()]);
 
-    // A restart on its own disk waits for no rate, though that is used up for hours.
+    // An ordinary restart is not throttled, even with the quota used up for hours.
     stop(&three, other);
     write(5);
     three.done(&["start", &other.to_string()]);
     until("an ordinary restart is in sync", || is_in_sync(&three, other));
     assert!(copied() <= 6 && !is_in_sync(&three, lost), "{} batches", copied());
 
-    // Producers write five times the rate, as far as the machine lets them.
+    // Produce at 5 times the throttle rate, if the machine can.
     done(&mut three.any(), BROKER, "", &[(RATE, SET, "1000000")]);
     let (begun, mut written) = (std::time::Instant::now(), 0);
     until("it catches up", || {
@@ -72,5 +72,5 @@ fn an_empty_disk_is_filled_at_the_rate_and_catches_up_with_faster_producers() {
         written = due.min(written + 20);
         is_in_sync(&three, lost)
     });
-    until("it is a replica like any other", || !dir.join("replicated-0/copied-anew").exists());
+    until("the re-created replica's marker is removed", || !dir.join("replicated-0/copied-anew").exists());
 }

@@ -1,4 +1,4 @@
-//! What brokers say of their own settings.
+//! DescribeConfigs for brokers.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ fn describe(client: &mut Client, broker: &str) -> BTreeMap<String, DescribeConfi
 }
 
 #[test]
-fn a_broker_says_which_one_it_is_and_where() {
+fn broker_describes_its_id_and_listeners() {
     let broker = Process::start_several(2, &["--brokers", "2", "--config", "broker.rack=a,b"]);
     let mut client = wait_for("the second broker serves", || Client::connect(broker.port + 1));
     let found = describe(&mut client, "1");
@@ -34,8 +34,8 @@ fn a_broker_says_which_one_it_is_and_where() {
     assert_eq!(value("log.dirs"), dir.to_str());
     let address = format!("PLAINTEXT://localhost:{}", broker.port + 1);
     assert_eq!(value("advertised.listeners"), Some(&*address));
-    // As in Kafka, a setting is its own synonym, and one without a value has none.
+    // As in Kafka, a config is its own synonym, and an unset config has no synonyms.
     assert_eq!((value("log.retention.ms"), found["log.retention.ms"].synonyms.len()), (None, 0));
     assert_eq!(found["broker.id"].synonyms.len(), 1);
-    assert!(describe(&mut client, "").is_empty(), "nothing was set for all brokers while they run");
+    assert!(describe(&mut client, "").is_empty(), "no cluster-wide dynamic config is set");
 }

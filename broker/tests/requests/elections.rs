@@ -1,4 +1,4 @@
-//! Three brokers in one process: elections that a client asks for (ElectLeaders), and those that a setting allows.
+//! Leader elections among three brokers in one process, requested with ElectLeaders or enabled by config.
 
 use std::{
     fs,
@@ -72,9 +72,9 @@ impl Three {
     fn partitions(&self, topic: &str) -> Vec<MetadataResponsePartition> {
         let asked = MetadataRequestTopic::default().with_name(Some(name(topic)));
         let request = MetadataRequest::default().with_topics(Some(vec![asked]));
-        // A broker that stops closes its connections, whatever was asked.
-        let answer = || self.any().ask_raw(9, &request).ok_or("no broker answers");
-        let mut body = wait_for("the partitions are told", answer);
+        // A stopping broker closes connections with requests in flight, so retry.
+        let answer = || self.any().ask_raw(9, &request).ok_or("no broker responds");
+        let mut body = wait_for("metadata is returned", answer);
         let mut answer =
             <MetadataResponse as kafka_protocol::protocol::Decodable>::decode(&mut body, 9).unwrap();
         let mut partitions = answer.topics.remove(0).partitions;
@@ -89,7 +89,7 @@ impl Three {
         });
     }
 
-    /// Asks for elections; by partition the error.
+    /// Sends ElectLeaders and returns each partition's error.
     fn elect(&self, kind: i8, topic: Option<(&str, &[i32])>) -> Vec<(i32, Option<ResponseError>)> {
         let named = topic.map(|(topic, partitions)| {
             vec![TopicPartitions::default().with_topic(name(topic)).with_partitions(partitions.to_vec())]
@@ -110,7 +110,7 @@ fn is_led_by_first(partition: &MetadataResponsePartition) -> bool {
 }
 
 #[test]
-fn the_first_replica_leads_again_when_a_client_asks() {
+fn preferred_election_on_request() {
     let three = Three::start(&["--config", "leader.imbalance.check.interval.seconds=86400"]);
     three.create("t", 3, 3, &[("min.insync.replicas", "2")]);
     three.until("t", "all in sync", |partition| partition.isr_nodes.len() == 3);
@@ -121,7 +121,7 @@ fn the_first_replica_leads_again_when_a_client_asks() {
         .filter(|partition| partition.replica_nodes[0] == 0)
         .map(|partition| partition.partition_index)
         .collect();
-    assert!(!away.is_empty(), "broker 0 is somewhere first");
+    assert!(!away.is_empty(), "broker 0 must be a preferred leader");
     let down = three.elect(PREFERRED, Some(("t", &away)));
     assert!(
         down.iter().all(|(_, error)| *error == Some(ResponseError::PreferredLeaderNotAvailable)),
@@ -130,7 +130,7 @@ fn the_first_replica_leads_again_when_a_client_asks() {
     three.order("start", 0);
     three.until("t", "all in sync again", |partition| partition.isr_nodes.len() == 3);
     assert!(!three.partitions("t").iter().all(is_led_by_first), "leadership does not go back by itself");
-    // Without names: every partition where one is due, and those alone.
+    // Without a topic list, only the partitions that need an election are returned.
     let elected = three.elect(PREFERRED, None);
     assert_eq!(elected, away.iter().map(|index| (*index, None)).collect::<Vec<_>>());
     assert!(three.partitions("t").iter().all(is_led_by_first));
@@ -142,12 +142,12 @@ fn the_first_replica_leads_again_when_a_client_asks() {
     assert_eq!(three.elect(UNCLEAN, Some(("no", &[0]))), [(0, unknown)]);
     let other = ElectLeadersRequest::default().with_election_type(2).with_topic_partitions(None);
     assert_eq!(three.any().ask(2, &other).error_code, ResponseError::InvalidRequest.code());
-    // The first version knows no other kind.
+    // Version 0 supports only preferred elections.
     let first = ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(TEST_TIMEOUT_MS);
     assert!(three.any().ask(0, &first).replica_election_results.is_empty());
 }
 
-/// Leaves partition 0 of a topic with two replicas to the one that was not in sync; answers both.
+/// Leaves only the out-of-sync replica of a two-replica partition running. Returns both broker IDs.
 fn lose_the_leader(three: &Three, topic: &str, id: Uuid) -> (i32, i32) {
     three.until(topic, "all in sync", |partition| partition.isr_nodes.len() == 2);
     let state = three.partitions(topic).remove(0);
@@ -169,20 +169,20 @@ fn an_unclean_election_is_held_only_when_a_client_asks() {
     let nobody = Some(ResponseError::EligibleLeadersNotAvailable);
     assert_eq!(three.elect(UNCLEAN, Some(("t", &[0]))), [(0, nobody)]);
     three.order("start", other);
-    // With this all decisions are made that are due.
+    // Creating a topic makes the controller run all pending decisions.
     three.create("another", 1, 1, &[]);
     assert_eq!(three.partitions("t")[0].leader_id, -1, "it was not in sync");
     assert_eq!(three.elect(UNCLEAN, Some(("t", &[0]))), [(0, None)]);
     assert_eq!(three.partitions("t")[0].leader_id, other);
     produce(&mut three.connect(other), id, 0, batch(10));
-    // The former leader follows, and cuts its log to fit.
+    // The former leader becomes a follower and truncates its log.
     three.order("start", leader);
     three.until("t", "both in sync", |partition| partition.isr_nodes.len() == 2);
     assert_eq!(three.partitions("t")[0].leader_id, other);
 }
 
 #[test]
-fn an_unclean_election_is_held_by_itself_where_the_topic_allows_it() {
+fn unclean_election_is_automatic_when_enabled() {
     let three = Three::start(&[]);
     let id = three.create("t", 1, 2, &[("unclean.leader.election.enable", "true")]);
     let (_, other) = lose_the_leader(&three, "t", id);
@@ -192,7 +192,7 @@ fn an_unclean_election_is_held_by_itself_where_the_topic_allows_it() {
 }
 
 #[test]
-fn leadership_goes_back_by_itself() {
+fn preferred_leader_is_restored_automatically() {
     let three = Three::start(&["--config", "leader.imbalance.check.interval.seconds=1"]);
     three.create("t", 3, 3, &[]);
     three.until("t", "all in sync", |partition| partition.isr_nodes.len() == 3);
@@ -202,12 +202,12 @@ fn leadership_goes_back_by_itself() {
     three.until("t", "the first replicas lead", is_led_by_first);
 }
 
-/// The directories of the three brokers.
+/// Returns the data directories of the three brokers.
 fn dirs(data: &Path) -> [PathBuf; 3] {
     [data.to_owned(), data.join("broker.1"), data.join("broker.2")]
 }
 
-/// The machine lost power: the directory was last open in another boot, and not closed in order.
+/// Simulates a power loss: the directory has another boot ID and no clean shutdown.
 fn lose_power(dir: &Path) {
     let path = dir.join("log-generation");
     let text = fs::read_to_string(&path).unwrap();
@@ -218,7 +218,7 @@ fn lose_power(dir: &Path) {
     fs::write(&path, text.lines().map(|text| line(text) + "\n").collect::<String>()).unwrap();
 }
 
-/// The last bytes of a log never reached the disk.
+/// Simulates the loss of a log's unflushed tail.
 fn lose_bytes(dir: &Path, partition: &str, bytes: u64) {
     let path = dir.join(partition).join("00000000000000000000.log");
     let file = fs::OpenOptions::new().write(true).open(path).unwrap();
@@ -239,18 +239,18 @@ fn log_end(three: &Three, leader: i32, topic: &str) -> i64 {
 }
 
 #[test]
-fn after_a_power_cut_of_all_who_goes_furthest_leads() {
+fn longest_log_wins_after_total_power_loss() {
     let mut three = Three::start(&[]);
     let id = three.create("t", 1, 3, &[("min.insync.replicas", "2")]);
     three.until("t", "all in sync", |partition| partition.isr_nodes.len() == 3);
     let leader = three.partitions("t")[0].leader_id.0;
     (0..20).for_each(|_| produce(&mut three.connect(leader), id, 0, batch(100)));
-    // A follower that was sent nothing yet has no file.
+    // A follower that has not received a record yet has no segment file.
     let file = |dir: &PathBuf| fs::metadata(dir.join("t-0/00000000000000000000.log"));
     let length = |dir: &PathBuf| file(dir).map_or(0, |file| file.len());
     let all = dirs(three.0.data.path());
     until("the followers have it", || all.iter().map(length).min() == all.iter().map(length).max());
-    // Each lost something but one, which is no broker that an ordinary election would prefer.
+    // Only one replica keeps all records, and an ordinary election would not choose it.
     let furthest = three.partitions("t")[0].replica_nodes[2].0;
     three.0.kill_change_restart(|data| {
         for (broker, dir) in dirs(data).iter().enumerate() {
@@ -262,12 +262,12 @@ fn after_a_power_cut_of_all_who_goes_furthest_leads() {
     });
     three.until("t", "it leads", |partition| partition.leader_id == furthest);
     three.until("t", "all in sync again", |partition| partition.isr_nodes.len() == 3);
-    assert_eq!(log_end(&three, furthest, "t"), 20, "nothing is lost that one disk kept");
+    assert_eq!(log_end(&three, furthest, "t"), 20, "records that survived on one disk must not be lost");
     produce(&mut three.connect(furthest), id, 0, batch(100));
 }
 
 #[test]
-fn after_a_power_cut_of_all_an_empty_disk_does_not_lead() {
+fn empty_disk_is_not_elected_after_total_power_loss() {
     let mut three = Three::start(&[]);
     let id = three.create("t", 1, 3, &[]);
     three.until("t", "all in sync", |partition| partition.isr_nodes.len() == 3);

@@ -1,4 +1,4 @@
-//! What was produced comes out again: from files and from memory, within any limits, in any version.
+//! Fetch returns exactly what was produced, from disk and from memory, for all size limits and versions.
 
 use milena_test_support::wire::{Client, Process, TEST_TIMEOUT_MS, batch, create, name, produce};
 
@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 const PARTITIONS: i32 = 3;
 
-/// The batches of a partition as the log has them, with the offset behind each: one record a batch.
+/// A partition's batches as stored in the log. Each batch has one record.
 struct Expected(Vec<Vec<u8>>);
 
 impl Expected {
@@ -17,7 +17,7 @@ impl Expected {
         let mut stored = sent.to_vec();
         let offset = i64::try_from(self.0.len()).unwrap();
         stored[..8].copy_from_slice(&offset.to_be_bytes());
-        // The leader epoch is the broker's, and 0 for a new topic.
+        // The broker sets the leader epoch, which is 0 for a new topic.
         stored[12..16].copy_from_slice(&0_i32.to_be_bytes());
         self.0.push(stored);
     }
@@ -129,7 +129,7 @@ fn an_offset_within_a_batch_gives_the_whole_batch() {
 }
 
 #[test]
-fn what_was_appended_last_is_read_as_it_lies_in_the_log() {
+fn recent_appends_are_returned_as_stored() {
     let broker = Process::start(&[]);
     let (mut producer, mut consumer) = (broker.connect(), broker.connect());
     let topic = create(&mut producer, "t", 1);

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 const RACK_AWARE: &str = "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-/// One fetch of partition 0 from its start at that broker: error, high watermark, bytes.
+/// Fetches partition 0 from one broker. Returns the error code, high watermark, and byte count.
 fn fetch_at(port: u16, version: i16, topic: Uuid, wait_ms: i32, offset: i64) -> (i16, i64, usize) {
     let asked = FetchPartition::default().with_fetch_offset(offset).with_partition_max_bytes(1 << 20);
     let topic = match version {
@@ -27,7 +27,7 @@ fn fetch_at(port: u16, version: i16, topic: Uuid, wait_ms: i32, offset: i64) -> 
     (data.error_code, data.high_watermark, data.records.map_or(0, |records| records.len()))
 }
 
-/// Whom leaders send there, and whom not: that is the selector's affair alone.
+/// The replica selector only decides where leaders redirect consumers.
 #[test]
 fn followers_serve_consumers_with_and_without_a_selector() {
     use kafka_protocol::messages::{CreateTopicsRequest, create_topics_request::CreatableTopic};
@@ -50,7 +50,7 @@ fn followers_serve_consumers_with_and_without_a_selector() {
                 let code = fetch_at(port(follower), 10, topic, 10, 0).0;
                 if code == unknown { Err(code) } else { Ok(code) }
             });
-            assert_eq!(code, not_leader, "a client of before KIP-392");
+            assert_eq!(code, not_leader, "clients that predate KIP-392 are rejected");
             until("the follower learns what is committed", || {
                 let (code, high_watermark, bytes) = fetch_at(port(follower), 16, topic, 500, 0);
                 assert_eq!(code, 0);

@@ -1,4 +1,4 @@
-//! Fetch sessions (KIP-227) as clients meet them.
+//! Fetch sessions (KIP-227) from a client's point of view.
 
 use std::{thread, time::Duration};
 
@@ -13,7 +13,7 @@ use kafka_protocol::{
 use uuid::Uuid;
 
 const VERSION: i16 = 16;
-/// Longer than a client waits for an answer: there is none unless the fetch is woken.
+/// A wait time longer than the client's timeout, so that a response proves that the fetch was woken.
 const UNTIL_WOKEN: Duration = TEST_TIMEOUT.saturating_mul(10);
 
 /// One client's session.
@@ -59,7 +59,7 @@ impl Session {
         request
     }
 
-    /// Sends the next request of the session; what it is told of partitions.
+    /// Sends the session's next request and returns the partitions in the response.
     fn fetch(&mut self, topic: Uuid, offsets: &[(i32, i64)], forgotten: &[i32]) -> Vec<PartitionData> {
         let request = self.request(topic, offsets, forgotten);
         let answer = self.client.ask(VERSION, &request);
@@ -76,7 +76,7 @@ impl Session {
     }
 }
 
-/// Fetches, and does something once the broker has the request.
+/// Runs `fetch`, and runs `act` once the broker has received the request.
 fn while_it_waits<T: Send>(broker: &Process, fetch: impl FnOnce() -> T + Send, act: impl FnOnce()) -> T {
     let before = broker.asked("Fetch");
     thread::scope(|scope| {
@@ -96,23 +96,23 @@ fn bytes(data: &PartitionData) -> usize {
 }
 
 #[test]
-fn an_incremental_answer_has_only_news() {
+fn incremental_response_has_only_changes() {
     let broker = Process::start(&[]);
     let mut other = broker.connect();
     let topic = create(&mut other, "t", 5);
     let mut session = Session::new(broker.connect());
     let all: Vec<(i32, i64)> = (0..5).map(|partition| (partition, 0)).collect();
-    assert_eq!(told(&session.fetch(topic, &all, &[])), [0, 1, 2, 3, 4], "a full answer has all");
+    assert_eq!(told(&session.fetch(topic, &all, &[])), [0, 1, 2, 3, 4], "a full response has all partitions");
     assert!(session.id > 0);
     assert!(session.fetch(topic, &[], &[]).is_empty());
     produce(&mut other, topic, 3, batch(100));
     let news = session.fetch(topic, &[], &[]);
     assert_eq!(told(&news), [3]);
     assert!(bytes(&news[0]) > 100 && news[0].high_watermark == 1);
-    // The client did not go on there: it is told again.
+    // The client did not advance its offset, so it gets the records again.
     assert_eq!(told(&session.fetch(topic, &[], &[])), [3]);
     assert!(session.fetch(topic, &[(3, 1)], &[]).is_empty());
-    // A new log start offset is news, too.
+    // A new log start offset also counts as a change.
     let partition =
         delete_records_request::DeleteRecordsPartition::default().with_partition_index(3).with_offset(1);
     let delete = delete_records_request::DeleteRecordsTopic::default()
@@ -121,7 +121,7 @@ fn an_incremental_answer_has_only_news() {
     other.ask(2, &DeleteRecordsRequest::default().with_topics(vec![delete]).with_timeout_ms(TEST_TIMEOUT_MS));
     let news = session.fetch(topic, &[], &[]);
     assert_eq!((told(&news), news[0].log_start_offset), (vec![3], 1));
-    // Forgotten: nothing is told of it any more; and added again: all is.
+    // A forgotten partition is omitted. When it is added again, it is returned in full.
     produce(&mut other, topic, 2, batch(100));
     assert!(session.fetch(topic, &[], &[2]).is_empty());
     produce(&mut other, topic, 2, batch(100));
@@ -143,7 +143,7 @@ fn a_waiting_fetch_is_woken_by_the_partition_that_changed() {
         let news = while_it_waits(&broker, fetch, || produce(&mut other, topic, 57, batch(10)));
         assert_eq!(told(&news), [57]);
     }
-    // Too little wakes nobody up; enough of it does.
+    // The fetch wakes only once `min_bytes` are available.
     session.min_bytes = 3_000;
     let news = while_it_waits(
         &broker,
@@ -180,7 +180,7 @@ fn each_partition_has_its_turn() {
 }
 
 #[test]
-fn sessions_end_and_epochs_count() {
+fn session_lifecycle_and_epochs() {
     let broker = Process::start(&[]);
     let mut other = broker.connect();
     let topic = create(&mut other, "t", 2);
@@ -192,10 +192,10 @@ fn sessions_end_and_epochs_count() {
     wrong.session_id += 8;
     session.fails_with(&wrong, ResponseError::FetchSessionIdNotFound);
     assert!(session.fetch(topic, &[], &[]).is_empty(), "errors change nothing");
-    // Topics by name and by id do not mix.
+    // A session cannot mix topic names and topic IDs.
     let older = session.client.ask(12, &session.request(Uuid::nil(), &[], &[]));
     assert_eq!(older.error_code, ResponseError::FetchSessionTopicIdError.code());
-    // The final epoch ends it.
+    // The final epoch closes the session.
     let (id, mut last) = (session.id, session.request(topic, &[(0, 0)], &[]));
     last.session_epoch = -1;
     let answer = session.client.ask(VERSION, &last);
@@ -203,7 +203,7 @@ fn sessions_end_and_epochs_count() {
     let mut gone = session.request(topic, &[], &[]);
     gone.session_id = id;
     session.fails_with(&gone, ResponseError::FetchSessionIdNotFound);
-    // So does a new one, and one that has nothing left.
+    // So does opening a new session or removing the last partition.
     (session.id, session.epoch) = (0, 0);
     session.fetch(topic, &[(0, 0)], &[]);
     let first = session.id;
@@ -234,7 +234,7 @@ fn a_newer_request_takes_over() {
         let superseded = while_it_waits(&broker, first, || {
             newer = Some(scope.spawn(|| {
                 let request = second.request(topic, &[], &[]);
-                // A request is counted a moment before its session has it.
+                // The request metric increases just before the request reaches its session.
                 wait_for("the first is in the session", || match second.client.ask(VERSION, &request) {
                     answer if answer.error_code == 0 => Ok(answer.responses),
                     answer => Err(answer.error_code),
@@ -249,7 +249,7 @@ fn a_newer_request_takes_over() {
 }
 
 #[test]
-fn a_topic_that_goes_is_told_at_once_and_again() {
+fn deleted_topic_is_reported_immediately_and_repeatedly() {
     let broker = Process::start(&[]);
     let mut other = broker.connect();
     let topic = create(&mut other, "t", 3);
@@ -260,7 +260,7 @@ fn a_topic_that_goes_is_told_at_once_and_again() {
     let delete = DeleteTopicsRequest::default().with_topics(vec![state]).with_timeout_ms(TEST_TIMEOUT_MS);
     let fetch = || session.fetch(topic, &[], &[]);
     let mut news = while_it_waits(&broker, fetch, || drop(other.ask(6, &delete)));
-    until("all three are told of", || {
+    until("all three partitions are reported", || {
         let codes: Vec<i16> = news.iter().map(|data| data.error_code).collect();
         assert!(codes.iter().all(|code| *code == ResponseError::UnknownTopicId.code()), "{codes:?}");
         let is_whole = news.len() == 3;
@@ -272,7 +272,7 @@ fn a_topic_that_goes_is_told_at_once_and_again() {
 }
 
 #[test]
-fn consumers_beyond_the_slots_go_without() {
+fn full_session_cache_falls_back_to_sessionless_fetches() {
     let broker = Process::start(&["--config", "max.incremental.fetch.session.cache.slots=2"]);
     let mut other = broker.connect();
     let topic = create(&mut other, "t", 1);

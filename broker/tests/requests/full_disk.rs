@@ -1,5 +1,5 @@
-//! A follower whose disk is full tells its leader, which goes on without it: nobody waits for `replica.lag.time.max.ms`, which
-//! is an hour here.
+//! A follower with a full disk notifies its leader, which removes it from the ISR without waiting for
+//! `replica.lag.time.max.ms` (1 hour here).
 
 use std::{
     fs::{self, File},
@@ -16,11 +16,11 @@ use milena_test_support::wire::{
 use kafka_protocol::messages::{produce_request::*, *};
 use milena_records::BatchBuilder;
 
-/// A file system in memory, of 64 MiB.
+/// A 64 MiB in-memory file system.
 struct Disk(PathBuf);
 
 impl Disk {
-    /// None where this process may not mount one.
+    /// Returns `None` if this process lacks permission to mount.
     fn mount(path: &Path) -> Option<Disk> {
         let mut mount = Command::new("mount");
         let done = mount.args(["-t", "tmpfs", "-o", "size=64m", "tmpfs"]).arg(path).status();
@@ -31,7 +31,7 @@ impl Disk {
         self.0.join("filler")
     }
 
-    /// Takes every byte that is left.
+    /// Uses up all free space.
     fn fill(&self) {
         let mut file = File::create(self.filler()).unwrap();
         while file.write_all(&[0; 4096]).is_ok() {}
@@ -44,7 +44,7 @@ impl Drop for Disk {
     }
 }
 
-/// Appends 256 KiB with acks=all; the error code.
+/// Produces 256 KiB with `acks=all` and returns the error code.
 fn write(three: &Three) -> i16 {
     let mut builder = BatchBuilder::new(0);
     builder.append(1_000, None, Some(&[b'x'; 256 * 1024]), &[]).unwrap();
@@ -57,12 +57,12 @@ fn write(three: &Three) -> i16 {
 }
 
 #[test]
-fn a_follower_with_a_full_disk_holds_nobody_up_and_comes_back() {
+fn follower_with_a_full_disk_leaves_and_rejoins_the_isr() {
     let three = Three::start();
     three.create(1);
     let in_sync = |count| move |p: &metadata_response::MetadataResponsePartition| p.isr_nodes.len() == count;
     three.until("all are in sync", in_sync(3));
-    // The first broker's directory has the cluster's objects, too.
+    // Avoid the first broker, whose directory also holds the cluster's resources.
     let follower = [1, 2].into_iter().find(|broker| *broker != three.leader(0)).unwrap();
     let id = follower.to_string();
     three.done(&["stop", &id]);
@@ -75,7 +75,7 @@ fn a_follower_with_a_full_disk_holds_nobody_up_and_comes_back() {
     three.done(&["start", &id]);
     three.until("all are in sync", in_sync(3));
     disk.fill();
-    // What was reserved for the segment may take some of it.
+    // Space preallocated for the segment may absorb some of the writes.
     for _ in 0..40 {
         assert_eq!(write(&three), 0);
     }

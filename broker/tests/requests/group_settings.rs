@@ -1,4 +1,4 @@
-//! Settings of single groups.
+//! Per-group configs.
 
 use kafka_protocol::{
     ResponseError,
@@ -15,7 +15,7 @@ const GROUP: i8 = 32;
 const SESSION: &str = "consumer.session.timeout.ms";
 const HEARTBEAT: &str = "consumer.heartbeat.interval.ms";
 
-/// Ids of the groups that have settings.
+/// Returns the IDs of the groups that have configs.
 fn listed(client: &mut Client) -> Vec<String> {
     let request = ListConfigResourcesRequest::default().with_resource_types(vec![GROUP]);
     let found = client.ask(1, &request).config_resources;
@@ -23,7 +23,7 @@ fn listed(client: &mut Client) -> Vec<String> {
 }
 
 #[test]
-fn a_running_group_takes_its_own_settings_at_once() {
+fn group_config_applies_immediately() {
     let broker = Process::start(&[]);
     let mut client = broker.connect();
     create(&mut client, "sample", 1);
@@ -35,14 +35,14 @@ fn a_running_group_takes_its_own_settings_at_once() {
         .with_member_epoch(joined.member_epoch);
 
     done(&mut client, GROUP, "group", &[(HEARTBEAT, SET, "6000")]);
-    until("the member is told", || beat(&mut client, &next).heartbeat_interval_ms == 6_000);
+    until("the member gets the new interval", || beat(&mut client, &next).heartbeat_interval_ms == 6_000);
     done(&mut client, GROUP, "group", &[(HEARTBEAT, DELETE, "")]);
-    until("the member is told", || beat(&mut client, &next).heartbeat_interval_ms == 5_000);
+    until("the member gets the default interval", || beat(&mut client, &next).heartbeat_interval_ms == 5_000);
 }
 
 #[test]
-fn settings_of_groups_go_before_those_of_brokers_and_are_kept() {
-    // There need not be such a group.
+fn group_config_overrides_broker_config_and_persists() {
+    // The group does not have to exist.
     const ID: &str = "Größe: a/b\n{c}";
     let mut broker = Process::start(&["--config", "group.consumer.session.timeout.ms=46000"]);
     let mut client = broker.connect();
@@ -67,7 +67,7 @@ fn settings_of_groups_go_before_those_of_brokers_and_are_kept() {
 }
 
 #[test]
-fn wrong_settings_of_groups_are_refused_as_in_kafka() {
+fn invalid_group_config_is_rejected_as_in_kafka() {
     let broker = Process::start(&[]);
     let mut client = broker.connect();
     let (config, request) = (ResponseError::InvalidConfig.code(), ResponseError::InvalidRequest.code());

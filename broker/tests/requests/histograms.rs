@@ -1,4 +1,4 @@
-//! Where requests spend their time, as /metrics tells it.
+//! The request latency histograms at `/metrics`.
 
 use milena_test_support::wire::{Process, batch, create, produce, until};
 
@@ -8,7 +8,7 @@ fn each_request_is_counted_once_in_each_of_its_stages() {
     let mut client = broker.connect();
     let topic = create(&mut client, "t", 1);
     (0..3).for_each(|_| produce(&mut client, topic, 0, batch(100)));
-    // A connection takes its next request once it has counted the last.
+    // A connection records one request's metrics before it handles the next.
     create(&mut client, "u", 1);
     assert_eq!(broker.metric(r#"milena_request_duration_seconds_count{api="Produce"}"#), 3);
     let count = |api: &str, stage: &str| {

@@ -1,4 +1,4 @@
-//! What no client sends: the broker closes that connection, serves the others, and keeps its memory.
+//! On malformed input the broker closes the connection, keeps serving others, and does not grow its memory.
 
 use std::io::{Read, Write};
 
@@ -7,7 +7,7 @@ use milena_test_support::wire::{Process, until};
 use kafka_protocol::messages::{ApiKey, MetadataRequest};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
-/// Seeds of the noise; a failure names its seed.
+/// Seeds for the random input. A failure prints its seed.
 const SEEDS: std::ops::Range<u64> = 0..200;
 
 fn still_serves(broker: &mut Process) {
@@ -16,7 +16,7 @@ fn still_serves(broker: &mut Process) {
     assert_eq!(answer.brokers.len(), 1);
 }
 
-/// The connection ends, or what it says is an answer: it must not hang.
+/// Asserts that the broker either responds or closes the connection, and does not hang.
 fn ends_or_answers(stream: &mut std::net::TcpStream, what: &str) {
     stream.shutdown(std::net::Shutdown::Write).unwrap();
     let mut rest = Vec::new();
@@ -24,7 +24,7 @@ fn ends_or_answers(stream: &mut std::net::TcpStream, what: &str) {
 }
 
 #[test]
-fn bodies_of_noise() {
+fn random_request_bodies() {
     let mut broker = Process::start(&[]);
     for seed in SEEDS {
         let mut random = StdRng::seed_from_u64(seed);
@@ -34,7 +34,7 @@ fn bodies_of_noise() {
         }
         let mut body = vec![0; random.random_range(0..400)];
         random.fill(&mut body[..]);
-        // Lengths that claim everything are the likeliest to hurt.
+        // Huge length fields are the most likely to cause trouble.
         for byte in &mut body {
             match random.random_range(0..10) {
                 0 => *byte = 0x7f,
@@ -50,7 +50,7 @@ fn bodies_of_noise() {
 }
 
 #[test]
-fn frames_that_are_none() {
+fn invalid_frames() {
     let mut broker = Process::start(&[]);
     let cases: [(&str, &[u8]); 6] = [
         ("a length of 2 GiB", &[0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 0]),
@@ -74,7 +74,7 @@ fn claimed_lengths_reserve_nothing() {
     let before = broker.resident_kib();
     let mut clients: Vec<_> = (0..200).map(|_| broker.connect()).collect();
     for client in &mut clients {
-        // 50 MiB are announced, a few bytes come.
+        // Announce 50 MiB but send only a few bytes.
         client.stream.write_all(&[0x03, 0x20, 0x00, 0x00, 0, 0, 0, 9, 0, 0]).unwrap();
     }
     until("all are connected", || broker.metric("milena_connections") >= 200);
@@ -84,7 +84,7 @@ fn claimed_lengths_reserve_nothing() {
 }
 
 #[test]
-fn half_a_request_and_silence_is_no_answer() {
+fn incomplete_request_times_out() {
     let mut broker = Process::start(&["--config", "connections.max.idle.ms=300"]);
     let mut client = broker.connect();
     client.stream.write_all(&[0, 0, 0, 40, 0, 3]).unwrap();
@@ -103,23 +103,23 @@ fn more_connections_of_one_address_than_allowed_are_refused() {
     too_many("max.connections.per.ip=5");
 }
 
-/// Starts a broker that lets five connections in.
+/// Starts a broker limited to 5 connections and checks that the limit is enforced.
 fn too_many(limit: &str) {
     let mut broker = Process::start(&["--config", limit]);
-    // Connections are taken in their order: the one that found the broker up was there before this one.
+    // Connections are accepted in order, so the startup probe's connection was accepted before this one.
     still_serves(&mut broker);
     until("no connection is open", || broker.metric("milena_connections") == 0);
     let held: Vec<_> = (0..5).map(|_| broker.connect()).collect();
     let mut one_more = broker.connect();
     let mut rest = Vec::new();
-    // Closed, or reset: a connection that stays open says nothing either.
+    // The connection may be closed or reset. Either way, no data arrives.
     let _ = one_more.stream.read_to_end(&mut rest);
     assert!(rest.is_empty());
     assert_eq!(broker.metric("milena_refused_connections_total"), 1);
     drop(held);
-    until("places of closed connections are free again", || {
+    until("the slots of closed connections are free again", || {
         broker.connect().ask_raw(12, &MetadataRequest::default().with_topics(None)).is_some()
     });
-    until("all places are free", || broker.metric("milena_connections") == 0);
+    until("all slots are free", || broker.metric("milena_connections") == 0);
     still_serves(&mut broker);
 }

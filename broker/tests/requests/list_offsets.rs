@@ -26,7 +26,7 @@ use uuid::Uuid;
 
 const NEWEST: i16 = 11;
 
-/// Nothing found, as Apache Kafka 4.3 without tiered storage says it, too.
+/// The result when no offset matches, as in Apache Kafka 4.3 without tiered storage.
 const NONE: (i64, i64, i32) = (-1, -1, -1);
 
 fn batch_at(times: &[i64]) -> Bytes {
@@ -57,9 +57,9 @@ fn offsets(found: &[ListOffsetsPartitionResponse]) -> Vec<(i64, i64, i32)> {
     found.iter().map(|one| (one.offset, one.timestamp, one.leader_epoch)).collect()
 }
 
-/// Offsets 0 to 4 with these times, of which the first two are deleted.
+/// Starts a broker with records at offsets 0 to 4 and deletes the first two.
 fn broker_with_records() -> (Process, Client, Uuid) {
-    // Transactions here have no coordinator.
+    // These tests write transactional batches without a coordinator.
     let broker = Process::start(&["--config", "transaction.partition.verification.enable=false"]);
     let mut client = broker.connect();
     let topic = create(&mut client, "t", 1);
@@ -74,7 +74,7 @@ fn broker_with_records() -> (Process, Client, Uuid) {
 }
 
 #[test]
-fn times_and_special_times() {
+fn timestamps_and_special_timestamps() {
     let (_broker, mut client, _) = broker_with_records();
     let found = list(&mut client, NEWEST, 0, &[-1, -2, -3, -4, -5, -6]);
     assert!(found.iter().all(|one| one.error_code == 0), "{found:?}");
@@ -84,7 +84,7 @@ fn times_and_special_times() {
 }
 
 #[test]
-fn each_special_time_has_its_version() {
+fn special_timestamps_require_their_api_version() {
     let (_broker, mut client, _) = broker_with_records();
     for (time, first) in [(-1, 1), (-2, 1), (-3, 7), (-4, 8), (-5, 9), (-6, 11), (-7, 12)] {
         for version in 1..=NEWEST {
@@ -96,7 +96,7 @@ fn each_special_time_has_its_version() {
 }
 
 #[test]
-fn what_is_asked_twice_or_is_not_there() {
+fn duplicate_and_unknown_partitions() {
     let (_broker, mut client, _) = broker_with_records();
     let asked = |index| ListOffsetsPartition::default().with_partition_index(index).with_timestamp(-1);
     let topic = ListOffsetsTopic::default().with_name(name("t"));
@@ -115,7 +115,7 @@ fn what_is_asked_twice_or_is_not_there() {
     assert_eq!(answer.topics[0].partitions[0].error_code, ResponseError::UnknownLeaderEpoch.code());
 }
 
-/// Error and offset at that broker of three.
+/// Sends ListOffsets to one of three brokers and returns the error code and offset.
 fn list_at(three: &Three, broker: i32, replica_id: i32, epoch: i32, time: i64) -> (i16, i64) {
     let asked = ListOffsetsPartition::default().with_timestamp(time).with_current_leader_epoch(epoch);
     let topic = ListOffsetsTopic::default().with_name(three::name()).with_partitions(vec![asked]);
@@ -127,7 +127,7 @@ fn list_at(three: &Three, broker: i32, replica_id: i32, epoch: i32, time: i64) -
 }
 
 #[test]
-fn only_the_leader_tells_consumers() {
+fn only_the_leader_serves_consumers() {
     let three = Three::start();
     three.create(1);
     three.until("all are in sync", |partition| partition.isr_nodes.len() == 3);
@@ -136,7 +136,7 @@ fn only_the_leader_tells_consumers() {
     let [not_leader, unknown_epoch] =
         [ResponseError::NotLeaderOrFollower, ResponseError::UnknownLeaderEpoch].map(|error| error.code());
     for broker in 0..3 {
-        // A follower fetches a moment before it shows the topic.
+        // A follower starts fetching shortly before the topic appears in its metadata.
         let missing = ResponseError::UnknownTopicOrPartition.code();
         until("it shows the topic", || list_at(&three, broker, -2, -1, -2).0 != missing);
         for (time, offset) in [(-1, 1), (-2, 0), (-3, 0), (-4, 0), (-5, -1), (0, 0)] {
@@ -148,7 +148,7 @@ fn only_the_leader_tells_consumers() {
                 "{time} at {broker}, for debugging"
             );
         }
-        // A client that knows another epoch is told that first.
+        // A leader epoch mismatch is reported first.
         assert_eq!(list_at(&three, broker, -1, 1_000, -2).0, unknown_epoch);
     }
 }
@@ -179,7 +179,7 @@ fn an_open_transaction_hides_what_follows() {
 }
 
 #[test]
-fn where_leader_epochs_end() {
+fn leader_epoch_end_offsets() {
     let (mut broker, client, _) = broker_with_records();
     drop(client);
     broker.kill_and_restart();
@@ -204,7 +204,7 @@ fn where_leader_epochs_end() {
     }
 }
 
-/// What version 0 answers: an error, and offsets.
+/// Sends ListOffsets v0 and returns the error code and offsets.
 fn list_before(client: &mut Client, time: i64, most: i32) -> (i16, Vec<i64>) {
     // A consumer asks for partition 0 of topic `t`.
     let mut body = vec![0xff, 0xff, 0xff, 0xff, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 0];
@@ -220,7 +220,7 @@ fn list_before(client: &mut Client, time: i64, most: i32) -> (i16, Vec<i64>) {
 }
 
 #[test]
-fn version_0_tells_where_older_segments_begin() {
+fn version_0_returns_segment_base_offsets() {
     let broker = Process::start(&[]);
     let mut client = broker.connect();
     assert_eq!(list_before(&mut client, -1, 1), (ResponseError::UnknownTopicOrPartition.code(), vec![]));
@@ -256,7 +256,7 @@ fn version_0_tells_where_older_segments_begin() {
 }
 
 #[test]
-fn who_knows_an_older_leader_epoch_is_told_the_newer_one() {
+fn stale_leader_epoch_gets_the_current_epoch() {
     let (mut broker, client, topic) = broker_with_records();
     drop(client);
     broker.kill_and_restart();

@@ -1,12 +1,10 @@
-//! Which log directory of a broker a partition is in.
+//! Placement of partitions in a broker's log directories.
 
 use std::{
     io::{BufRead, BufReader},
     path::{Path, PathBuf},
     process::{Command, Stdio},
 };
-
-use milena_test_support::wire::{Client, Process, TEST_TIMEOUT_MS, create, name, three, until, wait_for};
 
 use kafka_protocol::{
     ResponseError,
@@ -19,8 +17,9 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use milena_test_support::wire::{Client, Process, TEST_TIMEOUT_MS, create, name, three, until, wait_for};
 
-/// Asks for partition 0 to be in that directory; the error.
+/// Sends AlterReplicaLogDirs for partition 0 and returns the error code.
 fn alter_dir(client: &mut Client, dir: &Path) -> i16 {
     let topic = AlterReplicaLogDirTopic::default().with_name(name("t")).with_partitions(vec![0]);
     let dir = AlterReplicaLogDir::default()
@@ -40,9 +39,9 @@ fn move_to(client: &mut Client, broker: i32) {
     assert_eq!(answer.responses[0].partitions[0].error_code, 0, "{answer:?}");
 }
 
-/// As `kafka-reassign-partitions` does it: it asks for the directory first.
+/// `kafka-reassign-partitions` requests the directory before it starts the reassignment.
 #[test]
-fn a_partition_comes_to_the_directory_that_was_asked_for_before() {
+fn new_replica_uses_the_requested_directory() {
     let second = tempfile::tempdir().unwrap();
     let args = ["--brokers", "2", "--data-dir", second.path().to_str().unwrap()];
     let process = Process::start_several(2, &args);
@@ -53,26 +52,27 @@ fn a_partition_comes_to_the_directory_that_was_asked_for_before() {
     };
     let has_log = |dir: &PathBuf| dir.join("t-0").exists();
     let other = (0..2).find(|broker| !dirs(*broker).iter().any(has_log)).unwrap();
-    // The first one is taken for what comes to an empty broker.
+    // An empty broker would choose the first directory by default.
     let [first, second] = dirs(other);
     let not_here = ResponseError::ReplicaNotAvailable.code();
     let mut client = Client::connect(process.port + other).unwrap();
     until("it hears of the topic", || alter_dir(&mut client, &second) == not_here);
     move_to(&mut process.connect(), other.into());
-    until("it has come", || has_log(&first) || has_log(&second));
+    until("the replica is created", || has_log(&first) || has_log(&second));
     assert!(has_log(&second) && !has_log(&first));
 }
 
-/// They are in the directory that was named first; without them topics would begin with default settings.
+/// The resources are stored in the directory that was listed first. Without them, topics would get default
+/// configs.
 #[test]
-fn a_broker_does_not_begin_without_the_directory_of_its_objects() {
+fn startup_fails_without_the_resource_directory() {
     let second = tempfile::tempdir().unwrap();
     let second = second.path().to_str().unwrap();
     let mut process = Process::start(&["--data-dir", second]);
     create(&mut process.connect(), "t", 2);
     assert!(process.terminate());
     let listen = format!("127.0.0.1:{}", process.port);
-    // How it greets, or why it ended instead.
+    // Returns the startup message, or the reason why the broker exited.
     let start = |dirs: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_milena-broker"));
         command.args(["--listen", &listen, "--http-listen", "127.0.0.1:0", "--data-dir", dirs]);
@@ -88,14 +88,14 @@ fn a_broker_does_not_begin_without_the_directory_of_its_objects() {
     };
     let (code, why) = start(second).unwrap_err();
     assert!(code == Some(1) && why.contains("list all directories in --data-dir"), "{code:?}: {why}");
-    // In another order they are found.
+    // The order of the directories does not matter.
     let greeting = start(&format!("{second},{}", process.data.path().display())).unwrap();
     assert!(greeting.contains("(1 topics)"), "{greeting}");
 }
 
-/// kafka-python 2 asks in version 0, whose form is that of the next one.
+/// kafka-python 2 uses version 0, which has the same format as version 1.
 #[test]
-fn directories_are_told_and_changed_in_every_version() {
+fn describe_and_alter_log_dirs_in_every_version() {
     let broker = Process::start(&[]);
     let mut client = broker.connect();
     create(&mut client, "t", 1);
@@ -113,7 +113,7 @@ fn directories_are_told_and_changed_in_every_version() {
     }
 }
 
-/// Of each partition the replicas that are offline, as two APIs tell it.
+/// Returns each partition's offline replicas, as reported by two APIs.
 fn offline(client: &mut Client) -> [Vec<Vec<BrokerId>>; 2] {
     let asked = MetadataRequestTopic::default().with_name(Some(name("t")));
     let mut by_metadata = client.ask(9, &MetadataRequest::default().with_topics(Some(vec![asked])));
@@ -127,14 +127,15 @@ fn offline(client: &mut Client) -> [Vec<Vec<BrokerId>>; 2] {
 }
 
 #[test]
-fn replicas_in_a_directory_that_is_away_are_offline() {
+fn replicas_in_a_failed_directory_are_offline() {
     const PARTITIONS: i32 = 12;
     let second = tempfile::tempdir().unwrap();
     let args = [&three::PATIENT[..], &["--data-dir", second.path().to_str().unwrap()]].concat();
     let mut process = Process::start_several(3, &args);
     let topic = CreatableTopic::default().with_name(name("t")).with_num_partitions(PARTITIONS);
     let request = CreateTopicsRequest::default()
-        // Of one replica each: where others are in sync, a broker makes its copy anew in the directory that is left.
+        // Use one replica. If others were in sync, the broker would re-create its replica in the remaining
+        // directory.
         .with_topics(vec![topic.with_replication_factor(1)])
         .with_timeout_ms(TEST_TIMEOUT_MS);
     assert_eq!(process.connect().ask(7, &request).topics[0].error_code, 0);
@@ -157,10 +158,10 @@ fn replicas_in_a_directory_that_is_away_are_offline() {
     });
 }
 
-/// The gate runs these tests once more with `MILENA_PORTABLE`, which would prove nothing if that had no effect.
+/// CI reruns these tests with `MILENA_PORTABLE`, so check that the variable has an effect.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[test]
-fn the_stand_ins_for_linux_are_taken_where_they_are_asked_for() {
+fn milena_portable_selects_the_portable_fallbacks() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let is_stand_in = milena_system::path_of(file.as_file()).is_none();
     assert_eq!(is_stand_in, std::env::var_os("MILENA_PORTABLE").is_some());

@@ -1,5 +1,5 @@
-//! What clients ask of a broker's process, or of three in one, and what they are told. One program: each that is linked by
-//! itself takes longer to build than most of its tests to run.
+//! Kafka protocol tests against a broker process with one or three brokers. They share one test binary,
+//! because linking a binary takes longer than running most of these tests.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -1,5 +1,5 @@
-//! The topics in which coordinators keep groups and transactions: how they are made, and what happens where a copy is
-//! damaged.
+//! The group and transaction coordinators' internal topics: their creation, and recovery from a corrupt
+//! replica.
 
 use std::fs;
 
@@ -19,7 +19,7 @@ use kafka_protocol::{
 
 const OFFSETS: &str = "__consumer_offsets";
 const TRANSACTIONS: &str = "__transaction_state";
-/// What FindCoordinator calls a transactional id.
+/// The FindCoordinator key type for a transactional ID.
 const TRANSACTION: i8 = 1;
 
 fn group() -> GroupId {
@@ -32,7 +32,7 @@ fn partitions(client: &mut Client, topic: &str) -> Vec<MetadataResponsePartition
     client.ask(7, &request).topics[0].partitions.clone()
 }
 
-/// The broker that coordinates the group, once there is one.
+/// Waits for the group's coordinator and returns its broker ID.
 fn coordinator(process: &Process) -> i32 {
     wait_for("the group has a coordinator", || {
         let found = process.connect().ask(3, &FindCoordinatorRequest::default().with_key(group().0));
@@ -55,7 +55,7 @@ fn commit(process: &Process, offset: i64) {
 }
 
 #[test]
-fn its_partitions_stay_as_many() {
+fn partition_count_cannot_change() {
     let broker = Process::start(&["--config", "offsets.topic.num.partitions=2"]);
     coordinator(&broker);
     let asked = CreatePartitionsTopic::default().with_name(name(OFFSETS)).with_count(4);
@@ -107,18 +107,19 @@ fn a_groups_record_may_be_larger_than_a_segment() {
     assert_eq!((&*found.group_state, found.members[0].member_assignment.len()), ("Stable", SEGMENT + 1));
 }
 
-/// Restarts three brokers, after damage to the log of the one that leads the topic's only partition: which one that was.
+/// Corrupts the leader's log of a single-partition topic, restarts all three brokers, and returns the old
+/// leader.
 fn damage_leaders_copy(process: &mut Process, topic: &str) -> i32 {
     let before = partitions(&mut process.connect(), topic)[0].clone();
     assert_eq!(before.replica_nodes.len(), 3, "as many as the cluster is to have brokers");
     until("all are in sync", || partitions(&mut process.connect(), topic)[0].isr_nodes.len() == 3);
     let leader = before.leader_id.0;
-    assert!(process.terminate(), "a start after it looks nothing over");
+    assert!(process.terminate(), "a clean shutdown is needed to skip log recovery");
     process.kill_change_restart(|data| {
         let dir = if leader == 0 { data.to_owned() } else { data.join(format!("broker.{leader}")) };
         let path = dir.join(format!("{topic}-0/00000000000000000000.log"));
         let mut log = fs::read(&path).unwrap();
-        // The length of the first record, behind the batch's header.
+        // The first record's length, which follows the batch header.
         log[61] = 0x7f;
         fs::write(&path, log).unwrap();
     });
@@ -126,7 +127,7 @@ fn damage_leaders_copy(process: &mut Process, topic: &str) -> i32 {
 }
 
 #[test]
-fn another_replica_leads_where_the_leaders_copy_is_damaged() {
+fn groups_fail_over_from_a_corrupt_leader() {
     let args = [&PATIENT[..], &["--config", "offsets.topic.num.partitions=1"]].concat();
     let mut process = Process::start_several(3, &args);
     create(&mut process.connect(), "sample", 1);
@@ -145,7 +146,7 @@ fn another_replica_leads_where_the_leaders_copy_is_damaged() {
 }
 
 #[test]
-fn transactions_go_on_where_the_leaders_copy_is_damaged() {
+fn transactions_fail_over_from_a_corrupt_leader() {
     let args = [&PATIENT[..], &["--config", "transaction.state.log.num.partitions=1"]].concat();
     let mut process = Process::start_several(3, &args);
     let id = StrBytes::from_static_str("orders");

@@ -1,4 +1,4 @@
-//! What producers are told of what was refused.
+//! Error reporting in Produce responses.
 
 use std::{io::Write, thread};
 
@@ -23,7 +23,7 @@ use kafka_protocol::{
 };
 use milena_records::{BatchBuilder, Compression};
 
-/// Version 9 names topics by name, and has acks=0.
+/// Version 9 identifies topics by name and supports `acks=0`.
 const VERSION: i16 = 9;
 
 fn request(topic: TopicName, acks: i16, batch: Bytes) -> ProduceRequest {
@@ -32,14 +32,14 @@ fn request(topic: TopicName, acks: i16, batch: Bytes) -> ProduceRequest {
     ProduceRequest::default().with_acks(acks).with_timeout_ms(TEST_TIMEOUT_MS).with_topic_data(vec![topic])
 }
 
-/// Whether the connection is open after a produce request that is not answered.
+/// Sends a request with `acks=0` and returns whether the connection stays open.
 fn is_open_after(client: &mut Client, topic: TopicName) -> bool {
     client.stream.write_all(&frame(VERSION, 77, &request(topic, 0, batch(100)))).unwrap();
     client.ask_raw(0, &ApiVersionsRequest::default()).is_some()
 }
 
 #[test]
-fn producers_that_wait_for_no_answer_lose_their_connection_when_records_are_refused() {
+fn rejected_records_close_an_acks_0_connection() {
     let broker = Process::start(&[]);
     let mut client = broker.connect();
     create(&mut client, "t", 1);
@@ -49,7 +49,7 @@ fn producers_that_wait_for_no_answer_lose_their_connection_when_records_are_refu
 }
 
 #[test]
-fn producers_that_wait_for_no_answer_lose_their_connection_to_who_does_not_lead() {
+fn non_leader_closes_an_acks_0_connection() {
     let three = Three::start();
     three.create(1);
     three.until("all are in sync", |partition| partition.isr_nodes.len() == 3);
@@ -64,9 +64,9 @@ fn producers_that_wait_for_no_answer_lose_their_connection_to_who_does_not_lead(
     }
 }
 
-/// Each answer is about the partition that it names, whatever became of the others of the request.
+/// Each partition's result is independent of the other partitions in the request.
 #[test]
-fn topics_of_one_request_are_answered_each_for_itself() {
+fn partitions_in_one_request_get_independent_results() {
     let broker = Process::start(&[]);
     let mut client = broker.connect();
     create(&mut client, "a", 1);
@@ -110,7 +110,7 @@ fn create_with(client: &mut Client, topic: &str, setting: &str, value: &str) {
     assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
 }
 
-/// Records with these times; those at 0 have no key.
+/// Builds records with the given timestamps. Records with timestamp 0 have no key.
 fn records(codec: Compression, times: &[i64]) -> Bytes {
     let mut builder = BatchBuilder::new(0).compression(codec);
     for time in times {
@@ -125,7 +125,7 @@ fn refusal(client: &mut Client, version: i16, topic: &str, batch: Bytes) -> Part
 }
 
 #[test]
-fn records_at_fault_are_named() {
+fn invalid_records_are_identified() {
     let broker = Process::start(&[]);
     let mut client = broker.connect();
     create_with(&mut client, "compacted", "cleanup.policy", "compact");
@@ -160,11 +160,11 @@ fn sequenced(sequence: i32) -> Bytes {
 }
 
 #[test]
-fn idle_producers_are_forgotten_as_often_as_asked() {
+fn idle_producers_expire_as_configured() {
     let out_of_order = ResponseError::OutOfOrderSequenceNumber.code();
     let expiration = ["--config", "producer.id.expiration.ms=100"];
     let check = ["--config", "producer.id.expiration.check.interval.ms=100"];
-    // By default it takes a day, and ten minutes more.
+    // By default, expiration takes a day plus the 10-minute check interval.
     for args in [&[][..], &[expiration, check].concat()] {
         let broker = Process::start(args);
         let mut client = broker.connect();
@@ -179,9 +179,10 @@ fn idle_producers_are_forgotten_as_often_as_asked() {
     }
 }
 
-/// What was appended and is not on enough replicas in time may be later: it is late, and nothing more is known.
+/// Records that were appended but not replicated in time may still be committed later, so the error is a
+/// timeout.
 #[test]
-fn records_that_lose_their_followers_are_late() {
+fn unreplicated_records_time_out() {
     let three = Three::start();
     three.create(1);
     three.until("all are in sync", |partition| partition.isr_nodes.len() == 3);
@@ -216,7 +217,7 @@ fn producers(client: &mut Client, topic: &str) -> PartitionResponse {
 }
 
 #[test]
-fn idempotent_producers_are_told_of_with_what_they_wrote_last() {
+fn describe_producers_reports_the_last_write() {
     let broker = Process::start(&[]);
     let mut client = broker.connect();
     let topic = create(&mut client, "t", 1);

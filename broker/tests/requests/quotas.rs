@@ -1,4 +1,5 @@
-//! Quotas: a client that uses more is served and told to wait; one that makes too many partitions is refused.
+//! Quotas: a client over its byte rate is served and throttled, and one over its partition mutation rate is
+//! rejected.
 
 use milena_test_support::wire::{Client, Process, TEST_TIMEOUT_MS, batch, create, name};
 
@@ -13,7 +14,7 @@ use kafka_protocol::{
 };
 use uuid::Uuid;
 
-/// Limits each user without quotas of their own.
+/// Sets the default user quotas.
 fn limit(client: &mut Client, quotas: &[(&str, f64)]) {
     let text = |text: &str| StrBytes::from_string(text.to_owned());
     let op = |(key, value): &(&str, f64)| OpData::default().with_key(text(key)).with_value(*value);
@@ -30,7 +31,10 @@ fn produce(client: &mut Client, topic: Uuid, records: Bytes) -> i32 {
     let request =
         ProduceRequest::default().with_acks(1).with_timeout_ms(TEST_TIMEOUT_MS).with_topic_data(vec![topic]);
     let answer = client.ask(13, &request);
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0, "it is taken all the same");
+    assert_eq!(
+        answer.responses[0].partition_responses[0].error_code, 0,
+        "a throttled request still succeeds"
+    );
     answer.throttle_time_ms
 }
 
@@ -45,27 +49,27 @@ fn fetch(client: &mut Client, topic: Uuid) -> i32 {
 }
 
 #[test]
-fn whoever_uses_more_than_his_quota_is_told_to_wait() {
+fn client_over_quota_is_throttled() {
     let broker = Process::start(&[]);
     let topic = create(&mut broker.connect(), "t", 1);
     assert_eq!(produce(&mut broker.connect(), topic, batch(100_000)), 0);
     assert_eq!(fetch(&mut broker.connect(), topic), 0);
     limit(&mut broker.connect(), &[("producer_byte_rate", 5_000.0), ("consumer_byte_rate", 5_000.0)]);
 
-    // Ten seconds' worth may be used at once; the rest takes as long as it takes at that rate.
+    // The burst allowance is 10 seconds of quota. The throttle time is the excess divided by the rate.
     let wait = produce(&mut broker.connect(), topic, batch(100_000));
     assert!((5_000..20_000).contains(&wait), "{wait}");
     let again = produce(&mut broker.connect(), topic, batch(50_000));
-    assert!(again > wait, "who comes back owes what they owed: {again} after {wait}");
+    assert!(again > wait, "reconnecting must not reset the quota: {again} after {wait}");
     let wait = fetch(&mut broker.connect(), topic);
     assert!(wait > 5_000, "{wait}");
 }
 
 #[test]
-fn whoever_makes_too_many_partitions_is_refused() {
+fn excess_partition_creation_is_rejected() {
     let broker = Process::start(&[]);
     limit(&mut broker.connect(), &[("controller_mutation_rate", 0.5)]);
-    // More than may be made at once, which is known only then.
+    // This request exceeds the burst but succeeds, because usage is recorded afterward.
     create(&mut broker.connect(), "many", 100);
     let asked =
         CreatableTopic::default().with_name(name("more")).with_num_partitions(1).with_replication_factor(1);

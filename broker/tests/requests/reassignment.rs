@@ -1,5 +1,5 @@
-//! Partitions that move between three brokers in one process: what was acknowledged is there, and data is where the
-//! partition is and nowhere else.
+//! Reassignments among three brokers in one process keep all acknowledged records and remove the old
+//! replicas' data.
 
 use std::{
     sync::{
@@ -21,7 +21,7 @@ use kafka_protocol::messages::{
     *,
 };
 
-/// Asks for the replicas of a partition, or for the end of its move; the error code.
+/// Starts a reassignment, or cancels it with `None`, and returns the error code.
 fn move_to(three: &Three, partition: i32, replicas: Option<&[i32]>) -> i16 {
     let replicas = replicas.map(|ids| ids.iter().copied().map(BrokerId).collect());
     let partition = ReassignablePartition::default().with_partition_index(partition).with_replicas(replicas);
@@ -34,7 +34,7 @@ fn move_to(three: &Three, partition: i32, replicas: Option<&[i32]>) -> i16 {
     answer.responses[0].partitions[0].error_code
 }
 
-/// How many partitions move.
+/// Returns the number of ongoing reassignments.
 fn moving(three: &Three) -> usize {
     let answer = three.any().ask(0, &ListPartitionReassignmentsRequest::default());
     answer.topics.iter().map(|topic| topic.partitions.len()).sum()
@@ -44,7 +44,7 @@ fn ids(nodes: &[BrokerId]) -> Vec<i32> {
     nodes.iter().map(|id| id.0).collect()
 }
 
-/// Whether the replicas are these, all in sync and led by one of them.
+/// Returns whether the partition has exactly these replicas, all in sync, with one of them as leader.
 fn settled(partition: &MetadataResponsePartition, replicas: &[i32]) -> bool {
     let mut isr = ids(&partition.isr_nodes);
     isr.sort_unstable();
@@ -53,7 +53,7 @@ fn settled(partition: &MetadataResponsePartition, replicas: &[i32]) -> bool {
     ids(&partition.replica_nodes) == replicas && isr == wanted && replicas.contains(&partition.leader_id.0)
 }
 
-/// Whether a broker has a log of partition 0.
+/// Returns whether a broker has a log for partition 0.
 fn has_log(three: &Three, broker: i32) -> bool {
     let data = three.process.data.path();
     let dir = if broker == 0 { data.to_owned() } else { data.join(format!("broker.{broker}")) };
@@ -84,7 +84,7 @@ fn a_partition_moves_under_load_and_leaves_nothing_behind() {
         until(what, || written.load(Ordering::Relaxed) > now + 5);
     };
     goes_on("records are taken");
-    // The leader leaves, a follower stays.
+    // Remove the leader and keep a follower.
     let target = [other, before[1]];
     assert_eq!(move_to(&three, 0, Some(&target)), 0);
     three.until("it has moved", |partition| settled(partition, &target));
@@ -92,7 +92,7 @@ fn a_partition_moves_under_load_and_leaves_nothing_behind() {
     until("a broker that has left has no log", || !has_log(&three, before[0]));
     assert!(target.iter().all(|id| has_log(&three, *id)));
     goes_on("records are taken after the move");
-    // And back, all of it.
+    // Move it back.
     assert_eq!(move_to(&three, 0, Some(&before)), 0);
     three.until("it is back", |partition| settled(partition, &before));
     until("a broker that has left has no log", || !has_log(&three, other));
@@ -101,7 +101,7 @@ fn a_partition_moves_under_load_and_leaves_nothing_behind() {
     let count = writer.join().unwrap();
     let expected: Vec<String> = (0..count).map(|number| format!("0-{number}")).collect();
     assert_eq!(read(&three, 0), expected);
-    // Every replica has them: each leads in turn.
+    // Make each replica the leader in turn to check that it has all records.
     for gone in &before {
         three.done(&["stop", &gone.to_string()]);
         three.until("the other leads", |partition| {
@@ -114,7 +114,7 @@ fn a_partition_moves_under_load_and_leaves_nothing_behind() {
 }
 
 #[test]
-fn a_move_to_a_broker_that_is_away_waits_and_can_be_taken_back() {
+fn reassignment_to_a_stopped_broker_waits_and_can_be_canceled() {
     let three = Three::start();
     three.create_with(1, 2);
     let before = ids(&three.partitions()[0].replica_nodes);
@@ -145,7 +145,7 @@ fn a_move_to_a_broker_that_is_away_waits_and_can_be_taken_back() {
     writer.write(&three);
     assert_eq!(read(&three, 0), ["0-0", "0-1", "0-2"]);
     assert!(!has_log(&three, other));
-    // What leaves while its broker is away goes when that starts.
+    // A broker that was down during the reassignment deletes its replica when it starts.
     three.done(&["stop", &before[1].to_string()]);
     three.until("it is alone", |partition| partition.isr_nodes.len() == 1);
     assert_eq!(move_to(&three, 0, Some(&target)), 0);
@@ -188,7 +188,7 @@ fn one_replica_becomes_three_and_then_two() {
     move_all(&all);
     three.until("three are in sync", |partition| partition.isr_nodes.len() == 3);
     write();
-    // One of two alone, and back: the other keeps its own number.
+    // Change only one of two partitions and revert it. The other keeps its replica count.
     for count in [2, 3] {
         assert_eq!(move_to(&three, 0, Some(&all(0)[..count])), 0);
         three.until("each has its own number", |partition| {
@@ -210,11 +210,11 @@ fn one_replica_becomes_three_and_then_two() {
 }
 
 #[test]
-fn a_change_of_the_number_of_replicas_is_taken_back_for_one_and_for_all() {
+fn replica_count_change_can_be_canceled_per_partition() {
     let three = Three::start();
     three.create_with(3, 1);
     let first: Vec<i32> = (0..3).map(|partition| three.leader(partition)).collect();
-    // A broker that holds none of what is looked at stays away: what goes to it does not arrive.
+    // Stop a broker that holds neither partition, so that reassignments to it cannot complete.
     let away = first[2];
     three.done(&["stop", &away.to_string()]);
     for partition in 0..2 {
@@ -229,7 +229,7 @@ fn a_change_of_the_number_of_replicas_is_taken_back_for_one_and_for_all() {
     }
     assert!(three.partitions().iter().all(|partition| partition.replica_nodes.len() == 1));
     three.done(&["start", &away.to_string()]);
-    // All three, and one of them back: it stays behind while the others arrive, and nothing brings it after them.
+    // Reassign all three and cancel one. It must keep its replica count after the others complete.
     three.done(&["stop", &away.to_string()]);
     for (index, own) in (0..).zip(&first) {
         let other = if *own == away { first[0] } else { away };
@@ -243,7 +243,7 @@ fn a_change_of_the_number_of_replicas_is_taken_back_for_one_and_for_all() {
     };
     three.until("each has its own number", own_number);
     until("nothing moves", || moving(&three) == 0);
-    // With this all decisions are made that are due.
+    // Creating a topic makes the controller run all pending decisions.
     create(&mut three.any(), "another", 1);
     assert_eq!(moving(&three), 0);
     assert!(three.partitions().iter().all(own_number));

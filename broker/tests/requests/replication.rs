@@ -1,4 +1,4 @@
-//! Three brokers in one process, one of which stops and comes back: what was acknowledged is there, once.
+//! Three brokers in one process stop and restart without losing or duplicating acknowledged records.
 
 use std::{
     collections::BTreeMap,
@@ -26,7 +26,7 @@ fn all_in_sync(partition: &MetadataResponsePartition) -> bool {
 }
 
 #[test]
-fn acknowledged_records_outlive_their_leader_and_none_is_there_twice() {
+fn failover_neither_loses_nor_duplicates_records() {
     let three = Arc::new(Three::start());
     three.create(3);
     let stop = Arc::new(AtomicBool::new(false));
@@ -44,7 +44,7 @@ fn acknowledged_records_outlive_their_leader_and_none_is_there_twice() {
             })
         })
         .collect();
-    // Each broker leads one partition: each is stopped once, and comes back.
+    // Each broker leads one partition. Stop and restart each in turn.
     for broker in ["0", "1", "2"] {
         let id: i32 = broker.parse().unwrap();
         three.until("all are in sync", all_in_sync);
@@ -52,7 +52,7 @@ fn acknowledged_records_outlive_their_leader_and_none_is_there_twice() {
         three.until("others lead", |partition| partition.leader_id.0 != id && partition.leader_id.0 >= 0);
         three.until("it is out of the ISR", |partition| !partition.isr_nodes.contains(&BrokerId(id)));
         let before: Vec<i32> = written.iter().map(|count| count.load(Ordering::Relaxed)).collect();
-        until("records are written while one is away", || {
+        until("records are written while one broker is down", || {
             written.iter().zip(&before).all(|(now, before)| now.load(Ordering::Relaxed) >= before + 3)
         });
         three.done(&["start", broker]);
@@ -65,7 +65,7 @@ fn acknowledged_records_outlive_their_leader_and_none_is_there_twice() {
         let expected: Vec<String> = (0..count).map(|number| format!("{partition}-{number}")).collect();
         assert_eq!(read(&three, partition), expected);
     }
-    // Every replica has the same: each leads in turn and is read.
+    // Make each replica the leader in turn to check that all have the same records.
     let values: BTreeMap<i32, Vec<String>> =
         (0..3).map(|partition| (partition, read(&three, partition))).collect();
     for gone in ["0", "1"] {
@@ -81,10 +81,10 @@ fn acknowledged_records_outlive_their_leader_and_none_is_there_twice() {
     }
 }
 
-/// Clients that find only the connection closed learn of a new leader much later: librdkafka by seconds. For how long they are
-/// told is in `run.rs`.
+/// Clients that only see a closed connection find the new leader much later (librdkafka takes seconds).
+/// `run.rs` defines how long a stopping broker keeps redirecting them.
 #[test]
-fn who_stops_tells_its_clients_that_another_leads() {
+fn stopping_broker_redirects_its_clients() {
     // NOT_LEADER_OR_FOLLOWER
     const MOVED: i16 = 6;
     let three = Three::start();
@@ -96,7 +96,7 @@ fn who_stops_tells_its_clients_that_another_leads() {
     let mut client = three.connect(leader).unwrap();
     thread::scope(|scope| {
         scope.spawn(|| three.done(&["stop", &leader.to_string()]));
-        // The connection is closed in the end.
+        // The broker eventually closes the connection.
         while let Some(code) = writer.attempt(&mut client) {
             assert!([0, MOVED].contains(&code), "{code}");
             writer.sequence += i32::from(code == 0);
@@ -106,7 +106,7 @@ fn who_stops_tells_its_clients_that_another_leads() {
 }
 
 #[test]
-fn too_few_replicas_take_no_records_and_the_last_broker_stays() {
+fn min_isr_is_enforced_and_the_last_broker_cannot_be_stopped() {
     let three = Three::start();
     three.create(1);
     three.until("all are in sync", all_in_sync);
@@ -127,7 +127,7 @@ fn too_few_replicas_take_no_records_and_the_last_broker_stays() {
 }
 
 #[test]
-fn what_was_replicated_is_there_after_a_kill_of_all() {
+fn replicated_records_survive_killing_all_brokers() {
     let mut three = Three::start();
     three.create(2);
     three.until("all are in sync", all_in_sync);
@@ -144,7 +144,7 @@ fn what_was_replicated_is_there_after_a_kill_of_all() {
     }
 }
 
-/// Error and low watermark.
+/// Sends DeleteRecords and returns the error code and low watermark.
 fn delete(client: &mut Client, offset: i64) -> (i16, i64) {
     use delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
     let partition = DeleteRecordsPartition::default().with_partition_index(0).with_offset(offset);
@@ -161,29 +161,29 @@ fn deleted_records_do_not_come_back_with_another_leader() {
     three.until("all are in sync", all_in_sync);
     let mut writer = Writer { id: 1, partition: 0, sequence: 0 };
     (0..10).for_each(|_| writer.write(&three));
-    // Nothing is written afterwards that would carry the news.
+    // No later write propagates the new log start offset.
     for (leader, offset) in [("0", 4), ("1", -1)] {
         assert_eq!(three.leader(0).to_string(), leader);
         let start = if offset < 0 { 10 } else { offset };
         let mut all: Vec<Client> = (0..3).map(|broker| three.connect(broker).unwrap()).collect();
         assert_eq!(delete(&mut three.connect(three.leader(0)).unwrap(), offset), (0, start));
-        // Each replica that may lead next has it by now.
+        // Every replica that could become leader already has the new log start offset.
         assert!(all.iter_mut().all(|client| earliest_at(client, ANY_REPLICA) == start));
         three.done(&["stop", leader]);
         three.until("another leads", |partition| {
             ![-1, leader.parse().unwrap()].contains(&partition.leader_id.0)
         });
         assert_eq!(earliest_at(&mut three.connect(three.leader(0)).unwrap(), -1), start);
-        // A broker that is down is not waited for, and has it when it is back.
+        // The request does not wait for a stopped broker, which catches up when it restarts.
         three.done(&["start", leader]);
         three.until("all are in sync", all_in_sync);
     }
 }
 
-/// With this replica id followers answer, too.
+/// The debugging replica ID, for which followers also respond.
 const ANY_REPLICA: i32 = -2;
 
-/// Where partition 0 begins, as that broker tells.
+/// Returns the log start offset of partition 0 on this broker.
 fn earliest_at(client: &mut Client, asking: i32) -> i64 {
     use list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
     let partition = ListOffsetsPartition::default().with_partition_index(0).with_timestamp(-2);
@@ -195,9 +195,9 @@ fn earliest_at(client: &mut Client, asking: i32) -> i64 {
     partition.offset
 }
 
-/// A replica that begins to lead asks for what is not on its disk yet, and nobody waits for that for ever.
+/// A new leader must flush its unflushed records, or requests would wait for them forever.
 #[test]
-fn leaders_change_where_every_record_has_to_be_on_disk() {
+fn failover_works_with_flush_on_every_record() {
     let mut three = Three::start_with(&["--config", "log.flush.interval.messages=1"]);
     three.create(1);
     three.until("all are in sync", all_in_sync);
@@ -217,13 +217,13 @@ fn leaders_change_where_every_record_has_to_be_on_disk() {
 }
 
 #[test]
-fn an_emptied_volume_catches_up_and_only_then_counts() {
+fn wiped_replica_joins_the_isr_only_after_catching_up() {
     let three = Three::start();
     three.create(1);
     three.until("all are in sync", all_in_sync);
     let mut writer = Writer { id: 1, partition: 0, sequence: 0 };
     let mut client = three.connect(three.leader(0)).unwrap();
-    // One batch of ten records; the log will begin within it.
+    // One batch of 10 records. The log start offset will fall inside it.
     let mut builder = BatchBuilder::new(0);
     for number in 0..10 {
         builder.append(1_000, None, Some(format!("first-{number}").as_bytes()), &[]).unwrap();
@@ -253,7 +253,7 @@ fn an_emptied_volume_catches_up_and_only_then_counts() {
     assert_eq!(values[values.len() - 2..], ["0-0", "0-1"]);
 }
 
-/// The offset that a group has committed for partition 0, as its coordinator tells; none where it cannot yet.
+/// Returns a group's committed offset for partition 0, or `None` if its coordinator is not ready.
 fn committed(three: &Three, group: &str) -> Option<i64> {
     let mut client = three.connect(coordinator(three, group)?)?;
     let topic = offset_fetch_request::OffsetFetchRequestTopic::default()
@@ -292,7 +292,7 @@ fn committed_offsets_follow_the_leader_of_their_partition() {
         Some(client.ask(7, &request).topics[0].partitions[0].error_code)
     };
     let offsets = TopicName(StrBytes::from_static_str("__consumer_offsets"));
-    // Some group for each broker as coordinator.
+    // Use enough groups that every broker coordinates one.
     let groups: Vec<String> = (0..9).map(|number| format!("group-{number}")).collect();
     for (offset, group) in (0..).zip(&groups) {
         until("an offset is committed", || commit(group, offset) == Some(0));
@@ -308,7 +308,7 @@ fn committed_offsets_follow_the_leader_of_their_partition() {
             });
         }
         three.done(&["start", broker]);
-        // Before the next one stops.
+        // Wait before stopping the next broker.
         three.until_of(&offsets, "all are in sync", all_in_sync);
     }
 }

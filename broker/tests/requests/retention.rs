@@ -1,4 +1,4 @@
-//! What goes of a log, and why; and what its directory has room for.
+//! Retention, DeleteRecords, and log directory sizes.
 
 use std::{path::Path, time::SystemTime};
 
@@ -38,14 +38,14 @@ pub fn create(client: &mut Client, topic: &str, config: &[(&str, &str)]) -> Uuid
     answer.topics[0].topic_id
 }
 
-/// A batch of one record of that time and size.
+/// Builds a single-record batch with the given timestamp and size.
 pub fn record(time_ms: i64, bytes: usize) -> Bytes {
     let mut builder = BatchBuilder::new(0);
     builder.append(time_ms, Some(b"k"), Some(&vec![b'x'; bytes]), &[]).unwrap();
     builder.build().unwrap()
 }
 
-/// The first offset and the end of a topic.
+/// Returns a topic's log start and end offsets.
 pub fn span(client: &mut Client, topic: &str) -> (i64, i64) {
     let mut offset = |time| {
         let asked = ListOffsetsPartition::default().with_timestamp(time);
@@ -63,7 +63,7 @@ pub fn until_span(client: &mut Client, topic: &str, expected: (i64, i64)) {
     });
 }
 
-/// The first offsets of a topic's segments.
+/// Returns the base offsets of a topic's segments.
 fn segments(data: &Path, topic: &str) -> Vec<i64> {
     let files = std::fs::read_dir(data.join(format!("{topic}-0"))).unwrap().map(|file| file.unwrap().path());
     let logs = files.filter(|path| path.extension().is_some_and(|suffix| suffix == "log"));
@@ -74,7 +74,7 @@ fn segments(data: &Path, topic: &str) -> Vec<i64> {
 }
 
 #[test]
-fn segments_roll_and_go_by_time_and_by_size() {
+fn segments_roll_and_expire_by_time_and_size() {
     let broker = Process::start(&["--config", "log.retention.check.interval.ms=100"]);
     let mut client = broker.connect();
     let now = now_ms();
@@ -88,7 +88,7 @@ fn segments_roll_and_go_by_time_and_by_size() {
     }
     produce(&mut client, idle, 0, record(now - 20 * HOUR, 10));
     until_span(&mut client, "by-time", (2, 4));
-    // The segment that is written to goes, too, once all of it is old.
+    // The active segment is also deleted once all its records have expired.
     until_span(&mut client, "idle", (1, 1));
 
     let limits = [("segment.bytes", "1048576"), ("retention.bytes", "1048576"), ("retention.ms", "-1")];
@@ -96,7 +96,7 @@ fn segments_roll_and_go_by_time_and_by_size() {
     for _ in 0..4 {
         produce(&mut client, by_size, 0, record(now - 20 * HOUR, 700_000));
     }
-    // What is left is not below the limit.
+    // Size-based retention never shrinks the log below the limit.
     until_span(&mut client, "by-size", (2, 4));
     assert_eq!(segments(broker.data.path(), "kept"), [0, 2, 3], "no two records are an hour apart");
     assert_eq!(span(&mut client, "kept"), (0, 4));
@@ -129,7 +129,7 @@ fn deleted_records_stay_deleted() {
 }
 
 #[test]
-fn log_directories_tell_their_size_and_what_is_free() {
+fn log_dirs_report_size_and_free_space() {
     let broker = Process::start(&[]);
     let mut client = broker.connect();
     let topic = create(&mut client, "t", &[]);
@@ -141,7 +141,7 @@ fn log_directories_tell_their_size_and_what_is_free() {
     let dir = &answer.results[0];
     assert_eq!(dir.log_dir.as_str(), broker.data.path().to_str().unwrap());
     assert_eq!(dir.total_bytes, i64::try_from(disk.f_blocks * disk.f_frsize).unwrap());
-    // Others write there, too.
+    // Other processes use the same file system, so only check the range.
     assert!((1..dir.total_bytes).contains(&dir.usable_bytes), "{}", dir.usable_bytes);
     let partition = &dir.topics[0].partitions[0];
     assert_eq!((partition.partition_size, partition.offset_lag), (i64::try_from(batch.len()).unwrap(), 0));

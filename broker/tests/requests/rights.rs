@@ -1,6 +1,9 @@
-//! Who may do what. Two clients of the same name come from two addresses, of which one may do everything: so the tests need no
-//! logins. They pass against Apache Kafka, too, where MILENA_TEST_BOOTSTRAP names an empty one with
-//! `authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer` and `allow.everyone.if.no.acl.found=true`.
+//! ACL authorization. Two clients with the same principal connect from different addresses, one of which is
+//! allowed everything, so the tests need no authentication.
+//!
+//! The tests also pass against Apache Kafka. Point `MILENA_TEST_BOOTSTRAP` at an empty cluster with
+//! `authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer` and
+//! `allow.everyone.if.no.acl.found=true`.
 
 mod alone;
 mod refused;
@@ -20,9 +23,9 @@ use milena_test_support::wire::{Client, Process, TEST_TIMEOUT, batch, create, na
 use socket2::{Domain, Socket, Type};
 use uuid::Uuid;
 
-/// From here everything is allowed.
+/// The client address that is allowed everything.
 const AT_HOME: Ipv4Addr = Ipv4Addr::LOCALHOST;
-/// From here only what a test allows.
+/// The client address that has only the ACLs that a test grants.
 const AWAY: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
 const ALL: i8 = 2;
@@ -44,10 +47,10 @@ spec:
   config: {allow.everyone.if.no.acl.found: true, auto.create.topics.enable: true}
 ";
 
-/// A broker that lets nobody do anything but from home.
+/// A broker that denies everything except to the admin address.
 struct Guarded {
     address: SocketAddr,
-    // Ends with the test.
+    // Stops the broker when the test ends.
     _process: Option<Process>,
 }
 
@@ -104,14 +107,14 @@ fn acl(kind: i8, name: &str, pattern: i8, operation: i8, host: &str) -> AclCreat
         .with_permission_type(ALLOW)
 }
 
-/// A topic that there is. Names differ with each run: a broker that is given may have been used before.
+/// Creates a topic. The name is unique per run, because an external broker may be reused.
 fn topic(client: &mut Client, name: &str) -> (String, Uuid) {
     let name = format!("{name}-{}", Uuid::new_v4().simple());
     let id = create(client, &name, 1);
     (name, id)
 }
 
-/// Commits an offset of a group, once there is a coordinator.
+/// Commits an offset for a group, waiting for its coordinator.
 fn commit(client: &mut Client, group: &str, topic: &str) -> i16 {
     let partition = OffsetCommitRequestPartition::default().with_committed_offset(5);
     let topic = OffsetCommitRequestTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
@@ -131,7 +134,7 @@ fn commit(client: &mut Client, group: &str, topic: &str) -> i16 {
     })
 }
 
-/// The error of a topic, and how many partitions it has.
+/// Returns a topic's error code and partition count.
 fn metadata(client: &mut Client, topic: &str) -> (i16, usize) {
     let asked = metadata_request::MetadataRequestTopic::default().with_name(Some(name(topic)));
     let answer = client.ask(12, &MetadataRequest::default().with_topics(Some(vec![asked])));
@@ -139,7 +142,7 @@ fn metadata(client: &mut Client, topic: &str) -> (i16, usize) {
 }
 
 #[test]
-fn who_has_no_right_is_told_what_kafka_tells() {
+fn unauthorized_requests_get_the_same_errors_as_in_kafka() {
     let broker = Guarded::start();
     let mut admin = broker.connect(AT_HOME);
     let (secret, secret_id) = topic(&mut admin, "secret");
@@ -150,7 +153,7 @@ fn who_has_no_right_is_told_what_kafka_tells() {
         .allow(&[acl(TOPIC, "seen", PREFIXED, DESCRIBE, &host), acl(GROUP, "readers", LITERAL, READ, &host)]);
     let topics = refused::Topics { secret, secret_id, seen, seen_id };
     let mut client = broker.connect(AWAY);
-    wait_for("the rights are known", || match metadata(&mut client, &topics.seen) {
+    wait_for("the ACLs take effect", || match metadata(&mut client, &topics.seen) {
         (0, _) => Ok(()),
         other => Err(other),
     });
@@ -162,12 +165,12 @@ fn who_has_no_right_is_told_what_kafka_tells() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    // What is refused is not done.
+    // Denied requests have no effect.
     assert_eq!([&topics.secret, &topics.seen].map(|topic| metadata(&mut admin, topic)), [(0, 1); 2]);
 }
 
 #[test]
-fn every_api_that_needs_a_right_is_tried() {
+fn every_authorized_api_has_a_test_case() {
     let tried: std::collections::BTreeSet<&str> = refused::CASES.iter().map(|case| case.api).collect();
     let needing = milena_broker::api::TABLE.iter().filter(|row| !row.needs.is_empty());
     let left_out: Vec<&str> = needing.filter(|row| !tried.contains(row.name)).map(|row| row.name).collect();
@@ -175,7 +178,7 @@ fn every_api_that_needs_a_right_is_tried() {
 }
 
 #[test]
-fn internal_topics_of_a_streams_group_are_made_with_the_rights_of_its_member() {
+fn streams_internal_topics_are_created_with_the_members_acls() {
     const CREATE: i8 = 5;
     let broker = Guarded::start();
     let mut admin = broker.connect(AT_HOME);
@@ -197,7 +200,7 @@ fn internal_topics_of_a_streams_group_are_made_with_the_rights_of_its_member() {
     };
     let refusal =
         format!("Internal topics are missing: {changelog}; Unauthorized to CREATE on topics {changelog}.");
-    assert_eq!(wait_for("the rights are known", &mut missing), Some(refusal));
+    assert_eq!(wait_for("the ACLs take effect", &mut missing), Some(refusal));
     broker.allow(&[acl(TOPIC, &changelog, LITERAL, CREATE, &host)]);
     wait_for("the changelog is made", || match missing() {
         Ok(None) => Ok(()),
@@ -207,7 +210,7 @@ fn internal_topics_of_a_streams_group_are_made_with_the_rights_of_its_member() {
 }
 
 #[test]
-fn a_regular_expression_finds_topics_that_its_member_may_know_of() {
+fn regex_subscription_matches_only_authorized_topics() {
     let broker = Guarded::start();
     let mut admin = broker.connect(AT_HOME);
     let ((_, secret), (seen_name, seen)) = (topic(&mut admin, "secret"), topic(&mut admin, "seen"));
@@ -232,7 +235,7 @@ fn a_regular_expression_finds_topics_that_its_member_may_know_of() {
     assert!(all.contains(&secret) && all.contains(&seen), "who may see everything");
 }
 
-/// A consumer in a session, as real ones are.
+/// Fetches in a session, as real consumers do.
 fn fetch(client: &mut Client, topic: Uuid, session: &mut (i32, i32), offset: i64) -> (i16, usize) {
     let (id, epoch) = *session;
     let partition = FetchPartition::default().with_fetch_offset(offset).with_partition_max_bytes(1 << 20);
@@ -253,7 +256,7 @@ fn fetch(client: &mut Client, topic: Uuid, session: &mut (i32, i32), offset: i64
 }
 
 #[test]
-fn a_consumer_feels_that_it_has_lost_its_right() {
+fn revoked_acl_applies_to_an_open_session() {
     let broker = Guarded::start();
     let mut admin = broker.connect(AT_HOME);
     let (shared, id) = topic(&mut admin, "shared");
@@ -261,12 +264,12 @@ fn a_consumer_feels_that_it_has_lost_its_right() {
     broker.allow(&[acl(TOPIC, &shared, LITERAL, READ, &host)]);
     produce(&mut admin, id, 0, batch(10));
     let (mut consumer, mut session) = (broker.connect(AWAY), (0, 0));
-    let read = wait_for("the right is known", || match fetch(&mut consumer, id, &mut session, 0) {
+    let read = wait_for("the ACL takes effect", || match fetch(&mut consumer, id, &mut session, 0) {
         (0, bytes) if bytes > 0 => Ok(bytes),
         other => Err(other),
     });
     assert!(read > 0);
-    // It waits at the end of the log, where nothing happens any more.
+    // The consumer is at the log end, and no new records arrive.
     assert_eq!(fetch(&mut consumer, id, &mut session, 1), (0, 0));
     let filter = DeleteAclsFilter::default()
         .with_resource_type_filter(TOPIC)

@@ -1,4 +1,4 @@
-//! A data directory that ignores case. Links stand for the other spellings of its names, so that any user can run this.
+//! A case-insensitive data directory, simulated with links so that the tests need no privileges.
 
 use std::{fs, os::unix::fs::symlink, path::Path, process::Command};
 
@@ -12,7 +12,8 @@ use milena_test_support::wire::{
 
 use crate::retention::{now_ms, record, span, until_span};
 
-/// Has `Orders-0` and what the broker probes answer to their other spellings. Where the file system does, there are no links.
+/// Makes `Orders-0` and the broker's probe file reachable in another case. Creates no links if the file
+/// system is already case-insensitive.
 fn ignore_case(data: &Path) {
     let names =
         [(".lock", ".LOCK"), ("__cluster_metadata-1", "__CLUSTER_METADATA-1"), ("Orders-0", "orders-0")];
@@ -21,7 +22,7 @@ fn ignore_case(data: &Path) {
     }
 }
 
-/// Error code and message for each, made by one request.
+/// Creates the topics in one request and returns each error code and message.
 fn try_create(client: &mut Client, topics: &[&str]) -> Vec<(i16, String)> {
     let topic = |topic: &&str| {
         CreatableTopic::default().with_name(name(topic)).with_num_partitions(1).with_replication_factor(1)
@@ -64,9 +65,9 @@ fn a_name_that_differs_by_case_alone_is_refused() {
     assert!(String::from_utf8_lossy(&said.stderr).contains("ignores case"), "{said:?}");
 }
 
-/// As in Kubernetes, where no broker is asked before a KafkaTopic is made.
+/// In Kubernetes this can happen, because a KafkaTopic is created without asking a broker.
 #[test]
-fn a_second_topic_that_is_there_all_the_same_leaves_the_first_alone() {
+fn conflicting_topic_does_not_affect_the_existing_one() {
     let mut broker = Process::start(&[]);
     let mut client = broker.connect();
     if broker.data.path().join(".LOCK").exists() {
@@ -84,7 +85,7 @@ fn a_second_topic_that_is_there_all_the_same_leaves_the_first_alone() {
     until("the second is not served", || broker.metric("milena_failed_replicas") == 1);
     let request = DeleteTopicsRequest::default().with_topic_names(vec![name("orders")]);
     assert_eq!(client.ask(5, &request.with_timeout_ms(TEST_TIMEOUT_MS)).responses[0].error_code, 0);
-    assert!(broker.data.path().join("orders-0").exists(), "the folder was taken away by its other name");
+    assert!(broker.data.path().join("orders-0").exists(), "the directory was deleted through its other name");
     broker.kill_and_restart();
     until_span(&mut broker.connect(), "Orders", (0, 1));
 }

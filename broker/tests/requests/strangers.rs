@@ -1,5 +1,4 @@
-//! Strangers say on every port what only brokers and the operator say to each other. They learn nothing by that, and change
-//! nothing.
+//! Unauthenticated clients that send internal requests to any port can neither read nor change anything.
 
 use std::{
     fs,
@@ -26,7 +25,7 @@ use milena_test_support::wire::{
 };
 use uuid::Uuid;
 
-/// A partition, as everybody may know it.
+/// A partition's public metadata.
 struct Known {
     topic: Uuid,
     leader: i32,
@@ -48,7 +47,7 @@ fn frame(body: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// As a follower that has all records, and then hears that another broker leads.
+/// Builds the messages of a caught-up follower that then announces a new leader.
 fn follower_leaves(partition: &Known, follower: i32) -> Vec<u8> {
     let mut hello = Vec::new();
     hello.put_i16(0x4d49);
@@ -73,8 +72,8 @@ fn follower_leaves(partition: &Known, follower: i32) -> Vec<u8> {
     [frame(&hello), frame(&asks)].concat()
 }
 
-/// Ports at which the process listens, but that of probes and metrics, which is the first, and the schema registry's, which
-/// it has if no other test's broker has.
+/// Returns the process's listening ports, except the first (probes and metrics) and the schema registry's,
+/// which is open only if no other test's broker holds it.
 fn ports(three: &Three) -> Vec<u16> {
     let pid = three.process.pid();
     let own: Vec<String> = fs::read_dir(format!("/proc/{pid}/fd"))
@@ -94,18 +93,18 @@ fn ports(three: &Three) -> Vec<u16> {
         .collect()
 }
 
-/// Says that, and answers what comes until the other side hangs up.
+/// Sends `said` and returns everything received until the connection closes.
 fn hear(port: u16, said: &[u8]) -> Vec<u8> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
     let mut heard = Vec::new();
-    // It may have hung up before it has read all of it.
+    // The broker may close the connection before it has read everything.
     let _ = stream.write_all(said);
     let _ = stream.read_to_end(&mut heard);
     heard
 }
 
 #[test]
-fn a_stranger_on_every_port_learns_nothing_and_changes_nothing() {
+fn internal_requests_are_rejected_on_every_port() {
     let three = Three::start();
     three.create(1);
     let mut writer = Writer { id: 1, partition: 0, sequence: 0 };
@@ -135,13 +134,13 @@ fn a_stranger_on_every_port_learns_nothing_and_changes_nothing() {
 
     writer.write(&three);
     let now = known(&three);
-    assert_eq!((now.leader, now.epoch), (partition.leader, partition.epoch), "it leads on");
+    assert_eq!((now.leader, now.epoch), (partition.leader, partition.epoch), "the leader must not change");
     assert_eq!(read(&three, 0), ["0-0", "0-1"]);
 }
 
-/// A kubelet gives a broker up that does not answer it.
+/// The kubelet restarts a broker that fails its probes.
 #[test]
-fn connections_that_say_nothing_hold_up_no_probe() {
+fn idle_connections_do_not_block_probes() {
     let broker = Process::start(&[]);
     let port = broker.port - 1;
     let begin = |_| {
@@ -155,7 +154,7 @@ fn connections_that_say_nothing_hold_up_no_probe() {
     assert!(hear(port, probe).starts_with(b"HTTP/1.1 200"));
 }
 
-/// Whether a stranger's key passes for a broker's.
+/// Returns whether an unknown key is accepted as a broker's.
 async fn admitted(port: u16) -> bool {
     let connector = tokio_rustls::TlsConnector::from(Tls::new(&KeyPair::generate().unwrap()).unwrap().client);
     let tcp = tokio::net::TcpStream::connect(("127.0.0.1", port)).await.unwrap();
@@ -164,7 +163,7 @@ async fn admitted(port: u16) -> bool {
     introduce(&mut stream, introduction).await.is_ok()
 }
 
-/// Kafka's own requests between brokers.
+/// Checks Kafka's own inter-broker requests.
 fn ends_of_transactions_are_for_brokers(three: &Three, leader: i32) {
     let refused = ResponseError::ClusterAuthorizationFailed.code();
     let mut client = three.connect(leader).unwrap();

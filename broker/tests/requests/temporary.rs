@@ -1,4 +1,4 @@
-//! Brokers that a test starts in its own process.
+//! Temporary brokers that run inside a test's process.
 
 use std::net::TcpStream;
 
@@ -6,7 +6,7 @@ use milena_admin::{Cluster, Config, NewRecord, NewTopic, Options, Properties, Qu
 use milena_broker::{start_temporary, start_temporary_with};
 
 #[tokio::test]
-async fn each_test_has_a_broker_of_its_own_that_leaves_nothing() {
+async fn temporary_brokers_are_isolated_and_clean_up() {
     let (one, other) = (start_temporary().unwrap(), start_temporary().unwrap());
     let cluster = Cluster::connect(Config::new(&one.bootstrap_servers())).await.unwrap();
     let topic = NewTopic { name: "orders".into(), partitions: None, replicas: None, config: [].into() };
@@ -27,7 +27,7 @@ async fn each_test_has_a_broker_of_its_own_that_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn it_takes_the_arguments_of_the_program() {
+async fn temporary_broker_accepts_command_line_arguments() {
     let id = "4L6g3nShT-eMCtK--X86sw";
     let arguments = ["--brokers", "3", "--config", "node.id=5", "--config", &format!("cluster.id={id}")];
     let three = start_temporary_with(arguments).unwrap();

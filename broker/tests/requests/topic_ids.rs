@@ -1,4 +1,4 @@
-//! Topics that are named by their ids where names would do, too (KIP-516).
+//! Requests that identify topics by ID instead of by name (KIP-516).
 
 use milena_test_support::wire::{Client, Process, TEST_TIMEOUT_MS, create, name};
 
@@ -13,7 +13,8 @@ use uuid::Uuid;
 
 const UNKNOWN: Uuid = Uuid::from_u128(7);
 
-/// What clients write beside an id: the Java client has an empty name in Metadata, and none in DeleteTopics.
+/// Returns the names that clients send with an ID. The Java client sends an empty name in Metadata and null
+/// in DeleteTopics.
 fn beside_an_id() -> [Option<TopicName>; 2] {
     [Some(name("")), None]
 }
@@ -41,7 +42,7 @@ fn topics_are_described_by_id() {
         }
     }
     let all = client.ask(12, &MetadataRequest::default().with_topics(None));
-    assert_eq!(all.topics.len(), 1, "nothing was made by the way");
+    assert_eq!(all.topics.len(), 1, "no topic was auto-created");
 }
 
 fn delete(client: &mut Client, beside: Option<TopicName>, id: Uuid) -> i16 {
@@ -61,7 +62,7 @@ fn topics_are_deleted_by_id() {
         assert_eq!(delete(&mut client, beside, id), ResponseError::UnknownTopicId.code());
     }
     let both = delete(&mut client, Some(name("kept")), kept);
-    assert_eq!(both, ResponseError::InvalidRequest.code(), "which of them is meant?");
+    assert_eq!(both, ResponseError::InvalidRequest.code(), "a name together with an ID is ambiguous");
     let all = client.ask(12, &MetadataRequest::default().with_topics(None));
     assert_eq!(all.topics[0].topic_id, kept);
 }

@@ -1,4 +1,4 @@
-//! The trail of who was refused and who changed what, as log collectors read it.
+//! The audit log of denied requests and changes, as a log collector reads it.
 
 use std::{fs, path::PathBuf};
 
@@ -28,7 +28,7 @@ fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// A broker whose trail is in a file of its own.
+/// A broker that writes its audit log to a file.
 struct Scene {
     process: Process,
     folder: tempfile::TempDir,
@@ -47,11 +47,11 @@ impl Scene {
         self.folder.path().join("trail")
     }
 
-    /// The lines with that message, once there are so many.
+    /// Waits for `count` entries with the given message and returns them.
     fn told(&self, message: &str, count: usize) -> Vec<Value> {
-        wait_for("the trail tells it", || {
+        wait_for("the audit log has the entries", || {
             let all = fs::read_to_string(self.trail()).unwrap();
-            // The last one may not be whole yet.
+            // The last line may be incomplete.
             let lines = all.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
             let told: Vec<Value> = lines.filter(|line| line["message"] == message).collect();
             if told.len() >= count { Ok(told) } else { Err(all) }
@@ -69,7 +69,7 @@ fn set_retention(client: &mut Client, topic: &str) {
     assert_eq!(client.ask(1, &request).responses[0].error_code, 0);
 }
 
-/// From then on nobody else may do anything with the topic.
+/// Adds an ACL for Bob, which denies the topic to everyone else.
 fn give_to_bob(client: &mut Client, topic: &str) {
     let rule = AclCreation::default()
         .with_resource_type(2)
@@ -84,7 +84,7 @@ fn give_to_bob(client: &mut Client, topic: &str) {
 }
 
 #[test]
-fn changes_and_refusals_leave_a_trail_and_fill_no_disk() {
+fn changes_and_denials_are_audited_with_a_rate_limit() {
     let scene = Scene::start();
     let mut client = scene.process.connect();
     create(&mut client, "orders", 3);
@@ -118,8 +118,8 @@ fn changes_and_refusals_leave_a_trail_and_fill_no_disk() {
         let known = (&line["principal"], &line["address"], &line["target"]);
         assert_eq!(known, (&"User:ANONYMOUS".into(), &address.as_str().into(), &"audit".into()));
     }
-    // What was left out is said some seconds later.
-    wait_for("each refusal is told or counted", || {
+    // The number of suppressed entries is logged a few seconds later.
+    wait_for("each denial is logged or counted", || {
         let left_out = scene.told("logins and refusals left out", 1);
         let left_out: u64 = left_out.iter().map(|line| line["left_out"].as_u64().unwrap()).sum();
         let all = left_out + u64::try_from(scene.told("refused", 100).len()).unwrap();

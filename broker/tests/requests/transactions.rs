@@ -1,4 +1,4 @@
-//! Transactions as a producer and its consumers see them: committed everywhere or nowhere, through deaths of brokers.
+//! Transactions are atomic for producers and consumers, including across broker failures.
 
 mod client;
 
@@ -28,7 +28,7 @@ const ONE_PARTITION: [&str; 4] =
     ["--config", "transaction.state.log.num.partitions=1", "--config", "offsets.topic.num.partitions=1"];
 
 #[test]
-fn a_transaction_is_read_once_it_is_committed_and_never_if_it_is_aborted() {
+fn only_committed_transactions_are_visible() {
     let process = Process::start(&ONE_PARTITION);
     create(&mut process.connect(), "sample", 2);
     let cluster = Cluster(&process);
@@ -76,7 +76,7 @@ fn the_first_write_makes_a_partition_part_of_a_transaction() {
 fn a_partition_that_is_not_part_of_a_transaction_refuses_its_records() {
     let process = Process::start(&ONE_PARTITION);
     create(&mut process.connect(), "sample", 1);
-    // As a client that forgets to add it: such a transaction would never end there.
+    // Simulate a client that skips AddPartitionsToTxn. Its transaction would never end on this partition.
     let producer = Producer::begin(&process, "one");
     assert_eq!(producer.produce("sample", 0, "never", 9), Err(ResponseError::InvalidTxnState.code()));
     let nameless = Producer { id: "", ..producer };
@@ -84,9 +84,9 @@ fn a_partition_that_is_not_part_of_a_transaction_refuses_its_records() {
     until_committed(&Cluster(&process), "sample", 0, &[]);
 }
 
-/// As librdkafka does: what it gives up with a transaction it takes for never sent.
+/// librdkafka reuses the sequence numbers of an aborted transaction, as if its records were never sent.
 #[test]
-fn sequences_of_an_aborted_transaction_are_acknowledged_for_no_other_record() {
+fn reused_sequence_after_an_abort_is_rejected() {
     let process = Process::start(&ONE_PARTITION);
     create(&mut process.connect(), "sample", 1);
     let mut producer = Producer::begin(&process, "one");
@@ -102,9 +102,9 @@ fn sequences_of_an_aborted_transaction_are_acknowledged_for_no_other_record() {
     until_committed(&Cluster(&process), "sample", 0, &["committed"]);
 }
 
-/// librdkafka, whose EndTxn is of version 1, ends for good after INVALID_TXN_STATE.
+/// librdkafka, which sends EndTxn v1, treats INVALID_TXN_STATE as fatal.
 #[test]
-fn a_transaction_that_no_request_has_begun_is_aborted_by_the_next_epoch() {
+fn aborting_an_unstarted_transaction_requires_an_epoch_bump() {
     let process = Process::start(&ONE_PARTITION);
     create(&mut process.connect(), "sample", 1);
     let mut producer = Producer::begin(&process, "one");
@@ -114,7 +114,7 @@ fn a_transaction_that_no_request_has_begun_is_aborted_by_the_next_epoch() {
         .with_transactional_id(transactional("one"))
         .with_producer_id(ProducerId(producer.producer_id))
         .with_producer_epoch(producer.epoch);
-    let aborted = wait_for("partitions have been told", || {
+    let aborted = wait_for("the transaction markers are written", || {
         let code = producer.coordinator().ask(1, &abort).error_code;
         if is_passing(code) { Err(code) } else { Ok(code) }
     });
@@ -127,7 +127,7 @@ fn a_transaction_that_no_request_has_begun_is_aborted_by_the_next_epoch() {
 }
 
 #[test]
-fn a_producer_whose_first_answer_was_lost_with_the_broker_goes_on() {
+fn producer_retries_an_epoch_bump_after_a_broker_crash() {
     let mut process = Process::start(&ONE_PARTITION);
     create(&mut process.connect(), "sample", 1);
     let first = Producer::begin(&process, "one");
@@ -205,7 +205,7 @@ fn a_transaction_that_takes_too_long_is_aborted() {
     let too_long = Producer::begin_with(&process, "one", i32::MAX);
     assert_eq!(too_long.err(), Some(ResponseError::InvalidTransactionTimeout.code()));
     let mut slow = Producer::begin_with(&process, "one", 1).unwrap();
-    // It may be over before it is written to, and is in any case before long.
+    // The transaction may time out before this write. Otherwise it does soon after.
     let _ = slow.write("sample", 0, "never");
     let mut other = Producer::begin(&process, "two");
     other.write("sample", 0, "a").unwrap();
@@ -215,7 +215,7 @@ fn a_transaction_that_takes_too_long_is_aborted() {
 }
 
 #[test]
-fn what_was_decided_is_carried_out_after_all_brokers_have_died() {
+fn decided_transactions_complete_after_all_brokers_crash() {
     let args = [&PATIENT[..], &ONE_PARTITION].concat();
     let mut process = Process::start_several(3, &args);
     create(&mut process.connect(), "sample", 2);
@@ -227,10 +227,10 @@ fn what_was_decided_is_carried_out_after_all_brokers_have_died() {
         producer.commit_offset("group", "sample", round).unwrap();
         producer.end(true).unwrap();
         producer.write("sample", 0, "open").unwrap();
-        // At once: partitions have mostly not been told yet.
+        // Kill immediately, when most partitions do not have their marker yet.
         process.kill_and_restart();
     }
-    // Aborts what the last one has left open.
+    // Initializing a new producer aborts the previous one's open transaction.
     Producer::begin(&process, "one");
     let cluster = Cluster(&process);
     until_committed(&cluster, "sample", 0, &["0", "1", "2"]);
@@ -266,7 +266,7 @@ fn transactions_are_listed_by_pattern_and_duration() {
     assert_eq!(list("orders-(", -1), (ResponseError::InvalidRegularExpression.code(), BTreeSet::new()));
 }
 
-/// As Flink does after a restart: who goes on has the producer and its epoch, and has not asked yet what the broker speaks.
+/// After a restart, Flink resumes with the producer ID and epoch before it has negotiated API versions.
 #[test]
 fn another_process_ends_a_transaction_by_the_older_protocol() {
     let process = Process::start(&ONE_PARTITION);
@@ -275,7 +275,7 @@ fn another_process_ends_a_transaction_by_the_older_protocol() {
     first.write("sample", 0, "a").unwrap();
     let mut resumed = Producer { cluster: Cluster(&process), is_newer: false, ..first };
     resumed.end(true).unwrap();
-    // The first answer may have been lost.
+    // Retry, as if the first response were lost.
     resumed.end(true).unwrap();
     assert_eq!(resumed.end(false), Err(ResponseError::InvalidTxnState.code()));
     let mut next = Producer::begin(&process, "one").newer();
@@ -284,7 +284,7 @@ fn another_process_ends_a_transaction_by_the_older_protocol() {
     until_committed(&Cluster(&process), "sample", 0, &["a", "b"]);
 }
 
-/// InitProducerId 6, which the schemas lack (KIP-939). The answer is its error, or the producer.
+/// Sends InitProducerId v6 (KIP-939), which `kafka-protocol` lacks. Returns the producer or the error code.
 fn init_in_two_phases<'a>(
     process: &'a Process,
     id: &'static str,
@@ -293,7 +293,7 @@ fn init_in_two_phases<'a>(
     let cluster = Cluster(process);
     let mut body = vec![u8::try_from(id.len() + 1).unwrap()];
     body.extend_from_slice(id.as_bytes());
-    // The time limit of one millisecond means nothing; neither producer id nor epoch are known.
+    // A 1 ms timeout, which must be ignored, and no producer ID or epoch.
     body.extend_from_slice(&[0, 0, 0, 1]);
     body.extend_from_slice(&[0xff; 10]);
     body.extend_from_slice(&[1, u8::from(keeps_transaction), 0]);
@@ -314,7 +314,7 @@ fn init_in_two_phases<'a>(
 }
 
 #[test]
-fn a_transaction_in_two_phases_has_no_time_limit() {
+fn two_phase_transaction_has_no_timeout() {
     let unstable = ["--config", "unstable.api.versions.enable=true"];
     let enabled = ["--config", "transaction.two.phase.commit.enable=true"];
     let process = Process::start(&[&ONE_PARTITION[..], &unstable, &enabled].concat());
@@ -334,9 +334,9 @@ fn a_transaction_in_two_phases_has_no_time_limit() {
     assert_eq!(refused, Some(ResponseError::TransactionalIdAuthorizationFailed.code()));
 }
 
-/// As `kafka-transactions.sh abort` does.
+/// Sends the same requests as `kafka-transactions.sh abort`.
 #[test]
-fn an_administrator_ends_a_transaction_that_no_coordinator_knows() {
+fn admin_aborts_a_hanging_transaction() {
     let unchecked = ["--config", "transaction.partition.verification.enable=false"];
     let process = Process::start(&[&ONE_PARTITION[..], &unchecked].concat());
     create(&mut process.connect(), "sample", 1);

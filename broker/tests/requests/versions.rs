@@ -1,5 +1,5 @@
-//! Every version of every API that is offered is answered in a form that its clients can read, for things that
-//! there are and for things that there are not.
+//! Every advertised version of every API returns a decodable response, for both existing and missing
+//! resources.
 
 use milena_test_support::wire::{Client, Process, TEST_TIMEOUT_MS, wait_for};
 
@@ -18,7 +18,7 @@ fn name(text: &'static str) -> TopicName {
     TopicName(StrBytes::from_static_str(text))
 }
 
-/// The versions that the broker says it serves.
+/// Returns the API versions that the broker advertises.
 fn served(client: &mut Client) -> Vec<(i16, i16, i16)> {
     let request = ApiVersionsRequest::default()
         .with_client_software_name(StrBytes::from_static_str("test"))
@@ -28,7 +28,8 @@ fn served(client: &mut Client) -> Vec<(i16, i16, i16)> {
     answer.api_keys.iter().map(|row| (row.api_key, row.min_version, row.max_version)).collect()
 }
 
-/// Runs `check` in every version that broker and schema have in common. One more, of the same form, is in `list_offsets.rs`.
+/// Runs `check` for every version that both the broker and `kafka-protocol` support. `list_offsets.rs` covers
+/// one more version with the same format.
 fn each_version<R: Request + Message + Encodable>(served: &[(i16, i16, i16)], mut check: impl FnMut(i16)) {
     let (_, min, max) = served.iter().find(|(key, _, _)| *key == R::KEY).expect("not served");
     for version in (*min).max(R::VERSIONS.min)..=(*max).min(R::VERSIONS.max) {
@@ -52,7 +53,7 @@ fn batch() -> bytes::Bytes {
 }
 
 #[test]
-fn data_apis_answer_in_every_version() {
+fn data_apis_respond_in_every_version() {
     let broker = Process::start(&[]);
     let mut client = broker.connect();
     let served = served(&mut client);
@@ -108,9 +109,9 @@ fn data_apis_answer_in_every_version() {
     }
 }
 
-/// Java clients of Kafka 3 give up at a feature that may have level 0.
+/// Kafka 3 Java clients fail on a supported feature whose minimum level is 0.
 #[test]
-fn features_are_supported_from_the_version_on_that_can_say_so() {
+fn supported_features_require_api_versions_4() {
     let broker = Process::start(&[]);
     let request = ApiVersionsRequest::default()
         .with_client_software_name(StrBytes::from_static_str("test"))
@@ -122,7 +123,7 @@ fn features_are_supported_from_the_version_on_that_can_say_so() {
 }
 
 #[test]
-fn administrators_apis_answer_in_every_version() {
+fn admin_apis_respond_in_every_version() {
     let broker = Process::start(&["--config", "auto.create.topics.enable=false"]);
     let mut client = broker.connect();
     let served = served(&mut client);
@@ -221,7 +222,7 @@ fn administrators_apis_answer_in_every_version() {
 }
 
 #[test]
-fn settings_apis_answer_in_every_version() {
+fn config_apis_respond_in_every_version() {
     let broker = Process::start(&[]);
     let mut client = broker.connect();
     let served = served(&mut client);
@@ -258,7 +259,7 @@ fn settings_apis_answer_in_every_version() {
                 client.ask(version, &ListConfigResourcesRequest::default().with_resource_types(kinds));
             let listed: Vec<_> =
                 answer.config_resources.iter().map(|one| (one.resource_type, &*one.resource_name)).collect();
-            // Version 0 asks for metrics of clients, which have no settings here.
+            // Version 0 lists only client metrics resources, and there are none.
             assert_eq!(listed, if version == 0 { &[] } else { found }, "version {version}");
             assert_eq!(answer.error_code != 0, unknown, "version {version}");
         }
@@ -302,7 +303,7 @@ fn settings_apis_answer_in_every_version() {
 }
 
 #[test]
-fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
+fn unknown_api_versions_version_gets_a_version_0_response() {
     let broker = Process::start(&[]);
     let mut client = broker.connect();
     let answer = client.exchange(18, 4, &[]);
@@ -321,7 +322,7 @@ fn groups_are_found_and_described_in_every_version() {
     let mut client = broker.connect();
     let served = served(&mut client);
     let group = StrBytes::from_static_str("group");
-    // The first question has the topic of groups made, and its logs are read.
+    // The first request creates the offsets topic, which then has to load.
     wait_for("there is a coordinator", || {
         let found = client.ask(0, &FindCoordinatorRequest::default().with_key(group.clone()));
         let described = DescribeGroupsRequest::default().with_groups(vec![GroupId(group.clone())]);
@@ -344,7 +345,7 @@ fn groups_are_found_and_described_in_every_version() {
         let request = DescribeGroupsRequest::default().with_groups(vec![GroupId(group.clone())]);
         let answer = client.ask(version, &request.with_include_authorized_operations(version >= 3));
         assert_eq!(&*answer.groups[0].group_state, "Dead", "version {version}");
-        // From version 6 on there is no such group.
+        // From version 6, an unknown group is an error.
         let told = if version >= 6 { i32::MIN } else { 0b1101_0100_1000 };
         if version >= 3 {
             assert_eq!(answer.groups[0].authorized_operations, told, "version {version}");

@@ -1,5 +1,5 @@
-//! Consumers are sent to the replica in the zone of their address, and bytes are counted by zone. Addresses of the loopback stand
-//! for zones.
+//! Consumers are redirected to the replica in their address's zone, and traffic is counted by zone. Loopback
+//! addresses represent the zones.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 
@@ -26,10 +26,10 @@ use socket2::{Domain, Socket, Type};
 const RANGES: &str =
     "ranges: {a: [127.0.1.0/24], b: [127.0.2.0/24], c: ['::ffff:127.0.3.0/120'], d: [127.0.4.0/24]}";
 const SELECTOR: &str = "replica.selector.class=org.apache.kafka.common.replica";
-/// The leader serves the consumer itself.
+/// The preferred read replica when the leader serves the consumer itself.
 const SERVED: i32 = -1;
 
-/// A process whose KafkaCluster has so many brokers and these fields, followed by these objects.
+/// Starts a process whose KafkaCluster has `brokers` brokers and extra `fields`, followed by `objects`.
 fn start(brokers: u16, fields: &str, objects: &str, args: &[&str]) -> Process {
     let file = tempfile::NamedTempFile::new().unwrap();
     let spec = format!("{{brokers: {brokers}, storage: {{size: 1Gi}}, {fields}}}");
@@ -40,7 +40,7 @@ fn start(brokers: u16, fields: &str, objects: &str, args: &[&str]) -> Process {
     Process::start_several(brokers, &[&["--apply", file.path().to_str().unwrap()], args].concat())
 }
 
-/// A connection from the zone of that number, from 1, to that broker.
+/// Connects to a broker from the given zone, numbered from 1.
 fn connect(process: &Process, broker: u16, zone: u8) -> Client {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     socket.bind(&SocketAddr::from(([127, 0, zone, 9], 0)).into()).unwrap();
@@ -49,14 +49,14 @@ fn connect(process: &Process, broker: u16, zone: u8) -> Client {
     Client::over(TcpStream::from(socket))
 }
 
-/// Fetches from the start: the replica that the consumer is sent to, and whether it got records.
+/// Fetches from the start. Returns the preferred read replica and whether records were returned.
 fn fetch(client: &mut Client, version: i16, rack: &'static str) -> (i32, bool) {
     let data = fetch_partition(client, version, rack);
     (data.preferred_read_replica.0, data.records.is_some_and(|records| !records.is_empty()))
 }
 
 fn fetch_partition(client: &mut Client, version: i16, rack: &'static str) -> PartitionData {
-    // As kafka-python says once it has read a record.
+    // kafka-python sends the epoch once it has read a record.
     let epoch = if version >= 12 { 0 } else { -1 };
     let partition =
         FetchPartition::default().with_partition_max_bytes(1 << 20).with_last_fetched_epoch(epoch);
@@ -66,14 +66,14 @@ fn fetch_partition(client: &mut Client, version: i16, rack: &'static str) -> Par
     client.ask(version, &request).responses.remove(0).partitions.remove(0)
 }
 
-/// A client that has said which library it is.
+/// Reports the client's software name to the broker.
 fn running(software: &'static str, mut client: Client) -> Client {
     let request = ApiVersionsRequest::default().with_client_software_name(software.into());
     assert_eq!(client.ask(3, &request.with_client_software_version("1".into())).error_code, 0);
     client
 }
 
-/// Brokers in the zones a, b and c, which all have the one record of a topic that the first leads.
+/// Starts brokers in zones a, b, and c, with one fully replicated record in a topic led by the first.
 fn in_three_zones(zones: &str, args: &[&str]) -> Process {
     let args = [&PATIENT[..], &["--config", "broker.rack=a,b,c"], args].concat();
     let process = start(3, &format!("zones: {{{RANGES}, {zones}}}"), "", &args);
@@ -90,7 +90,7 @@ fn in_three_zones(zones: &str, args: &[&str]) -> Process {
 }
 
 #[test]
-fn a_consumer_is_sent_to_its_zone_if_it_can_follow() {
+fn consumer_is_redirected_to_its_zone_if_supported() {
     let process = in_three_zones("", &[]);
     for (zone, version, rack, sent_to, why) in [
         (2, 11, "", 1, "by its address"),
@@ -155,7 +155,7 @@ fn a_follower_that_is_not_in_sync_sends_consumers_back() {
 }
 
 #[test]
-fn a_follower_tells_offsets_to_old_librdkafka_of_its_zone_alone() {
+fn follower_lists_offsets_only_for_old_librdkafka_in_its_zone() {
     let process = in_three_zones("", &[]);
     let refused = Err(ResponseError::NotLeaderOrFollower.code());
     for (software, zone, time, expected) in [
@@ -182,7 +182,7 @@ fn a_follower_tells_offsets_to_old_librdkafka_of_its_zone_alone() {
 }
 
 #[test]
-fn a_selector_that_was_chosen_stays_and_there_is_a_switch() {
+fn explicit_selector_is_kept_and_nearby_reads_can_be_disabled() {
     let (leader, rack_aware) =
         (format!("{SELECTOR}.LeaderSelector"), format!("{SELECTOR}.RackAwareReplicaSelector"));
     for (zones, args, by_address, by_rack) in [
@@ -197,7 +197,7 @@ fn a_selector_that_was_chosen_stays_and_there_is_a_switch() {
 }
 
 #[test]
-fn traffic_is_told_as_far_as_rights_go() {
+fn traffic_report_is_filtered_by_acls() {
     let user = "{apiVersion: milena.dev/v1alpha1, kind: KafkaUser, metadata: {name: anonymous}, spec: {cluster: demo, \
         userName: ANONYMOUS, authorization: {acls: [\
             {resource: {type: cluster}, operations: [All], host: 127.0.1.9}, \

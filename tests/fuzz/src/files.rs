@@ -1,9 +1,9 @@
-//! Many files in one input: for each a letter of its kind, its length in two bytes, its content. What is behind the last
-//! whole one belongs to it.
+//! Packs several files into one input. Each has a 1-byte kind, a 2-byte length, and its content. A truncated
+//! last file gets the remaining bytes.
 
 use std::{fs, path::Path};
 
-/// The parts of an input, with their kinds.
+/// Splits an input into (kind, content) pairs.
 pub fn split(mut input: &[u8]) -> Vec<(u8, &[u8])> {
     let mut files = Vec::new();
     while let Some(([kind, high, low], rest)) = input.split_first_chunk::<3>() {
@@ -15,7 +15,7 @@ pub fn split(mut input: &[u8]) -> Vec<(u8, &[u8])> {
     files
 }
 
-/// The input that [`split`] makes these parts of.
+/// Builds an input from parts. The inverse of [`split`].
 pub fn join<'a>(files: impl IntoIterator<Item = (u8, &'a [u8])>) -> Vec<u8> {
     let mut input = Vec::new();
     for (kind, content) in files {
@@ -27,27 +27,27 @@ pub fn join<'a>(files: impl IntoIterator<Item = (u8, &'a [u8])>) -> Vec<u8> {
     input
 }
 
-/// The files of a folder that have one of these names, each with its kind.
+/// Packs the named files of a directory into an input.
 pub fn gather(folder: &Path, names: &[(u8, &str)]) -> Vec<u8> {
     let read = |(kind, name): &(u8, &str)| Some((*kind, fs::read(folder.join(name)).ok()?));
     let found: Vec<(u8, Vec<u8>)> = names.iter().filter_map(read).collect();
     join(found.iter().map(|(kind, content)| (*kind, content.as_slice())))
 }
 
-/// A folder in memory, where there is one.
+/// Creates a temporary directory, in memory if possible.
 ///
 /// # Panics
-/// No folder can be made.
+/// If the directory cannot be created.
 #[allow(clippy::expect_used)]
 pub fn scratch() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a folder for temporary files")
 }
 
-/// Writes a file of a scratch folder.
+/// Writes a file in a temporary directory.
 ///
 /// # Panics
-/// There is no room.
+/// If the write fails.
 #[allow(clippy::expect_used)]
 pub fn put(path: &Path, content: &[u8]) {
-    fs::write(path, content).expect("room for temporary files");
+    fs::write(path, content).expect("failed to write a temporary file");
 }

@@ -1,4 +1,4 @@
-//! What comes from the disk: real files in a folder, opened as a start of the broker opens them.
+//! Targets for on-disk data. They write real files and open them as the broker does at startup.
 
 use std::{path::Path, sync::Arc};
 
@@ -10,10 +10,10 @@ use milena_storage::{
 
 use crate::{files, repair};
 
-/// The time of all tests, in milliseconds.
+/// The fixed current time, in milliseconds since the epoch.
 pub const NOW: i64 = 1_700_000_000_000;
 
-/// Files of a log, with the letter that stands for each.
+/// A log's files, keyed by their kind in the input.
 pub const LOG_FILES: &[(u8, &str)] = &[
     (b'l', "00000000000000000000.log"),
     (b'L', "00000000000000000005.log"),
@@ -29,12 +29,12 @@ pub const LOG_FILES: &[(u8, &str)] = &[
     (b'p', "partition.metadata"),
 ];
 
-/// Settings that make small logs have everything that large ones have.
+/// Returns a config with which even small logs have index entries and several segments.
 pub fn config() -> Arc<LogConfig> {
     Arc::new(LogConfig { index_interval_bytes: 64, segment_bytes: 4096, ..LogConfig::default() })
 }
 
-/// One log. The first byte says how it is opened, and whether checksums are made right; the files follow.
+/// Opens one log. The first byte selects the open mode and whether to repair checksums. The files follow.
 pub fn log(input: &[u8]) {
     let Some((flags, rest)) = input.split_first() else { return };
     let folder = files::scratch();
@@ -58,12 +58,12 @@ pub fn log(input: &[u8]) {
     let start = LogStart { mode, recovery_point, log_start_offset, may_have_gaps: flags & 32 > 0 };
     let Ok((mut log, _)) = Log::open(folder.path(), config(), start, NOW) else { return };
     read(&log, mode);
-    // What was found can be gone on from.
+    // The opened log must support truncation and appends.
     let _ = log.truncate_to(log.log_end_offset().saturating_sub(1), NOW);
     write(&mut log, mode);
 }
 
-/// Asks a log all that requests ask. What a start has verified can be read to its end.
+/// Runs every kind of read that requests use. A recovered log must be readable to its end.
 fn read(log: &Log, mode: OpenMode) {
     let reader = log.reader();
     let (mut offset, end) = (log.log_start_offset(), log.log_end_offset());
@@ -72,7 +72,7 @@ fn read(log: &Log, mode: OpenMode) {
         let slice = match reader.read(offset, 4096, i64::MAX, true) {
             Ok(slice) => slice,
             Err(error) => {
-                // Segments that overlap, which nothing but a forged checksum makes, are found when they are read.
+                // Overlapping segments, which require a forged checksum, are only detected on read.
                 let told = matches!(error, StorageError::Corrupt { .. });
                 assert!(told || mode != OpenMode::Recover, "{offset} of a log that was recovered: {error}");
                 break;
@@ -81,7 +81,7 @@ fn read(log: &Log, mode: OpenMode) {
         let last = milena_records::Batches::new(&slice.bytes).map_while(Result::ok).last();
         let Some(last) = last else { break };
         if last.header.next_offset() <= offset {
-            // Offsets that fall under a right checksum are forged, too; only a look at all of it finds them.
+            // Decreasing offsets with a valid checksum are also forged. Only full recovery detects them.
             assert!(mode != OpenMode::Recover, "a read at {offset} went back");
             break;
         }
@@ -100,7 +100,7 @@ fn read(log: &Log, mode: OpenMode) {
     }
 }
 
-/// Appends, and finds it again after a clean stop.
+/// Appends a batch and checks that it is readable after a clean shutdown.
 #[allow(clippy::expect_used)]
 fn write(log: &mut Log, mode: OpenMode) {
     let end = log.log_end_offset();
@@ -126,7 +126,7 @@ fn write(log: &mut Log, mode: OpenMode) {
     }
 }
 
-/// Files of a data directory, with the letter that stands for each.
+/// A data directory's files, keyed by their kind in the input.
 pub const DIRECTORY_FILES: &[(u8, &str)] = &[
     (b'm', "meta.properties"),
     (b'g', "log-generation"),
@@ -140,7 +140,7 @@ pub const DIRECTORY_FILES: &[(u8, &str)] = &[
     (b'e', "sample-0/leader-epoch-checkpoint"),
 ];
 
-/// A data directory. The files are the input's.
+/// Opens a data directory built from the input's files.
 pub fn directory(input: &[u8]) {
     let folder = files::scratch();
     let path = folder.path();
@@ -155,7 +155,7 @@ pub fn directory(input: &[u8]) {
     let node_id = node_id(path).ok().flatten().unwrap_or(1);
     for _ in 0..2 {
         if let Err(error) = use_directory(path, node_id) {
-            assert!(!error.to_string().is_empty(), "an error without a word");
+            assert!(!error.to_string().is_empty(), "the error message is empty");
             return;
         }
     }
@@ -179,7 +179,7 @@ fn use_directory(path: &Path, node_id: i32) -> Result<(), StorageError> {
 pub const QUORUM_FILES: &[(u8, &str)] =
     &[(b'l', "00000000000000000000.log"), (b'c', "00000000000000000002-0000000001.checkpoint")];
 
-/// The log of Kafka's metadata quorum, with checksums made right.
+/// Reads a KRaft metadata log after repairing its checksums.
 pub fn quorum(input: &[u8]) {
     let folder = files::scratch();
     for (kind, content) in files::split(input) {
@@ -192,7 +192,7 @@ pub fn quorum(input: &[u8]) {
     fuzzing::quorum(folder.path());
 }
 
-/// What a broker remembers of the cluster. The first byte says whether the lines get checksums.
+/// Reads a broker's `last-known-state`. The first byte selects whether to add line checksums.
 pub fn remembered(input: &[u8]) {
     let Some((flags, content)) = input.split_first() else { return };
     let folder = files::scratch();

@@ -1,6 +1,8 @@
-//! Fuzz targets: each takes any bytes as a disk or a peer might give them, and must neither panic nor reserve memory
-//! out of proportion. `tests/fuzz/run` builds this with libFuzzer; without it, the program runs the files it is given,
-//! and the tests run each target over its seeds and what is nearly like them.
+//! Fuzz targets. Each accepts arbitrary bytes from a disk or a peer and must neither panic nor allocate
+//! disproportionate memory.
+//!
+//! `tests/fuzz/run` builds this crate with libFuzzer. Without libFuzzer, the binary runs the files given as
+//! arguments, and the tests run each target on its seeds and mutations of them.
 
 #![cfg_attr(feature = "libfuzzer", no_main)]
 
@@ -24,7 +26,7 @@ use targets::{TARGETS, Target};
 #[global_allocator]
 static MEMORY: memory::Counting = memory::Counting;
 
-/// Names the target, for libFuzzer has the command line.
+/// The environment variable that selects the target, because libFuzzer owns the command line.
 const VARIABLE: &str = "MILENA_FUZZ_TARGET";
 
 fn chosen() -> Option<&'static Target> {
@@ -32,8 +34,8 @@ fn chosen() -> Option<&'static Target> {
     TARGETS.iter().find(|target| target.name == name)
 }
 
-/// Does what is asked for other than fuzzing: lists the targets, or writes a target's seeds into the folder of
-/// `MILENA_FUZZ_SEEDS`. Answers whether there was such a thing to do.
+/// Lists the targets if none is selected, or writes the target's seeds to `MILENA_FUZZ_SEEDS`. Returns
+/// whether it did either.
 fn told() -> bool {
     let Some(target) = chosen() else {
         TARGETS.iter().for_each(|target| println!("{}", target.name));

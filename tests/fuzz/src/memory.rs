@@ -1,12 +1,12 @@
-//! An allocator that knows how much is held: a length that is believed before it is checked shows itself at once, where
-//! the operating system would hand out memory that is never touched without a word.
+//! An allocator that tracks peak usage. It exposes allocations sized by an unchecked length, which the
+//! operating system would otherwise grant silently as untouched pages.
 
 use std::{
     alloc::{GlobalAlloc, Layout, System},
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
-/// The system's allocator, with a count.
+/// The system allocator with usage tracking.
 pub struct Counting;
 
 static HELD: AtomicUsize = AtomicUsize::new(0);
@@ -21,7 +21,7 @@ fn give(bytes: usize) {
     HELD.fetch_sub(bytes, Relaxed);
 }
 
-/// Runs something, and answers how many bytes it held at most beyond those that were held before.
+/// Runs `run` and returns its peak additional memory usage, in bytes.
 pub fn most_held(run: impl FnOnce()) -> usize {
     let before = HELD.load(Relaxed);
     MOST.store(before, Relaxed);
@@ -29,31 +29,31 @@ pub fn most_held(run: impl FnOnce()) -> usize {
     MOST.load(Relaxed).saturating_sub(before)
 }
 
-// What is handed to the system's allocator is what its caller promised.
+// Every call is forwarded unchanged to the system allocator.
 #[allow(unsafe_code)]
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         take(layout.size());
-        // SAFETY: as this call.
+        // SAFETY: the caller upholds the same contract.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         take(layout.size());
-        // SAFETY: as this call.
+        // SAFETY: the caller upholds the same contract.
         unsafe { System.alloc_zeroed(layout) }
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         take(size);
         give(layout.size());
-        // SAFETY: as this call.
+        // SAFETY: the caller upholds the same contract.
         unsafe { System.realloc(pointer, layout, size) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         give(layout.size());
-        // SAFETY: as this call.
+        // SAFETY: the caller upholds the same contract.
         unsafe { System.dealloc(pointer, layout) }
     }
 }

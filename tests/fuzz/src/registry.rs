@@ -1,4 +1,4 @@
-//! Requests to the schema registry, among records that anybody may have written to `_schemas`.
+//! Schema registry requests, interleaved with arbitrary records in `_schemas`.
 
 use milena_registry::{Registry, Request, answer};
 
@@ -21,7 +21,7 @@ GET /schemas/ids/7?format=resolved -
 RECORD {"keytype":"SCHEMA","subject":"a","version":1,"magic":1} -"#,
 ];
 
-/// On each line a method, a target and a body, or `RECORD`, a key and a value; `-` is none.
+/// Runs one step per line: `METHOD TARGET BODY` or `RECORD KEY VALUE`. A `-` means no body or value.
 pub fn conversation(input: &[u8]) {
     let mut registry = Registry::default();
     for line in String::from_utf8_lossy(input).lines() {

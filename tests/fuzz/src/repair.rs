@@ -1,12 +1,11 @@
-//! Makes checksums right: a fuzzer finds no CRC by trying, and behind a wrong one little is to be found.
+//! Repairs checksums. A fuzzer cannot guess a CRC, and input with a wrong one reaches little code.
 
 use milena_records::{BatchHeader, CRC_START, LOG_OVERHEAD, entry_len};
 
-/// Where the checksum of a message of magic 0 and 1 lies, and where what it covers begins.
+/// Positions of the CRC and of the first byte it covers, in a message with magic 0 or 1.
 const MESSAGE_CRC: (usize, usize) = (LOG_OVERHEAD, LOG_OVERHEAD + 4);
 
-/// Has the batches that follow each other in `bytes`, and the older messages that stand for some, with the checksums that
-/// their content asks for.
+/// Repairs the checksum of every batch and legacy message in `bytes`.
 pub fn batches(bytes: &mut [u8]) {
     let mut rest = bytes;
     while let Ok(length) = entry_len(rest) {
@@ -21,7 +20,7 @@ pub fn batches(bytes: &mut [u8]) {
     }
 }
 
-/// The same for messages of magic 0 and 1; those inside a compressed one stay as they are.
+/// Repairs the checksums of messages with magic 0 or 1, except those nested in a compressed message.
 pub fn messages(bytes: &mut [u8]) {
     let mut rest = bytes;
     while let Ok(length) = entry_len(rest) {
@@ -37,13 +36,13 @@ fn message(bytes: &mut [u8]) {
     set(bytes, at, crc);
 }
 
-/// A producer snapshot: the checksum of what is behind its head.
+/// Repairs the checksum of a producer snapshot.
 pub fn snapshot(bytes: &mut [u8]) {
     let crc = crc_fast::crc32_iscsi(bytes.get(6..).unwrap_or_default());
     set(bytes, 2, crc);
 }
 
-/// The lines of a remembered state: JSON becomes a line with its checksum.
+/// Prefixes each JSON line with its checksum, as in `last-known-state`.
 pub fn lines(json: &[u8]) -> Vec<u8> {
     let mut lines = Vec::new();
     for line in json.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {

@@ -1,4 +1,4 @@
-//! What fuzzing begins with: files and frames as the product itself writes them.
+//! Seed inputs: files and frames as Milena writes them.
 
 use bytes::Bytes;
 use milena_crds::partition::{Generation, PartitionKey, Report};
@@ -16,12 +16,12 @@ use crate::{
 const CODECS: [Compression; 5] =
     [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
 
-/// Nothing in particular.
+/// Returns arbitrary byte patterns.
 pub fn noise() -> Vec<Vec<u8>> {
     (0..19_u8).map(|version| (version..).step_by(7).take(30).collect()).collect()
 }
 
-/// Each version of each request, all fields at their defaults.
+/// Returns every version of every request, with default field values.
 pub fn requests() -> Vec<Vec<u8>> {
     milena_protocol::fuzzing::examples()
         .map(|(key, version, body)| {
@@ -33,7 +33,7 @@ pub fn requests() -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// A question about logs, its answer, and elections.
+/// Returns internal protocol messages and annotation values.
 pub fn inquiries() -> Vec<Vec<u8>> {
     let key = |partition| PartitionKey { topic_id: Uuid::from_u128(7), partition };
     let question = Request { partitions: [(key(0), 3), (key(1), 9)].into() };
@@ -66,14 +66,14 @@ fn records(codec: Compression, control: bool) -> Result<Bytes, RecordsError> {
     builder.build()
 }
 
-/// A batch of each codec, and a marker of a transaction.
+/// Returns one batch per codec and a transaction marker.
 pub fn batches() -> Vec<Vec<u8>> {
     let plain = CODECS.iter().map(|codec| records(*codec, false));
     let all: Vec<Bytes> = plain.chain([records(Compression::None, true)]).map_while(Result::ok).collect();
     all.iter().flat_map(|bytes| [0, 1, 7].map(|flags| [&[flags][..], bytes].concat())).collect()
 }
 
-/// Message sets of both formats and all their codecs.
+/// Returns message sets in both legacy formats with every codec.
 pub fn message_sets() -> Vec<Vec<u8>> {
     let formats = [MessageFormat::V0, MessageFormat::V1];
     let batches: Vec<Bytes> = CODECS.iter().filter_map(|codec| records(*codec, false).ok()).collect();
@@ -85,7 +85,7 @@ pub fn message_sets() -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// A committed offset and a group with a member, in each version of their values.
+/// Returns a committed offset and a group with one member, in every value version.
 pub fn group_records() -> Vec<Vec<u8>> {
     let offset_key: &[u8] = b"\0\x01\0\x05group\0\x06sample\0\0\0\0";
     let group_key: &[u8] = b"\0\x02\0\x05group";
@@ -104,7 +104,7 @@ pub fn group_records() -> Vec<Vec<u8>> {
     inputs
 }
 
-/// States of partitions, and a key.
+/// Returns partition states and a partition key.
 pub fn states() -> Vec<Vec<u8>> {
     [
         "replicas=0,1 leader=0 leaderEpoch=3 partitionEpoch=5 isr=0.9f2c41d7-1,1.11d09ac2-0 elr=",
@@ -117,8 +117,8 @@ pub fn states() -> Vec<Vec<u8>> {
     .to_vec()
 }
 
-/// A log of two segments with an aborted transaction, and one that Kafka began before there were batches, opened in each
-/// way.
+/// Returns a two-segment log with an aborted transaction and a log in the legacy message formats, in every
+/// open mode.
 pub fn logs() -> Vec<Vec<u8>> {
     let folder = files::scratch();
     match write_log(&folder.path().join("sample-0")) {
@@ -130,13 +130,13 @@ pub fn logs() -> Vec<Vec<u8>> {
             (0..32).flat_map(|flags| [&content, &old].map(|files| [&[flags][..], files].concat())).collect()
         }
         Err(error) => {
-            eprintln!("no log to begin with: {error}");
+            eprintln!("failed to build the seed log: {error}");
             Vec::new()
         }
     }
 }
 
-/// Messages of two records each, one compressed and one not, from that offset on.
+/// Builds an uncompressed and a compressed message set of two records each, starting at `offset`.
 fn stored_messages(format: MessageFormat, offset: i64) -> Vec<u8> {
     let mut all = Vec::new();
     for (codec, offset) in [Compression::None, Compression::Gzip].into_iter().zip([offset, offset + 2]) {
@@ -180,7 +180,7 @@ fn write_log(path: &std::path::Path) -> Result<(), StorageError> {
     log.close_clean().map(drop)
 }
 
-/// A directory that was closed in order, and one that was not.
+/// Returns a data directory before and after a clean shutdown.
 pub fn directories() -> Vec<Vec<u8>> {
     let folder = files::scratch();
     let made = || -> Result<Vec<u8>, StorageError> {
@@ -201,13 +201,13 @@ pub fn directories() -> Vec<Vec<u8>> {
     match made() {
         Ok(bytes) => vec![bytes],
         Err(error) => {
-            eprintln!("no directory to begin with: {error}");
+            eprintln!("failed to build the seed directory: {error}");
             Vec::new()
         }
     }
 }
 
-/// Records of Kafka's metadata log: a topic, a partition, a setting, a change, a deletion.
+/// Returns KRaft metadata records: a topic, a partition, a config, a change, and a deletion.
 pub fn quorums() -> Vec<Vec<u8>> {
     let id = [7; 16];
     let topic = [&b"\x01\x02\0\x07sample"[..], &id, &[0]].concat();
@@ -231,7 +231,7 @@ pub fn quorums() -> Vec<Vec<u8>> {
     vec![files::join([(b'l', &log[..])]), files::join([(b'c', &first[..]), (b'l', &log[..])])]
 }
 
-/// A remembered cluster with a broker and a topic.
+/// Returns a `last-known-state` with one broker and one topic.
 pub fn remembered() -> Vec<Vec<u8>> {
     let lines = concat!(
         r#"{"version":1,"generation":"00000001-0"}"#,

@@ -1,4 +1,4 @@
-//! Schemas as a registry gets them, and records as a tool finds them.
+//! Schema parsing, and record decoding with a schema.
 
 use milena_schemas::{Format, Level, Schema, find_incompatibilities};
 
@@ -19,7 +19,7 @@ const VALUE: &str = r#"{"id":1,"tags":{"k":"B"},"next":[{"id":2,"tags":{}}]}"#;
 const SAMPLES: [(Format, &str); 3] =
     [(Format::Avro, AVRO), (Format::Json, JSON), (Format::Protobuf, PROTOBUF)];
 
-/// A schema in any format, a zero, and a record's payload or JSON.
+/// Parses an input that holds a schema in any format, a zero byte, and a record payload or JSON.
 pub fn schema_and_record(input: &[u8]) {
     let mut parts = input.splitn(2, |byte| *byte == 0);
     let text = String::from_utf8_lossy(parts.next().unwrap_or_default());

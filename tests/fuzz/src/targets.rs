@@ -4,35 +4,35 @@ use milena_broker::fuzzing;
 
 use crate::{bucket, logs, memory, registry, samples, schemas, wire, yaml, zookeeper};
 
-/// Bytes that a target may hold whatever its input: buffers of codecs and of files, a fixed number of them.
+/// Memory allowed for any input, in bytes. It covers the fixed set of codec and file buffers.
 const FIXED: usize = 24 << 20;
-/// Bytes that it may hold for each byte of input: an array element takes up to some 300 bytes and may be one byte on the
-/// wire.
+/// Additional memory allowed per input byte. An array element can take 1 byte on the wire and about 300 in
+/// memory.
 const PER_BYTE: usize = 1024;
-/// What records may decompress to, in bytes.
+/// Maximum decompressed size of records, in bytes.
 pub const DECOMPRESSED: usize = 4 << 20;
 
 /// One decoder, or a few that belong together.
 pub struct Target {
-    /// Its name on the command line.
+    /// The target's name on the command line.
     pub name: &'static str,
-    /// The longest input that is tried, in bytes.
+    /// Maximum input length, in bytes.
     longest: usize,
     run: fn(&[u8]),
-    /// Inputs to begin with: what the product itself writes.
+    /// Returns the seed inputs.
     pub seeds: fn() -> Vec<Vec<u8>>,
 }
 
 impl Target {
-    /// The part of an input that is tried.
+    /// Truncates an input to the maximum length.
     pub fn limit<'a>(&self, input: &'a [u8]) -> &'a [u8] {
         input.get(..self.longest).unwrap_or(input)
     }
 
-    /// Tries one input.
+    /// Runs the target on one input.
     ///
     /// # Panics
-    /// Where the product does, or holds too much memory: that is what all this is for.
+    /// If the code under test panics or uses too much memory.
     #[allow(clippy::panic)]
     pub fn once(&self, input: &[u8]) {
         let allowed = FIXED.saturating_add(input.len().saturating_mul(PER_BYTE));
@@ -46,7 +46,7 @@ impl Target {
     }
 }
 
-/// All of them.
+/// All fuzz targets.
 pub const TARGETS: &[Target] = &[
     Target { name: "request", longest: 4096, run: wire::request, seeds: samples::requests },
     Target { name: "fetch_answer", longest: 4096, run: wire::fetch_answer, seeds: samples::noise },

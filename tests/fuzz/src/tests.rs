@@ -1,4 +1,4 @@
-//! Without libFuzzer: every target on its seeds, and on what is nearly like them.
+//! Runs every target on its seeds and on mutations of them, without libFuzzer.
 
 use milena_archive::{catalog::History, manifest::Manifest};
 use milena_test_support::mutate;
@@ -6,7 +6,7 @@ use milena_test_support::mutate;
 use crate::{bucket, targets::TARGETS};
 
 #[test]
-fn seeds_and_what_is_nearly_like_them_are_survived() {
+fn targets_survive_seeds_and_mutations() {
     for target in TARGETS {
         let seeds = (target.seeds)();
         assert!(!seeds.is_empty(), "{} has nothing to begin with", target.name);
@@ -21,9 +21,9 @@ fn seeds_and_what_is_nearly_like_them_are_survived() {
     }
 }
 
-/// What the seeds of a target lead to is what it is for, not the first check that fails.
+/// Seeds must be valid, so that fuzzing gets past the first validation check.
 #[test]
-fn seeds_are_understood() {
+fn seeds_are_valid() {
     let of = |name: &str| {
         let target = TARGETS.iter().find(|target| target.name == name).unwrap();
         (target.seeds)()

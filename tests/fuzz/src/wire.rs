@@ -1,4 +1,4 @@
-//! What comes from the network, and what records hold.
+//! Targets for network input and record contents.
 
 use bytes::{Buf, Bytes, BytesMut};
 use kafka_protocol::messages::FetchResponse;
@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use crate::{repair, targets::DECOMPRESSED};
 
-/// A frame: its head, and its body as the head says.
+/// Decodes a request header and the body that it announces.
 pub fn request(input: &[u8]) {
     let mut frame = Bytes::copy_from_slice(input);
     if let Ok(head) = RequestHead::parse(&mut frame) {
@@ -32,7 +32,7 @@ pub fn request(input: &[u8]) {
     }
 }
 
-/// Produce has a reader of its own: it finds as many partitions as are announced, and none behind them.
+/// Checks that the dedicated Produce decoder yields exactly the announced number of partitions.
 fn produce(version: i16, body: Bytes) {
     let Ok(request) = ProduceRequest::read(version, body) else { return };
     let mut topics = request.topics();
@@ -41,7 +41,7 @@ fn produce(version: i16, body: Bytes) {
     }
 }
 
-/// What brokers and the operator say to each other, and what a KafkaTopic asks of elections.
+/// Decodes internal protocol messages and a KafkaTopic's election requests.
 pub fn inquiry(input: &[u8]) {
     let _ = Introduction::decode(input);
     let _ = IntroductionResponse::decode(input);
@@ -66,7 +66,7 @@ pub fn inquiry(input: &[u8]) {
     }
 }
 
-/// An answer to Fetch of any content can be read by the client that asked.
+/// Checks that a client can decode a Fetch response with any content.
 #[allow(clippy::expect_used)]
 pub fn fetch_answer(input: &[u8]) {
     let mut from = Bytes::copy_from_slice(input);
@@ -77,7 +77,7 @@ pub fn fetch_answer(input: &[u8]) {
         bytes.extend_from_slice(&piece);
     }
     let mut bytes = bytes.freeze();
-    // Length and correlation id; from version 12 on, no tagged fields.
+    // Skip the length, the correlation ID, and, from version 12, the empty tagged fields.
     bytes.advance(if version >= 12 { 9 } else { 8 });
     if version >= 4 {
         FetchResponse::decode(&mut bytes, version).expect("a fetch answer is not what its version says");
@@ -138,8 +138,8 @@ fn any_text(from: &mut Bytes) -> String {
     String::from_utf8_lossy(&from.split_to(length)).into_owned()
 }
 
-/// Batches of a producer, a leader or a file: all ways to look at them. The first byte says whether checksums are made
-/// right, and under which rules a producer's batch is checked.
+/// Reads a batch in every supported way. The first byte selects whether to repair checksums and which
+/// validation rules apply.
 pub fn batch(input: &[u8]) {
     let Some((flags, bytes)) = input.split_first() else { return };
     let mut bytes = bytes.to_vec();
@@ -170,7 +170,7 @@ fn records_of(batch: &Batch<'_>) {
     let _ = batch.recompressed(Compression::Snappy, DECOMPRESSED);
 }
 
-/// A message set of an old client becomes batches that are accepted, and goes back.
+/// Checks that a legacy message set converts to valid batches and back.
 pub fn message_set(input: &[u8]) {
     let Some((flags, bytes)) = input.split_first() else { return };
     let mut bytes = bytes.to_vec();
@@ -187,7 +187,7 @@ pub fn message_set(input: &[u8]) {
     }
 }
 
-/// Records of `__consumer_offsets`, several: what is understood is written as something that is understood, too.
+/// Checks that `__consumer_offsets` records that decode can be encoded and decoded again.
 #[allow(clippy::expect_used)]
 pub fn group_record(input: &[u8]) {
     let _ = milena_coordinators::transactions::Placeholder::decode(input);
@@ -217,7 +217,7 @@ pub fn group_record(input: &[u8]) {
     let _ = replay.finish(Config::default().into(), now, &mut effects).list().count();
 }
 
-/// The text of a partition's state is written as it was read.
+/// Checks that a partition state string round-trips.
 #[allow(clippy::expect_used)]
 pub fn partition_state(input: &[u8]) {
     let text = String::from_utf8_lossy(input);

@@ -1,4 +1,4 @@
-//! What a client of ZooKeeper may send: a connection of its own, frame by frame.
+//! ZooKeeper client input, as the frames of one connection.
 
 use std::time::Duration;
 
@@ -52,8 +52,8 @@ impl Cluster for Small {
     }
 }
 
-/// The first part of the input opens the connection, each further one is a request; wishes are refused or not, as the kind
-/// of the part says.
+/// Sends the input's first part as the handshake and the other parts as requests. Each part's kind selects
+/// whether a requested change is rejected.
 pub fn conversation(input: &[u8]) {
     let now = Now { unix_ms: 1_800_000_000_000, uptime: Duration::ZERO };
     let mut server = Server::new(Small, Limits { nodes: 100, bytes: 1 << 20 }, 2, now);
@@ -69,7 +69,7 @@ pub fn conversation(input: &[u8]) {
                 server.answer(asked, if kind == 0 { Ok(()) } else { Err(Code::SystemError) }, now)
             }
             Ok(None) => {}
-            // Its connection is closed.
+            // The server closes the connection.
             Err(_) => server.disconnected(1),
         }
         for output in server.take_output() {
@@ -80,7 +80,7 @@ pub fn conversation(input: &[u8]) {
     }
 }
 
-/// One request of each kind.
+/// Returns one request of each kind.
 pub fn samples() -> Vec<Vec<u8>> {
     let text =
         |text: &str| [&u32::try_from(text.len()).unwrap_or_default().to_be_bytes(), text.as_bytes()].concat();

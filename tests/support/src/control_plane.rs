@@ -1,5 +1,4 @@
-//! A kube-apiserver and its etcd, alone, in a temporary directory. Tests of several crates include this file, and each
-//! uses a part of it.
+//! Runs a kube-apiserver and its etcd in a temporary directory.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -15,15 +14,15 @@ use milena_kubeclient::{Access, Secret, Token, Trust};
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
-/// So long is waited for the API server, however slow the machine is: only a failure takes it.
+/// Timeout for the API server. It is long enough for any slow machine, so only a failing test reaches it.
 const TEST_TIMEOUT: Duration = Duration::from_secs(240);
 const TOKEN: &str = "crds-test";
-/// The P-256 key of RFC 6979, A.2.5: published, and good for nothing. The API server asks for some key.
+/// The public test key (P-256) from RFC 6979, A.2.5. It protects nothing, but the API server requires a key.
 const SCALAR: &str = "MDECAQEEIMmvqdhFunVRa1xXZ7G5PYsKN7XpLkyTHaR+7iuT3GFyoAoGCCqGSM49AwEH";
 
-/// Runs until it is dropped.
+/// A running API server and etcd. Both stop when this is dropped.
 pub struct ControlPlane {
-    /// Of an administrator.
+    /// Administrator credentials.
     pub access: Access,
     pub client: Client,
     assets: PathBuf,
@@ -33,13 +32,14 @@ pub struct ControlPlane {
     directory: TempDir,
 }
 
-/// The folder with the binaries `etcd` and `kube-apiserver`; without one the tests are skipped, but not in CI.
+/// Returns the directory with the `etcd` and `kube-apiserver` binaries. Without it, tests are skipped, or
+/// fail in CI.
 pub fn assets() -> Option<PathBuf> {
     let assets = std::env::var_os("KUBEBUILDER_ASSETS").map(PathBuf::from);
     if assets.is_none() {
         let why = "KUBEBUILDER_ASSETS names no folder with etcd and kube-apiserver";
         assert!(std::env::var_os("CI").is_none(), "{why}");
-        // Past the capture of tests' output.
+        // Bypass the test harness's output capture.
         let test = std::thread::current();
         let _ = writeln!(std::io::stderr(), "skipped {}: {why}", test.name().unwrap_or("a test"));
     }
@@ -72,7 +72,7 @@ impl ControlPlane {
         plane
     }
 
-    /// Starts the API server, again where it was stopped, and waits until it serves.
+    /// Starts or restarts the API server and waits until it is ready.
     pub async fn start_api_server(&mut self) {
         self.api_server =
             Some(spawn(&self.assets.join("kube-apiserver"), self.directory.path(), &self.flags));
@@ -81,12 +81,12 @@ impl ControlPlane {
             .expect("kube-apiserver did not start");
     }
 
-    /// A kubeconfig file of an administrator.
+    /// Writes an administrator's kubeconfig and returns its path.
     pub fn kubeconfig(&self) -> String {
         self.kubeconfig_by(&self.access.server.to_string())
     }
 
-    /// The same, by another address of the API server.
+    /// Like [`Self::kubeconfig`], but with another API server address.
     pub fn kubeconfig_by(&self, server: &str) -> String {
         serde_json::json!({
             "apiVersion": "v1",
@@ -99,12 +99,12 @@ impl ControlPlane {
         .to_string()
     }
 
-    /// Kills the API server; what it stored stays in etcd.
+    /// Kills the API server. Its data stays in etcd.
     pub fn stop_api_server(&mut self) {
         self.api_server = None;
     }
 
-    /// Installs the custom resources.
+    /// Installs the CRDs.
     pub async fn install(&self) {
         let api: Api<CustomResourceDefinition> = Api::all(self.client.clone());
         for definition in rules::definitions() {
@@ -147,7 +147,7 @@ fn api_server_flags(directory: &Path, etcd: &str, port: u16) -> Vec<String> {
     ]
 }
 
-/// Killed when it is dropped.
+/// A child process that is killed on drop.
 struct Process(Child);
 
 impl Drop for Process {
@@ -161,14 +161,14 @@ fn spawn(program: &Path, directory: &Path, flags: &[String]) -> Process {
     let name = program.file_name().unwrap().to_string_lossy().into_owned();
     let log = std::fs::File::create(directory.join(format!("{name}.log"))).unwrap();
     let mut command = Command::new(program);
-    // A start spends a third of its time on garbage, unless it may have more memory.
+    // With the default setting, garbage collection takes a third of the startup time.
     command.env("GOGC", "400");
     command.args(flags).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
     Process(command.spawn().unwrap_or_else(|error| panic!("{}: {error}", program.display())))
 }
 
-/// Three that no other test of this process is given, and others in each process. They are below those that the system gives to
-/// outgoing connections and those of the real-client tests, which may take a port before its server has it.
+/// Returns three ports that are unique to this test and process. They lie below the ephemeral range and the
+/// real-client tests' range, where a port could be taken before its server binds it.
 fn free_ports() -> [u16; 3] {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let row = |_| {
@@ -178,8 +178,8 @@ fn free_ports() -> [u16; 3] {
     (0..333).map(row).find(|row| row.iter().all(|port| is_free(*port))).expect("free ports")
 }
 
-/// Whether nobody listens there. The port is taken without listening: a process that another test starts at that moment has the
-/// socket, too, until it runs its own program, and would take connections that are meant for a server.
+/// Returns whether a port is free. Binds without listening, because a process forked by another test inherits
+/// the socket until it execs and would accept connections meant for a server.
 fn is_free(port: u16) -> bool {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_reuseaddr(true).unwrap();

@@ -1,6 +1,7 @@
-//! Bytes that are nearly right, by seed.
+//! Seeded random mutations of valid input.
 //!
-//! A failure prints the seed. `MILENA_FAULT_SEED=SEED` repeats it, `MILENA_FAULT_CASES=N` runs N fresh ones.
+//! A failure prints its seed. `MILENA_FAULT_SEED=SEED` repeats it, and `MILENA_FAULT_CASES=N` runs N new
+//! cases.
 
 #![allow(clippy::cast_possible_truncation, reason = "any part of a random number is random")]
 
@@ -16,7 +17,7 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// A number below `bound`; 0 for 0.
+    /// Returns a number below `bound`, or 0 if `bound` is 0.
     pub fn below(&mut self, bound: usize) -> usize {
         self.next_u64().checked_rem(bound as u64).unwrap_or(0) as usize
     }
@@ -32,7 +33,7 @@ impl Drop for Told {
     }
 }
 
-/// Runs a case with seeds that are always the same, and with fresh ones.
+/// Runs `case` with `fixed` constant seeds and `fresh` new ones.
 pub fn cases(fixed: u64, fresh: u64, case: impl Fn(&mut Random)) {
     let told = |seed| {
         let _told = Told(seed);
@@ -54,7 +55,7 @@ pub fn cases(fixed: u64, fresh: u64, case: impl Fn(&mut Random)) {
 const INTERESTING: [i64; 12] =
     [0, 1, -1, i64::MAX, i64::MIN, 0x7fff_ffff, -0x8000_0000, 0xffff, 127, 128, 61, 1 << 40];
 
-/// The bytes with one to four changes: bits, bytes, numbers of all widths, parts that go, come twice or are swapped.
+/// Applies 1 to 4 mutations: changes to bits, bytes, or integers, and deleted, duplicated, or swapped ranges.
 pub fn mutate(random: &mut Random, bytes: &[u8]) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
     for _ in 0..=random.below(4) {

@@ -1,4 +1,4 @@
-//! A real broker as a process of its own.
+//! Runs a real broker as a child process.
 
 use std::{
     env,
@@ -13,19 +13,19 @@ use std::{
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
-/// So long is waited for what has to happen, however slow the machine is: only a failure takes it.
+/// Timeout for every wait. It is long enough for any slow machine, so only a failing test reaches it.
 const CONDITION_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// A broker that ends with the test.
+/// A broker process that is killed on drop.
 pub struct Broker {
     child: Child,
-    /// Its first port.
+    /// The first broker's port.
     pub port: u16,
     data: TempDir,
 }
 
 impl Broker {
-    /// So many brokers in one process, on as many ports.
+    /// Starts `brokers` brokers in one process, on consecutive ports.
     pub fn start(brokers: u16, args: &[&str]) -> Broker {
         let port = free_ports(brokers + 1) + 1;
         let data = tempfile::tempdir().unwrap();
@@ -46,14 +46,14 @@ impl Broker {
         broker
     }
 
-    /// Has the process stop or start one of its brokers: `stop 1`.
+    /// Sends a command such as `stop 1` to stop or start one of the process's brokers.
     pub fn order(&self, words: &[&str]) {
         let output = Command::new(program()).args(words).arg("--data-dir").arg(self.data.path()).output();
         let output = output.unwrap();
         assert!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
     }
 
-    /// Where its clients begin.
+    /// Returns the bootstrap address.
     pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }
@@ -66,7 +66,7 @@ impl Drop for Broker {
     }
 }
 
-/// Waits until something holds.
+/// Waits until `holds` returns true.
 pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + CONDITION_TIMEOUT;
     while !holds() {
@@ -75,8 +75,8 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// The broker beside this test's own program. Cargo builds it with the workspace's tests; for those of this package alone it
-/// is built here.
+/// Returns the path of the broker binary next to the test binary. Cargo builds it for workspace tests; this
+/// function builds it when only one package is tested.
 pub fn program() -> PathBuf {
     let tests = env::current_exe().unwrap();
     let folder = tests.parent().and_then(Path::parent).unwrap();
@@ -88,7 +88,7 @@ pub fn program() -> PathBuf {
     program
 }
 
-/// The first of so many free ports in a row, below those that the system gives to outgoing connections.
+/// Returns the first of `count` consecutive free ports below the ephemeral range.
 pub fn free_ports(count: u16) -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let base = 21_000 + u16::try_from(std::process::id() % 600).unwrap() * 16;
@@ -97,8 +97,8 @@ pub fn free_ports(count: u16) -> u16 {
     (0..300).map(candidate).find(free).expect("free ports")
 }
 
-/// Whether nobody listens there. The port is taken without listening: a process that another test starts at that moment has the
-/// socket, too, until it runs its own program, and would take connections that are meant for a server.
+/// Returns whether a port is free. Binds without listening, because a process forked by another test inherits
+/// the socket until it execs and would accept connections meant for a server.
 fn is_free(port: u16) -> bool {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_reuseaddr(true).unwrap();

@@ -1,4 +1,4 @@
-//! A broker as a process of its own, and the bytes that clients exchange with it.
+//! A broker child process and a minimal Kafka protocol client.
 
 pub mod three;
 
@@ -26,12 +26,12 @@ use tempfile::TempDir;
 use tokio::net::TcpSocket;
 use uuid::Uuid;
 
-/// So long is waited for what has to happen, however slow the machine is: only a failure takes it.
+/// Timeout for every wait. It is long enough for any slow machine, so only a failing test reaches it.
 pub const TEST_TIMEOUT: Duration = Duration::from_secs(240);
-/// The same in a request: the broker answers before its client gives up.
+/// Timeout to put in requests. It is shorter than [`TEST_TIMEOUT`], so that the broker responds first.
 pub const TEST_TIMEOUT_MS: i32 = 180_000;
 
-/// Looks until there is what was expected. A failure tells what there was instead.
+/// Polls until `look` succeeds. On timeout, panics with the last error.
 pub fn wait_for<T, E: Debug>(what: &str, mut look: impl FnMut() -> Result<T, E>) -> T {
     let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
@@ -43,19 +43,19 @@ pub fn wait_for<T, E: Debug>(what: &str, mut look: impl FnMut() -> Result<T, E>)
     }
 }
 
-/// Waits until something holds.
+/// Waits until `holds` returns true.
 pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     wait_for(what, || holds().then_some(()).ok_or("never"));
 }
 
-/// A test cannot run here, as it has to in CI. Says so past the capture of tests' output.
+/// Reports that a test is skipped, bypassing output capture. Fails in CI, where every test must run.
 pub fn left_out(why: &str) {
     assert!(std::env::var_os("CI").is_none(), "{why}");
     let test = std::thread::current();
     let _ = writeln!(std::io::stderr(), "skipped {}: {why}", test.name().unwrap_or("a test"));
 }
 
-/// A broker that ends with the test.
+/// A broker process that is killed on drop.
 pub struct Process {
     child: Child,
     host: Ipv4Addr,
@@ -66,22 +66,22 @@ pub struct Process {
 }
 
 impl Process {
-    /// A broker on a free port with an empty data directory.
+    /// Starts a broker on a free port with an empty data directory.
     pub fn start(args: &[&str]) -> Process {
         Process::start_with(args, &[])
     }
 
-    /// The same, with these environment variables.
+    /// Starts a broker with additional environment variables.
     pub fn start_with(args: &[&str], variables: &[(&str, &str)]) -> Process {
         Process::start_at(Ipv4Addr::LOCALHOST, free_ports(2) + 1, args, variables)
     }
 
-    /// A process of so many brokers, on as many ports.
+    /// Starts `brokers` brokers in one process, on consecutive ports.
     pub fn start_several(brokers: u16, args: &[&str]) -> Process {
         Process::start_at(Ipv4Addr::LOCALHOST, free_ports(brokers + 1) + 1, args, &[])
     }
 
-    /// One at that address of this machine. It tells its metrics on the port below.
+    /// Starts a broker on a local address. It serves metrics on `port - 1`.
     pub fn start_at(host: Ipv4Addr, port: u16, args: &[&str], variables: &[(&str, &str)]) -> Process {
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
         let variables: Vec<(String, String)> =
@@ -100,12 +100,12 @@ impl Process {
         });
     }
 
-    /// Kills it outright and starts it again.
+    /// Kills the process with SIGKILL and restarts it.
     pub fn kill_and_restart(&mut self) {
         self.kill_change_restart(|_| {});
     }
 
-    /// The same, with something done to its data directory meanwhile.
+    /// Kills the process, runs `change` on its data directory, and restarts it.
     pub fn kill_change_restart(&mut self, change: impl FnOnce(&Path)) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
@@ -114,7 +114,7 @@ impl Process {
         self.wait();
     }
 
-    /// Stops it with SIGTERM, and says whether it ended in order.
+    /// Sends SIGTERM and returns whether the process exited cleanly.
     pub fn terminate(&mut self) -> bool {
         let pid = self.child.id().to_string();
         assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
@@ -129,14 +129,14 @@ impl Process {
         self.child.id()
     }
 
-    /// Returns the anonymous resident memory in KiB. The program's own pages depend on the page cache, so they are not counted.
+    /// Returns the process's resident memory in KiB.
     pub fn resident_kib(&self) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
         let line = status.lines().find(|line| line.starts_with("RssAnon:")).unwrap();
         line.split_whitespace().nth(1).unwrap().parse().unwrap()
     }
 
-    /// A metric of the process, of its first broker where there are several.
+    /// Returns a metric's value. With several brokers, it is the first broker's.
     pub fn metric(&self, name: &str) -> u64 {
         // The HTTP port opens after the Kafka port.
         let mut stream = wait_for("the HTTP port", || TcpStream::connect((self.host, self.port - 1)));
@@ -147,7 +147,7 @@ impl Process {
         value.unwrap_or_else(|| panic!("no {name} in {text}")).parse().unwrap()
     }
 
-    /// How many requests of an API have arrived.
+    /// Returns the number of requests received for an API.
     pub fn asked(&self, api: &str) -> u64 {
         self.metric(&format!("milena_requests_total{{api=\"{api}\"}}"))
     }
@@ -157,19 +157,19 @@ impl Process {
     }
 }
 
-/// The first of so many free ports in a row, which no other test of this process is given. They are below those that the
-/// system gives to outgoing connections, which may take a port before its broker has it, and apart from other processes'.
+/// Returns the first of `count` consecutive free ports, unique to this test and process. They lie below the
+/// ephemeral range, where a port could be taken before its broker binds it.
 pub fn free_ports(count: u16) -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
-    // Above those of the real-client tests, which would take the port of a broker that a test has stopped.
+    // Stay above the real-client tests' range. Those tests could take the port of a stopped broker.
     let base = 20_000 + u16::try_from(std::process::id() % 700).unwrap() * 16;
     let free = |port: &u16| (*port..*port + count).all(is_free);
     let candidate = |_| base + NEXT.fetch_add(count, Ordering::Relaxed) % 1_000;
     (0..300).map(candidate).find(free).expect("free ports")
 }
 
-/// Whether nobody listens there. The port is taken without listening: a process that another test starts at that moment has the
-/// socket, too, until it runs its own program, and would take connections that are meant for a server.
+/// Returns whether a port is free. Binds without listening, because a process forked by another test inherits
+/// the socket until it execs and would accept connections meant for a server.
 fn is_free(port: u16) -> bool {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_reuseaddr(true).unwrap();
@@ -202,14 +202,14 @@ impl Drop for Process {
     }
 }
 
-/// One connection.
+/// A connection to a broker.
 pub struct Client {
     pub stream: TcpStream,
     correlation: i32,
 }
 
 impl Client {
-    /// A connection to a port of this machine.
+    /// Connects to a local port.
     pub fn connect(port: u16) -> std::io::Result<Client> {
         Client::reach(Ipv4Addr::LOCALHOST, port)
     }
@@ -221,18 +221,18 @@ impl Client {
         Ok(Client { stream, correlation: 0 })
     }
 
-    /// A connection that is open already.
+    /// Wraps an open connection.
     pub fn over(stream: TcpStream) -> Client {
         Client { stream, correlation: 0 }
     }
 
-    /// The same connection, for another thread.
+    /// Clones the connection for use on another thread.
     pub fn twin(&self) -> Client {
         Client { stream: self.stream.try_clone().unwrap(), correlation: self.correlation }
     }
 
-    /// Sends a request; the answer is the body of the response in the same version. One that the schema lacks has the form
-    /// of the nearest one.
+    /// Sends a request and returns the decoded response. A version that `kafka-protocol` lacks uses the
+    /// format of the nearest one.
     pub fn ask<R: Request + Encodable>(&mut self, version: i16, request: &R) -> R::Response {
         let mut body = self.ask_raw(version, request).expect("the connection was closed");
         let schema = version.clamp(R::VERSIONS.min, R::VERSIONS.max);
@@ -242,14 +242,14 @@ impl Client {
         response
     }
 
-    /// Sends a request; the answer is the body's bytes, or none where the connection was closed.
+    /// Sends a request and returns the raw response body, or `None` if the connection was closed.
     pub fn ask_raw<R: Request + Encodable>(&mut self, version: i16, request: &R) -> Option<Bytes> {
         let mut body = BytesMut::new();
         request.encode(&mut body, version.clamp(R::VERSIONS.min, R::VERSIONS.max)).unwrap();
         self.exchange(R::KEY, version, &body)
     }
 
-    /// Sends a body of any bytes.
+    /// Sends a request with an arbitrary body.
     pub fn exchange(&mut self, key: i16, version: i16, body: &[u8]) -> Option<Bytes> {
         self.correlation += 1;
         let frame = framed(key, version, self.correlation, body);
@@ -260,7 +260,7 @@ impl Client {
         Some(answer.slice(header..))
     }
 
-    /// The next frame.
+    /// Reads the next frame.
     pub fn receive(&mut self) -> Option<Bytes> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length).ok()?;
@@ -270,7 +270,7 @@ impl Client {
     }
 }
 
-/// The frame of a request.
+/// Encodes a request as a frame.
 pub fn frame<R: Request + Encodable>(version: i16, correlation: i32, request: &R) -> Vec<u8> {
     let mut body = BytesMut::new();
     request.encode(&mut body, version).unwrap();
@@ -292,12 +292,12 @@ fn framed(key: i16, version: i16, correlation: i32, body: &[u8]) -> BytesMut {
     frame
 }
 
-/// A topic's or another name.
+/// Converts a string to a `TopicName`.
 pub fn name(text: &str) -> TopicName {
     TopicName(StrBytes::from_string(text.to_owned()))
 }
 
-/// Makes a topic of one replica; its id.
+/// Creates a topic with one replica and returns its ID.
 pub fn create(client: &mut Client, topic: &str, partitions: i32) -> Uuid {
     let asked = CreatableTopic::default()
         .with_name(name(topic))
@@ -309,7 +309,7 @@ pub fn create(client: &mut Client, topic: &str, partitions: i32) -> Uuid {
     answer.topics[0].topic_id
 }
 
-/// A batch of one record with a value of so many bytes.
+/// Builds a batch with one record whose value is `bytes` long.
 pub fn batch(bytes: usize) -> Bytes {
     let mut builder = BatchBuilder::new(0);
     builder.append(1_000, None, Some(&vec![b'x'; bytes]), &[]).unwrap();

@@ -1,4 +1,4 @@
-//! What each right opens that is given alone, with Apache Kafka 4.4.
+//! Checks which APIs each single ACL allows, against results recorded with Apache Kafka 4.4.
 
 use std::{
     collections::BTreeSet,
@@ -14,13 +14,13 @@ use kafka_protocol::messages::{
     delete_acls_request::DeleteAclsFilter,
 };
 
-/// A kind of resource and an operation on each line, and the APIs that tell more or do more with that than without. Topics that
-/// are made stay: rights to make some come last.
+/// Each line has a resource type, an operation, and the APIs that this ACL allows. Created topics persist, so
+/// the ACLs that allow creation come last.
 const OPENS: &str = include_str!("alone.txt");
 
-/// From Kafka's number 2 on.
+/// Resource types, starting at Kafka's code 2.
 const KINDS: [&str; 4] = ["topic", "group", "cluster", "transactionalid"];
-/// From Kafka's number 3 on.
+/// Operations, starting at Kafka's code 3.
 const OPERATIONS: [&str; 13] = [
     "Read",
     "Write",
@@ -37,19 +37,19 @@ const OPERATIONS: [&str; 13] = [
     "TwoPhaseCommit",
 ];
 
-/// A user that may change rules gets all rights.
+/// APIs that are skipped, because changing ACLs could grant every permission.
 const CHANGES_RIGHTS: [&str; 2] = ["CreateAcls", "DeleteAcls"];
-/// Brokers alone may ask that here, at a port of their own.
+/// A case that is skipped, because Milena accepts it only from brokers, on the internal port.
 const OF_BROKERS: &str = "AddPartitionsToTxn as if it were a broker";
 
-/// Refused for a topic, a group, the cluster, a transactional id.
+/// The authorization error codes for topics, groups, the cluster, and transactional IDs.
 const REFUSALS: [i16; 4] = [29, 30, 31, 53];
 
-/// The APIs that answer a client from away in other ways than one with no right but to see a few things.
+/// Returns the APIs that allow the restricted client more than the baseline ACLs do.
 fn opened(broker: &Guarded, topics: &refused::Topics) -> BTreeSet<String> {
     let more = |case: &&refused::Case| {
         let mut client = broker.connect(AWAY);
-        // It asserts that nothing else is told.
+        // A case panics if the response reveals more than the baseline allows.
         let Ok(answer) = catch_unwind(AssertUnwindSafe(|| (case.ask)(&mut client, topics))) else {
             return true;
         };
@@ -63,7 +63,7 @@ fn opened(broker: &Guarded, topics: &refused::Topics) -> BTreeSet<String> {
     cases.filter(more).map(|case| case.api.to_owned()).collect()
 }
 
-/// Removes the rules for clients from away.
+/// Deletes the restricted client's ACLs.
 fn take_all_back(admin: &mut Client) {
     let from_away = DeleteAclsFilter::default()
         .with_resource_type_filter(1)
@@ -77,7 +77,7 @@ fn take_all_back(admin: &mut Client) {
 }
 
 #[test]
-fn a_right_alone_opens_what_it_opens_in_kafka() {
+fn each_acl_allows_the_same_apis_as_in_kafka() {
     let broker = Guarded::start();
     let host = AWAY.to_string();
     let mut wrong = Vec::new();
@@ -105,7 +105,7 @@ fn a_right_alone_opens_what_it_opens_in_kafka() {
         take_all_back(&mut admin);
         let ((secret, secret_id), (seen, seen_id)) = (topic(&mut admin, "secret"), topic(&mut admin, "seen"));
         assert_eq!(commit(&mut admin, "hidden", &secret), 0);
-        // Kafka goes by all rules of a request at once, and that some time after its answer.
+        // Kafka applies a request's ACLs atomically but after it responds, so wait for a marker ACL.
         let mark = format!("mark for {right}");
         broker.allow(&[
             acl(kind, resource, LITERAL, operation, &host),
@@ -115,7 +115,7 @@ fn a_right_alone_opens_what_it_opens_in_kafka() {
         ]);
         let mut client = broker.connect(AWAY);
         let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(&mark)]);
-        wait_for("the rights are known", || match client.ask(4, &find).coordinators[0].error_code {
+        wait_for("the ACLs take effect", || match client.ask(4, &find).coordinators[0].error_code {
             0 => Ok(()),
             other => Err(other),
         });
@@ -125,7 +125,7 @@ fn a_right_alone_opens_what_it_opens_in_kafka() {
             wrong.push(format!("{right}: {}", found.join(" ")));
         }
     }
-    // A broker that is given has other tests to pass.
+    // Clean up, because other tests may share an external broker.
     take_all_back(&mut admin);
     let made = ["mine", "seen-absent"].map(name).to_vec();
     admin.ask(1, &DeleteTopicsRequest::default().with_timeout_ms(10_000).with_topic_names(made));

@@ -1,4 +1,4 @@
-//! What a client without a right asks, and what Apache Kafka 4.3 tells it.
+//! Requests from an unauthorized client, and the errors that Apache Kafka 4.3 returns.
 
 use bytes::Bytes;
 use kafka_protocol::messages::{
@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::{Client, batch, name, text};
 
-/// Topics that there are. `secret`: nothing is allowed there. `seen`, and others whose names begin so: it may be described.
+/// Existing topics. The client has no ACL for `secret`, and can describe topics with the prefix `seen`.
 pub struct Topics {
     pub secret: String,
     pub secret_id: Uuid,
@@ -18,7 +18,7 @@ pub struct Topics {
     pub seen_id: Uuid,
 }
 
-/// A request, and the error codes of Kafka's answer.
+/// A request and the error codes in Kafka's response.
 pub struct Case {
     pub api: &'static str,
     pub asks: &'static str,
@@ -44,7 +44,7 @@ const CLUSTER: i16 = 31;
 const TRANSACTIONAL_ID: i16 = 53;
 const UNKNOWN_ID: i16 = 100;
 
-/// Names of topics: those that there are, and two that there are not.
+/// Returns the names of the two existing topics and two that do not exist.
 fn four(topics: &Topics) -> [String; 4] {
     [topics.secret.clone(), "absent".to_owned(), topics.seen.clone(), "seen-absent".to_owned()]
 }
@@ -57,7 +57,7 @@ fn producer(id: &str) -> TransactionalId {
     TransactionalId(text(id))
 }
 
-/// The heartbeat of a member of a Streams group with one subtopology, but for the tasks that it has.
+/// Builds a Streams group heartbeat with one subtopology and no owned tasks.
 pub fn streams_member(group: &str, source: &str, changelogs: &[&str]) -> newer::StreamsGroupHeartbeatRequest {
     use newer::streams_group_heartbeat_request::*;
     let changelogs = changelogs.iter().map(|name| TopicInfo { name: text(name), ..Default::default() });
@@ -76,7 +76,8 @@ pub fn streams_member(group: &str, source: &str, changelogs: &[&str]) -> newer::
     }
 }
 
-/// The first fetch of a share session, each of another member: Kafka ends a session some time after its connection.
+/// Builds the first fetch of a share session. Each uses a new member ID, because Kafka closes a session only
+/// some time after its connection.
 fn share_fetch(group: &str, topics: &[Uuid]) -> newer::ShareFetchRequest {
     use newer::share_fetch_request::*;
     let topics =
@@ -85,7 +86,7 @@ fn share_fetch(group: &str, topics: &[Uuid]) -> newer::ShareFetchRequest {
     ShareFetchRequest { group_id, member_id, max_records: 1, topics: topics.collect(), ..Default::default() }
 }
 
-/// Asks the share coordinator about one partition.
+/// Sends a share coordinator request for one partition.
 macro_rules! share_state {
     ($client:ident, $module:ident::$request:ident, $topic:ident) => {{
         let topic =
@@ -101,7 +102,7 @@ cases! {
     ShareFetch "of topics" => [TOPIC, TOPIC], |client, topics| {
         let ids = [topics.secret_id, topics.seen_id];
         let answer = client.ask(2, &share_fetch("readers", &ids));
-        // Kafka may leave out a partition of which it has nothing to say.
+        // Kafka may omit a partition that has nothing to report.
         let topic = |id| answer.responses.iter().find(|topic| topic.topic_id == id);
         ids.map(|id| topic(id).map_or(answer.error_code, |topic| topic.partitions[0].error_code)).to_vec()
     };

@@ -1,4 +1,4 @@
-//! A transactional producer, and consumers that read what is committed.
+//! A transactional producer and a `read_committed` consumer.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use milena_records::{BatchBuilder, Batches};
 pub const TRANSACTION: i8 = 1;
 const GROUP: i8 = 0;
 
-/// Brokers of one process, on ports in a row.
+/// The brokers of one process, on consecutive ports.
 pub struct Cluster<'a>(pub &'a Process);
 
 impl Cluster<'_> {
@@ -25,7 +25,7 @@ impl Cluster<'_> {
         Client::connect(self.0.port + u16::try_from(broker).ok()?).ok()
     }
 
-    /// The coordinator of a group or of a transactional id.
+    /// Connects to the coordinator of a group or transactional ID.
     pub fn coordinator(&self, kind: i8, key: &str) -> Client {
         wait_for("there is a coordinator", || {
             let request = FindCoordinatorRequest::default()
@@ -57,7 +57,7 @@ impl Cluster<'_> {
     }
 }
 
-/// Errors after which a client asks again.
+/// Returns whether an error code is retriable.
 pub fn is_passing(code: i16) -> bool {
     use ResponseError::*;
     [
@@ -74,7 +74,7 @@ pub fn is_passing(code: i16) -> bool {
     .any(|error| error.code() == code)
 }
 
-/// Asks until the answer is for good.
+/// Sends a request, retrying on retriable errors.
 pub fn ask<R, T>(
     what: &str,
     version: i16,
@@ -100,7 +100,7 @@ where
 /// A transactional producer.
 pub struct Producer<'a> {
     pub cluster: Cluster<'a>,
-    /// Whether each transaction has an epoch, and the first write makes a partition part of it (KIP-890).
+    /// Whether to use KIP-890, where each transaction bumps the epoch and the first write adds the partition.
     pub is_newer: bool,
     pub id: &'static str,
     pub producer_id: i64,
@@ -117,7 +117,7 @@ impl<'a> Producer<'a> {
         Producer::init(process, id, timeout_ms, (-1, -1))
     }
 
-    /// The same producer after an error, in its next epoch (KIP-360).
+    /// Bumps the epoch to recover from an error (KIP-360).
     pub fn go_on(&self) -> Result<Producer<'a>, i16> {
         Producer::init(self.cluster.0, self.id, 60_000, (self.producer_id, self.epoch))
     }
@@ -141,7 +141,7 @@ impl<'a> Producer<'a> {
         Ok(Producer { cluster, is_newer: false, id, producer_id, epoch, sequences: [0; 2] })
     }
 
-    /// The same in the second generation of the protocol.
+    /// Switches the producer to version 2 of the transaction protocol.
     pub fn newer(self) -> Producer<'a> {
         Producer { is_newer: true, ..self }
     }
@@ -246,12 +246,12 @@ pub fn group_id(id: &str) -> GroupId {
     GroupId(StrBytes::from_string(id.to_owned()))
 }
 
-/// What a consumer with `read_committed` is given of a partition: it leaves out aborted records itself.
+/// Returns the values that a `read_committed` consumer sees. Aborted records are filtered on the client.
 pub fn committed(cluster: &Cluster<'_>, topic: &str, partition: i32) -> Vec<String> {
     read(topic, partition, &|| cluster.leader(topic, partition))
 }
 
-/// The same from any of its replicas.
+/// Like [`committed`], but reads from the replica that `connect` reaches.
 pub fn read(topic: &str, partition: i32, connect: &dyn Fn() -> Client) -> Vec<String> {
     let (mut values, mut offset) = (Vec::new(), 0);
     loop {
@@ -308,7 +308,7 @@ pub fn text(value: &[u8]) -> String {
     String::from_utf8(value.to_vec()).unwrap()
 }
 
-/// Waits until consumers see exactly that: the end of a transaction is told to its partitions after its producer has heard.
+/// Waits until consumers see exactly `expected`. Markers are written after the producer gets its response.
 pub fn until_committed(cluster: &Cluster<'_>, topic: &str, partition: i32, expected: &[&str]) {
     wait_for("what is committed is read", || {
         let found = committed(cluster, topic, partition);

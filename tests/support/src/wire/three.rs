@@ -1,4 +1,4 @@
-//! Three brokers in one process, a producer that counts what is acknowledged, and a reader.
+//! Three brokers in one process, a producer that tracks acknowledgments, and a consumer.
 
 use std::process::{Command, Output};
 
@@ -20,8 +20,8 @@ use super::{Client, Process, TEST_TIMEOUT_MS, wait_for};
 
 const BROKERS: i32 = 3;
 
-/// Three brokers, none of which leaves the in-sync replicas because the machine is slow: one that is to leave says so, or is seen
-/// to be gone.
+/// Arguments that keep a slow machine from shrinking the ISR. A broker leaves it only by stopping or by
+/// request.
 pub const PATIENT: [&str; 6] = [
     "--brokers",
     "3",
@@ -31,7 +31,7 @@ pub const PATIENT: [&str; 6] = [
     "milena.replica.silence.max.ms=3600000",
 ];
 
-/// The topic that is written to.
+/// Returns the name of the test topic.
 pub fn name() -> TopicName {
     TopicName(StrBytes::from_static_str("replicated"))
 }
@@ -46,7 +46,7 @@ impl Three {
         Three::start_with(&[])
     }
 
-    /// The same with more on the command line.
+    /// Starts the brokers with additional arguments.
     pub fn start_with(args: &[&str]) -> Three {
         Three { process: Process::start_several(3, &[&PATIENT, args].concat()) }
     }
@@ -74,12 +74,12 @@ impl Three {
         assert!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
     }
 
-    /// Makes the topic with three replicas, two of which have to have what is acknowledged.
+    /// Creates the test topic with 3 replicas and `min.insync.replicas=2`.
     pub fn create(&self, partitions: i32) {
         self.create_with(partitions, 3);
     }
 
-    /// The same with another number of replicas.
+    /// Creates the test topic with the given replication factor.
     pub fn create_with(&self, partitions: i32, replicas: i16) {
         let config = CreatableTopicConfig::default()
             .with_name(StrBytes::from_static_str("min.insync.replicas"))
@@ -102,20 +102,20 @@ impl Three {
     pub fn partitions_of(&self, topic: TopicName) -> Vec<MetadataResponsePartition> {
         let topic = MetadataRequestTopic::default().with_name(Some(topic));
         let request = MetadataRequest::default().with_topics(Some(vec![topic]));
-        // A broker that stops closes its connections, whatever was asked.
-        let answer = || self.any().ask_raw(9, &request).ok_or("no broker answers");
+        // A stopping broker closes connections with requests in flight, so retry.
+        let answer = || self.any().ask_raw(9, &request).ok_or("no broker responds");
         let mut body = wait_for("the partitions are told", answer);
         let mut answer =
             <MetadataResponse as kafka_protocol::protocol::Decodable>::decode(&mut body, 9).unwrap();
         answer.topics.remove(0).partitions
     }
 
-    /// Waits until the partitions are as wanted.
+    /// Waits until every partition of the test topic satisfies `wanted`.
     pub fn until(&self, what: &str, wanted: impl Fn(&MetadataResponsePartition) -> bool) {
         self.until_of(&name(), what, wanted);
     }
 
-    /// The same for another topic.
+    /// Like [`Self::until`], for another topic.
     pub fn until_of(
         &self,
         topic: &TopicName,
@@ -135,7 +135,7 @@ impl Three {
     }
 }
 
-/// An idempotent producer of one partition with acks=all, which tries again until it hears that a record is safe.
+/// An idempotent `acks=all` producer for one partition that retries until each record is acknowledged.
 pub struct Writer {
     pub id: i64,
     pub partition: i32,
@@ -152,7 +152,7 @@ impl Writer {
         self.sequence += 1;
     }
 
-    /// The error code; none where the connection broke.
+    /// Sends the record once. Returns the error code, or `None` if the connection failed.
     pub fn attempt(&self, client: &mut Client) -> Option<i16> {
         let value = format!("{}-{}", self.partition, self.sequence);
         let mut builder = BatchBuilder::new(0).producer(self.id, 0, self.sequence);
@@ -171,13 +171,13 @@ impl Writer {
     }
 }
 
-/// Every value of a partition, as a consumer reads it from its leader.
+/// Reads all values of a partition from its leader.
 pub fn read(three: &Three, partition: i32) -> Vec<String> {
     read_from(three, partition, 0)
 }
 
-/// Every value from the batch of an offset on, up to the latest offset. One that has just begun to lead knows that one only
-/// once it has heard from its followers (OFFSET_NOT_AVAILABLE), and shows less until then.
+/// Reads the values from the batch that contains `offset` to the latest offset. Waits out
+/// OFFSET_NOT_AVAILABLE, because a new leader exposes fewer records until its followers have fetched.
 pub fn read_from(three: &Three, partition: i32, offset: i64) -> Vec<String> {
     wait_for("the partition can be read", || {
         let leader = three.leader(usize::try_from(partition).unwrap());
@@ -187,7 +187,7 @@ pub fn read_from(three: &Three, partition: i32, offset: i64) -> Vec<String> {
     })
 }
 
-/// Where the next record goes that is acknowledged; none while this broker does not lead, or does not know it yet.
+/// Returns the latest offset, or `None` if this broker is not the leader or does not know the offset yet.
 fn latest(client: &mut Client, partition: i32) -> Option<i64> {
     let wanted = ListOffsetsPartition::default()
         .with_partition_index(partition)
@@ -201,7 +201,7 @@ fn latest(client: &mut Client, partition: i32) -> Option<i64> {
     (found.error_code == 0).then_some(found.offset)
 }
 
-/// The values from an offset up to `latest`; none where this broker does not lead any more.
+/// Reads the values from `offset` to `latest`. Returns `None` if this broker is no longer the leader.
 fn values(client: &mut Client, partition: i32, mut offset: i64, latest: i64) -> Option<Vec<String>> {
     let mut values = Vec::new();
     while offset < latest {

@@ -105,7 +105,7 @@ impl Consumer {
 }
 
 /// Enables literal and prefixed ACLs and per-zone traffic accounting, so that their cost is included.
-const RIGHTS: &str = "
+const RESOURCES: &str = "
 {apiVersion: milena.dev/v1alpha1, kind: KafkaCluster, metadata: {name: demo}, spec: {storage: {size: 1Gi}, authorization: {},
   zones: {leadNearProducers: true, ranges: {a: [127.0.0.0/8]}}}}
 ---
@@ -128,7 +128,7 @@ fn start() -> (u16, TempDir) {
     let data = tempfile::tempdir().unwrap();
     let listen = format!("127.0.0.1:{port}");
     let rights = data.path().join("rights.yaml");
-    std::fs::write(&rights, RIGHTS).unwrap();
+    std::fs::write(&rights, RESOURCES).unwrap();
     let (rights, folder) = (rights.to_str().unwrap(), data.path().join("data"));
     let folder = folder.to_str().unwrap();
     let args =

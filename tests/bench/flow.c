@@ -1,10 +1,9 @@
-/* flow: one producer and some consumers of a topic at a fixed rate, in one process, with latencies.
+/* flow: runs one producer and several consumers at a fixed rate in one process, and measures latency.
  *
- * The producer's load is open: record i is due at i / rate, and its latency counts from when it was due, not from when
- * the producer came round to sending it, so that a stall shows in every record that it held up. What is due is handed
- * over in steps of a millisecond, so that records wait half of one on average before any library has them: `paced` tells
- * how long, and `carried` is the latency from when the library had the record. Prints one JSON object; times in
- * milliseconds.
+ * The load is open-loop: record i is due at i / rate, and its latency counts from that time, not from when it was sent.
+ * A stall therefore shows in every record that it delays. Due records are passed to the library once per millisecond,
+ * so they wait 0.5 ms on average: `paced` is that wait, and `carried` is the latency from when the library got the
+ * record. Prints one JSON object with times in milliseconds.
  */
 #include <errno.h>
 #include <getopt.h>
@@ -22,14 +21,14 @@
 #include "rdkafka.h"
 
 #define MAGIC 0x776f6c66616e656cULL
-#define SUB 64                /* steps in each doubling of a histogram: within 1.6 % */
+#define SUB 64                /* histogram buckets per power of two: 1.6% precision */
 #define BUCKETS (SUB * 40)
 #define MAX_CONSUMERS 64
 #define MAX_SECONDS 7200
 
 static const char *brokers, *topic, *acks = "1", *linger = "0";
 static int size = 1000, seconds = 10, warm = 2, consumers = 1, partitions = 1;
-static int interval = 1000; /* records that are due are handed over so often, us */
+static int interval = 1000; /* interval between sends of due records, in microseconds */
 static double rate = 10e6;
 
 static int64_t begun; /* monotonic, ns */
@@ -39,7 +38,7 @@ static atomic_llong sent, acked, failed;
 struct histogram { uint64_t count[BUCKETS], total; int64_t max; };
 static struct histogram paced_times, ack_times, seen_times, carried_times, *by_second;
 
-/* A record begins with this; times in ns since `begun`. */
+/* The header of each record's value. Times are in ns since `begun`. */
 struct head { uint64_t magic, due, handed; };
 
 struct consumer { pthread_t thread; rd_kafka_t *rk; atomic_llong seen; int first; };
@@ -56,7 +55,7 @@ static void die(const char *what, const char *why) {
     exit(1);
 }
 
-/* Microseconds on a scale of SUB steps for each doubling. */
+/* Maps microseconds to a log-linear histogram bucket. */
 static int bucket(int64_t us) {
     if (us < SUB) return us < 0 ? 0 : (int)us;
     int shift = 63 - __builtin_clzll((uint64_t)us) - 6;
@@ -131,7 +130,7 @@ static void *consume(void *argument) {
     for (int p = 0; p < partitions; p++) {
         int64_t low, high;
         rd_kafka_resp_err_t error;
-        /* The leader of a topic that was just made may not know yet that it leads. */
+        /* The leader of a topic that was just created may not know yet that it is the leader. */
         for (int tries = 0; tries < 20; tries++) {
             error = rd_kafka_query_watermark_offsets(me->rk, topic, p, &low, &high, 20000);
             if (error != RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION) break;
@@ -146,7 +145,7 @@ static void *consume(void *argument) {
     rd_kafka_queue_t *queue = rd_kafka_queue_get_consumer(me->rk);
     rd_kafka_message_t *batch[1000];
     while (!atomic_load(&stop_consumers)) {
-        /* What is there at once; a batch that waits to be full would add its own wait to every latency. */
+        /* Take only what is available: waiting for a full batch would add to every latency. */
         ssize_t n = rd_kafka_consume_batch_queue(queue, 0, batch, 1000);
         if (n == 0 && (batch[0] = rd_kafka_consume_queue(queue, 100))) n = 1;
         int64_t now = now_ns();
@@ -198,7 +197,7 @@ static void produce(rd_kafka_t *rk) {
     free(payload);
 }
 
-/* Lets the consumers reach the end; gives up on those that stand still for ten seconds. */
+/* Waits for the consumers to catch up, or to make no progress for 10 seconds. */
 static void drain(void) {
     int64_t last = -1, quiet = now_ns();
     while (now_ns() - quiet < 10000000000) {
@@ -215,10 +214,9 @@ static void print(const char *name, const struct histogram *h) {
            quantile(h, 0.5), quantile(h, 0.99), quantile(h, 0.999), (double)h->max / 1e6);
 }
 
-/* A page of this program that has to be read again waits behind all that the broker writes to the same disk, and the
- * wait would count as the broker's. */
+/* Locks this program in memory. A page fault would queue behind the broker's disk writes and count as broker latency. */
 static void stay_in_memory(void) {
-    if (mlockall(MCL_CURRENT)) fprintf(stderr, "flow: latencies may be this program's own: %s\n", strerror(errno));
+    if (mlockall(MCL_CURRENT)) fprintf(stderr, "flow: mlockall failed; latencies may include this program's page faults: %s\n", strerror(errno));
 }
 
 static void options(int argc, char **argv) {
@@ -241,7 +239,7 @@ static void options(int argc, char **argv) {
     }
     if (!brokers || !topic || size < (int)sizeof(struct head) || seconds < 1 || seconds > MAX_SECONDS || consumers > MAX_CONSUMERS ||
         partitions < 1 || interval < 1 || rate <= 0)
-        die("arguments", "-b and -t are needed; records have 24 bytes and more");
+        die("arguments", "-b and -t are required, and the record size must be at least 24 bytes");
 }
 
 int main(int argc, char **argv) {

@@ -1,7 +1,7 @@
-"""Logins a second, and what each costs the broker at MILENA_BROKER: `tests/bench/logins.py [SECONDS]`.
+"""Measures authentications per second and their cost for MILENA_BROKER: `tests/bench/logins.py [SECONDS]`.
 
-Each login is a connection of its own over TLS 1.3, without resumption, from processes on the same machine. The broker's
-time of a processor is the figure to compare: clients and broker share the machine.
+Each authentication uses a new TLS 1.3 connection without resumption. Compare the broker's CPU time rather than the
+rate, because the clients share the machine with the broker.
 """
 
 import base64
@@ -37,7 +37,7 @@ def ask(connection, api, version, body):
 
 
 def prove(connection, message):
-    """The bytes that the broker answers with, in version 0 of SaslAuthenticate."""
+    """Sends SaslAuthenticate v0 and returns the broker's SASL bytes."""
     answer = ask(connection, AUTHENTICATE, 0, struct.pack(">i", len(message)) + message)
     code, told = struct.unpack_from(">hh", answer)
     assert code == 0, answer

@@ -1,8 +1,8 @@
-"""A KafkaMirror beside MirrorMaker 2: `tests/bench/mirror.py [MEGABYTES [CODEC]]`.
+"""Compares a KafkaMirror with MirrorMaker 2: `tests/bench/mirror.py [MEGABYTES [CODEC]]`.
 
-One topic of an Apache Kafka, of records of 1 KB, is read alone, mirrored by the Milena at MILENA_BROKER, and copied
-into another Milena by MirrorMaker 2. The mirror's figures count from the start of its process. MirrorMaker's count
-from when a quarter has arrived, by which time it is warm.
+An Apache Kafka topic of 1 KB records is read directly, mirrored by MILENA_BROKER, and copied to another Milena by
+MirrorMaker 2. The mirror is timed from process start. MirrorMaker is timed from when a quarter of the records have
+arrived, so that it is warm.
 """
 
 import contextlib
@@ -53,7 +53,7 @@ def count(server):
 
 
 def fill(source, records, codec, folder):
-    """With text that compresses to about half."""
+    """Fills the topic with text that compresses to about half."""
     dice, payloads = random.Random(1), folder / "payloads"
     words = [dice.randbytes(6).hex() for _ in range(4000)]
     payloads.write_text("\n".join(" ".join(dice.choices(words, k=80))[:RECORD] for _ in range(5000)))
@@ -66,7 +66,7 @@ def fill(source, records, codec, folder):
 
 
 def read_alone(source):
-    """Seconds that one connection takes which looks at nothing but the headers of batches."""
+    """Returns the seconds needed to read the topic over one connection, parsing only batch headers."""
     ends, buffer = [offset(source, TOPIC, partition) for partition in range(PARTITIONS)], bytearray(8 << 20)
     head = struct.pack(">hhi", FETCH, 4, 0) + wire.string("bench") + struct.pack(">iiiibi", -1, 0, 0, 4 << 20, 0, 1)
     began = time.monotonic()
@@ -77,7 +77,7 @@ def read_alone(source):
                 asked = head + wire.string(TOPIC) + struct.pack(">iiqi", 1, partition, at, 4 << 20)
                 connection.socket.sendall(struct.pack(">i", len(asked)) + asked)
                 size = answers.readinto(memoryview(buffer)[: struct.unpack(">i", answers.read(4))[0]])
-                # Behind the correlation id, the topic's head and the partition's.
+                # Skip the correlation ID and the topic and partition headers.
                 place = 4 + 10 + len(TOPIC) + 4 + 30
                 while place + 27 <= size:
                     base, length, delta = struct.unpack_from(">qi11xi", buffer, place)
@@ -87,7 +87,7 @@ def read_alone(source):
 
 
 def by_mirror(source, records):
-    """Records, seconds, and seconds of a processor."""
+    """Returns the mirror's record count, elapsed seconds, and CPU seconds."""
     began = time.monotonic()
     with Mirroring(source, topics=[TOPIC]) as here:
         wait.until(lambda: count(here) >= records, "the mirror")
@@ -95,7 +95,7 @@ def by_mirror(source, records):
 
 
 def mirror_maker_jars():
-    """Its own, which Kafka's other tools come without, from Maven."""
+    """Fetches MirrorMaker's jars from Maven, because Kafka's other tools do not include them."""
     release = next(Path(tools.libs()).glob("connect-runtime-*.jar")).stem.removeprefix("connect-runtime-")
     folder = venvs.CACHE / "java" / f"mirror-maker-{release}"
     for name in ("connect-mirror", "connect-mirror-client"):
@@ -106,7 +106,7 @@ def mirror_maker_jars():
 
 
 def by_mirror_maker(source, records, codec, folder):
-    """The same, and then the seconds of the broker that it writes to."""
+    """Returns the same values for MirrorMaker, plus the CPU seconds of the target broker."""
     with contextlib.closing(Broker()) as target, (folder / "log").open("w+") as log:
         target.start()
         lines = [MIRROR_MAKER.format(source=source.bootstrap, target=target.bootstrap, topic=TOPIC, codec=codec)]
@@ -142,10 +142,10 @@ def main():
         mirrored = by_mirror(source, records)
         copied, seconds, own, of_target = by_mirror_maker(source, records, codec, Path(folder))
     if not copied:
-        sys.exit("MirrorMaker was done within one look: give more megabytes")
+        sys.exit("MirrorMaker finished too quickly to measure; use more megabytes")
     print(f"{megabytes} MB in {PARTITIONS} partitions, codec {codec}\n")
-    print("| way | MB/s | processor seconds for a GB |\n|---|---|---|")
-    print(f"| the source is read, and nothing kept | {megabytes / alone:.0f} | |")
+    print("| method | MB/s | CPU seconds per GB |\n|---|---|---|")
+    print(f"| reading the source only | {megabytes / alone:.0f} | |")
     for way, (amount, took, cpu) in [
         ("KafkaMirror, the whole broker", mirrored),
         ("MirrorMaker 2 alone", (copied, seconds, own)),

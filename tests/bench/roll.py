@@ -1,8 +1,8 @@
-"""What a group of 50 consumers loses during a rolling restart: `tests/bench/run --module roll`, about four minutes.
+"""Measures consumer delays while 50 consumers are rolled: `tests/bench/run --module roll` (about 4 minutes).
 
-Six groups read one topic, one for each protocol and kind of roll, each in a process of its own. Consumers are
-librdkafka's, with its defaults, in threads that stand for pods. A producer writes at an even rate all the time. What a
-group loses is what it reads late; the same figure from before the roll shows whether the machine keeps up.
+Six groups read one topic, one per protocol and rollout type, each in its own process. Each consumer is a librdkafka
+client with default config in a thread that stands in for a pod. A producer writes at a constant rate. The result is
+the number of late records. The same number from before the rollout shows whether the machine keeps up.
 """
 
 import argparse
@@ -21,12 +21,12 @@ from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 from harness.servers import KAFKA_TOOLS, Kafka, Milena
 
 PODS, PARTITIONS, RECORDS_A_SECOND = 50, 100, 10_000
-# Pods that are replaced at a time, the seconds that a new one takes to start, and that it takes from then to be ready.
+# Pods replaced at a time, seconds for a new pod to start, and further seconds until it is ready.
 AT_A_TIME, START_S, READY_S = 5, 2, 2
 GRACE_MS = 30_000
-# The producer writes to every partition so often, and a record is late that is not read so long after.
+# Interval between writes to each partition, and the delay after which a record counts as late.
 WRITE_EVERY_S, LATE_S = 0.25, 0.5
-# A group has settled when each pod has had its share for longer than any heartbeat takes.
+# A group is stable once its assignment has not changed for longer than any heartbeat interval.
 QUIET_S = 7
 PROTOCOLS = {
     "classic, range": {"partition.assignment.strategy": "range"},
@@ -34,11 +34,11 @@ PROTOCOLS = {
     "consumer": {"group.protocol": "consumer"},
 }
 ROLLS = ("maxSurge", "maxUnavailable")
-FIGURES = "late a second on average / in the worst second / longest delay in ms / read twice / late before the roll"
+FIGURES = "late per second on average / in the worst second / longest delay in ms / read twice / late before the roll"
 
 
 class Reading(NamedTuple):
-    """Records of one write to a partition, as a pod got them."""
+    """The records of one write to a partition, as received by a pod."""
 
     read_at: float
     written_at: float
@@ -48,7 +48,7 @@ class Reading(NamedTuple):
 
 
 class Deployment:
-    """Pods, the partitions that each has, and what they have read."""
+    """A set of consumer pods, their assignments, and the records they have read."""
 
     def __init__(self, bootstrap, topic, group, protocol):
         self.topic, self.changes = topic, queue.SimpleQueue()
@@ -57,7 +57,7 @@ class Deployment:
         self.names = itertools.count()
 
     def start(self):
-        """What stops the pod."""
+        """Starts a pod and returns the event that stops it."""
         stop = threading.Event()
         threading.Thread(target=self.consume, args=(next(self.names), stop)).start()
         return stop
@@ -69,11 +69,11 @@ class Deployment:
         consumer = Consumer(self.settings)
         consumer.subscribe([self.topic], on_assign=note(True), on_revoke=note(False), on_lost=note(False))
         while not stop.is_set():
-            # `consume` alone would wait until it has as many as it asks for.
+            # `consume` alone would wait for a full batch.
             if (first := consumer.poll(0.5)) is not None:
                 self.note_read([first, *consumer.consume(10_000, 0)])
         consumer.close()
-        # A consumer that is closed while it takes partitions may not say that it gives them up.
+        # A consumer that is closed during an assignment may not report the revocation.
         self.changes.put((time.monotonic(), pod, False, None))
 
     def note_read(self, messages):
@@ -116,8 +116,10 @@ def write_evenly(bootstrap, topic, stop):
 
 
 def count_late(readings, since, until):
-    """Of what was written in that time: records that were first read late, by the second of their writing, the longest
-    delay, and how many were read again. Fails where a group has passed over records."""
+    """For records written in the interval, returns late ones per second, the longest delay, and the number reread.
+
+    Fails if the group skipped any records.
+    """
     late, longest, again, read_to = collections.Counter(), 0, 0, {}
     for one in sorted(readings):
         end = read_to.get(one.partition, one.first)
@@ -134,7 +136,7 @@ def count_late(readings, since, until):
 
 
 def roll(bootstrap, topic, protocol, kind, formed, go):
-    """The figures of FIGURES."""
+    """Returns the values listed in FIGURES."""
     deployment = Deployment(bootstrap, topic, f"{protocol} {kind}", protocol)
     old, new = [deployment.start() for _ in range(PODS)], []
     try:
@@ -174,7 +176,7 @@ def measure(server, with_grace):
     cases, context = list(itertools.product(PROTOCOLS, ROLLS)), multiprocessing.get_context("spawn")
     try:
         server.start()
-        print(server.name, "with a grace" if with_grace else "", flush=True)
+        print(server.name, "with a grace period" if with_grace else "", flush=True)
         topic = server.create(PARTITIONS)
         with context.Manager() as manager, ProcessPoolExecutor(len(cases) + 1, context) as pool:
             formed, go, done = manager.Queue(), manager.Event(), manager.Event()
@@ -201,7 +203,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--port", type=int, default=29092)
     port = parser.parse_args().port
-    results = {"Milena with a grace": measure(Milena(port), True), "Milena": measure(Milena(port), False)}
+    results = {"Milena with grace period": measure(Milena(port), True), "Milena": measure(Milena(port), False)}
     if KAFKA_TOOLS:
         results["Kafka"] = measure(Kafka(port), False)
     print(f"Of {RECORDS_A_SECOND:,} records a second: {FIGURES}\n")

@@ -1,8 +1,8 @@
-"""The schema registry beside Karapace: `tests/bench/schemas.py [SUBJECTS [SECONDS]]`. Needs `wrk`, and MILENA_KARAPACE.
+"""Compares the schema registry with Karapace: `tests/bench/schemas.py [SUBJECTS [SECONDS]]`.
 
-Each gets the same subjects, of two versions, one request after the other. Then it is started anew, and loaded by 16
-connections. Karapace keeps its topic in a Milena of its own, which is not counted; Milena's figures are of the whole
-broker. The load shares the machine, so the requests for each second of the server's processor time are shown, too.
+Needs `wrk` and MILENA_KARAPACE. Each server gets the same subjects with two versions each, is restarted, and is
+then loaded over 16 connections. Karapace stores its topic in a separate Milena, which is not counted. Milena's
+results cover the whole broker. The load generator shares the machine, so requests per CPU second are also shown.
 """
 
 import contextlib
@@ -24,7 +24,7 @@ from harness.karapace import PROGRAM, Karapace, ask  # noqa: E402
 
 from harness import wait  # noqa: E402
 
-# Each request is for the next subject, or id; `bodies` has what a serialiser sends for each.
+# Each request uses the next subject or ID. `bodies` holds what a serializer would send for each.
 SCRIPT = """
 local count, bodies, requests, at = {count}, {{{bodies}}}, {{}}, 0
 function init()
@@ -61,7 +61,7 @@ def resident(pid, kind="VmRSS"):
 
 
 def fill(port, subjects):
-    """Over one connection, as the registry's clients do."""
+    """Registers the schemas over one connection, as registry clients do."""
     wanted = [
         (number, json.dumps(body(number, version)).encode()) for version in (1, 2) for number in range(1, subjects + 1)
     ]
@@ -73,11 +73,11 @@ def fill(port, subjects):
             answer = connection.getresponse()
             said = answer.read()
             assert answer.status == 200, said
-        return {"new versions a second": len(wanted) / (time.monotonic() - begun)}
+        return {"new versions per second": len(wanted) / (time.monotonic() - begun)}
 
 
 def time_start(port, subjects, begun):
-    """Until it answers with the version that was written last."""
+    """Waits until the registry returns the last registered version."""
 
     def has_all():
         return (
@@ -99,10 +99,10 @@ def load(port, pid, subjects, seconds, folder):
         said = subprocess.run(command, capture_output=True, text=True, check=True).stdout
         spent = processor_time(pid) - before
         assert "Non-2xx" not in said and "Socket errors" not in said, said
-        figures[f"{name}, a second"] = float(re.search(r"Requests/sec:\s+([\d.]+)", said)[1])
-        figures[f"{name}, a processor second"] = int(re.search(r"(\d+) requests in", said)[1]) / spent
+        figures[f"{name}, per second"] = float(re.search(r"Requests/sec:\s+([\d.]+)", said)[1])
+        figures[f"{name}, per CPU second"] = int(re.search(r"(\d+) requests in", said)[1]) / spent
     figures["memory after the load, MiB"] = resident(pid)
-    return figures | {"… without the pages of the program's files": resident(pid, "RssAnon")}
+    return figures | {"… excluding mapped files": resident(pid, "RssAnon")}
 
 
 def measure_milena(subjects, seconds, folder):
@@ -137,7 +137,7 @@ def measure_karapace(subjects, seconds, folder):
 
 def main(subjects=500, seconds=5):
     if not PROGRAM:
-        sys.exit("MILENA_KARAPACE names no program: see tests/clients/harness/karapace.py")
+        sys.exit("MILENA_KARAPACE is not set: see tests/clients/harness/karapace.py")
     with tempfile.TemporaryDirectory() as folder:
         ours, theirs = (measure(subjects, seconds, Path(folder)) for measure in (measure_milena, measure_karapace))
     print(f"| {subjects} subjects | Milena | Karapace | ratio |\n|---|--:|--:|--:|")

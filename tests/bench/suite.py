@@ -1,9 +1,8 @@
-"""A suite that starts a Kafka for each test, with Milena and with Apache Kafka: `python3 tests/bench/suite.py [TESTS]`.
+"""Times a test suite that starts a server per test, for Milena and Kafka: `python3 tests/bench/suite.py [TESTS]`.
 
-Each test has a new server with empty data, writes a hundred records with kcat, and reads them in a group. Servers are
-killed at the end of a test, as containers are. Milena is MILENA_BROKER by the fixture of pytest-milena, and where
-MILENA_IMAGES has it, the image in a chroot; Apache Kafka runs without a container, and formats its directory first, as
-its image does.
+Each test starts an empty server, produces 100 records with kcat, consumes them in a group, and kills the server, as
+a container runtime would. Milena runs as MILENA_BROKER through the pytest-milena fixture and, if MILENA_IMAGES has
+the image, in a chroot. Apache Kafka runs without a container and first formats its directory, as its image does.
 """
 
 import contextlib
@@ -24,7 +23,7 @@ from pytest_milena import Broker  # noqa: E402
 from harness import image, tools, wait  # noqa: E402
 
 RECORDS = "".join(f"record {number}\n" for number in range(100))
-# As the harness has it for Apache Kafka.
+# The same value that the harness uses for Apache Kafka.
 OFFSETS_PARTITIONS = 5
 
 
@@ -69,7 +68,7 @@ def main(tests):
     servers[f"Apache Kafka {tools.RELEASE}"] = apache_kafka
     print(f"| server | {tests} tests | each |\n|---|---|---|")
     for name, server in servers.items():
-        # The first one fills caches, and is not counted.
+        # The first test warms the caches and is not counted.
         for number in range(tests + 1):
             if number == 1:
                 begun = time.monotonic()

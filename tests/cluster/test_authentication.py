@@ -71,7 +71,7 @@ def test_each_mechanism(logins, clients):
     # Those tests share one fixture, so additional workers would be idle.
     environment["MILENA_TEST_WORKERS"] = "0"
     chosen = " and ".join(filter(None, ["test_a_client_logs_in", clients]))
-    done = subprocess.run([CLIENTS, "test_logins.py", "-k", chosen], text=True, capture_output=True, env=environment, check=False)
+    done = subprocess.run([CLIENTS, "test_authentication.py", "-k", chosen], text=True, capture_output=True, env=environment, check=False)
     print(done.stdout[-3000:])
     assert done.returncode == 0, done.stdout[-8000:] + done.stderr[-2000:]
     assert "passed" in done.stdout and "skipped" not in done.stdout

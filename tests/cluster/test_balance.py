@@ -10,7 +10,7 @@ from harness.wait import until
 pytestmark = pytest.mark.long
 
 PARTITIONS = 6
-# The clients of these tests write some kilobytes a second.
+# Low thresholds, because these clients write only a few KB per second.
 EAGER = {"afterSeconds": 10, "trafficFloorBytesPerSecond": 1000}
 
 
@@ -67,6 +67,6 @@ def test_a_paused_cluster_elects_leaders(space, load):
     space.run("annotate", "kafkacluster", "demo", "milena.dev/paused=true")
     says(space, "Paused")
     space.delete("pod", "demo-0")
-    until("others lead", lambda: not leaders(space).keys() & {0, None})
+    until("other brokers lead", lambda: not leaders(space).keys() & {0, None})
     load.flows()
     load.end()

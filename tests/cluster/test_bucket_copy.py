@@ -25,5 +25,5 @@ def test_deleting_a_copy_keeps_the_source_data(space):
 
         space.delete("kafkacluster", "pr")
         until("the copy's objects are deleted from the bucket", lambda: not list((path / "pr").iterdir()))
-        until("its topics are gone", lambda: {one["spec"]["cluster"] for one in space.list("kafkatopics")} == {"prod"})
+        until("the copy's KafkaTopics are deleted", lambda: {one["spec"]["cluster"] for one in space.list("kafkatopics")} == {"prod"})
         assert list(path.glob("prod/topics/*/0/*.segment"))

@@ -48,7 +48,7 @@ FEED = "seq 1 50 >/files/in; n=50; while sleep 0.3; do if test -e /files/feed; t
 def space(operator):
     """A cluster that authorizes only the test's own client by default, and a volume with an input file."""
     if not tools.are_there():
-        pytest.skip("MILENA_KAFKA_TOOLS names no program")
+        pytest.skip("MILENA_KAFKA_TOOLS is not set")
     connect.load_images(connect.WORKER, connect.PLUGINS)
     with namespace("connect") as space:
         few = {
@@ -352,7 +352,7 @@ def test_secrets_failures_and_deletions_leave_others_alone(space, work):
     )
     assert starts_of_source() == starts
     space.run("delete", "kafkaconnector", "hidden", "wrong")
-    until("they are deleted", lambda: rest(space, "connectors") == ["source"], every=1)
+    until("the connectors are deleted", lambda: rest(space, "connectors") == ["source"], every=1)
     until(
         "the Secret's key is gone",
         lambda: "place_file" not in space.get("secret", "work-connect-secrets")["data"],

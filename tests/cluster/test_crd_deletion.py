@@ -16,7 +16,7 @@ def uids(space):
 
 
 @pytest.mark.parametrize("restarted", [False, True], ids=["the operator stays", "the operator restarts"])
-def test_objects_come_back(space, operator, restarted):
+def test_custom_resources_are_restored(space, operator, restarted):
     space.apply(cluster("outlives", 3))
     space.wait_ready("kafkacluster", "outlives")
     space.apply(topic("kept", "outlives", 3, replicas=3, config={"retention.ms": "86400000"}))
@@ -26,7 +26,7 @@ def test_objects_come_back(space, operator, restarted):
     deleted = make_known(space, topic("deleted", "outlives"))
     space.delete("kafkatopic", "deleted")
     until("it is soft-deleted", lambda: deleted in space.run("exec", "outlives-0", "--", "milena", "topics", "deleted", "-o", "json"))
-    until("its copy is gone", lambda: "kafkatopics.deleted" not in space.get("secret", "outlives-copies").get("data", {}))
+    until("the KafkaTopic's backup is removed", lambda: "kafkatopics.deleted" not in space.get("secret", "outlives-copies").get("data", {}))
     before, pods = space.get("kafkatopic", "kept"), uids(space)
     until("the KafkaTopic is backed up in the Secret", lambda: "kafkatopics.kept" in (space.get("secret", "outlives-copies") or {}).get("data", {}))
 

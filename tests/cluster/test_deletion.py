@@ -72,7 +72,7 @@ def test_kubectl_deletion_can_be_restored(demo):
     # A GitOps sync re-creates the topic. It is empty, and its status explains how to restore the old one.
     assert made(demo, "precious", partitions=3) != topic_id
     until("the status names the restore command", lambda: "milena topics restore precious" in demo.ready("kafkatopic", "precious")["message"])
-    deleted = until("it is listed", lambda: [
+    deleted = until("the topic is listed", lambda: [
         one for one in json.loads(milena(demo, "topics", "deleted", "-o", "json")) if one["id"] == topic_id])
     assert [(one["name"], one["partitions"]) for one in deleted] == [("precious", 3)]
     found = restore(demo, topic_id, "found")
@@ -102,7 +102,7 @@ def test_copied_resource_does_not_affect_topic(demo):
 def test_deleting_twice_succeeds(demo):
     made(demo, "twice")
     ask("delete", "twice")
-    until("it is gone", lambda: demo.get("kafkatopic", "twice") is None)
+    until("the KafkaTopic is deleted", lambda: demo.get("kafkatopic", "twice") is None)
     demo.delete("kafkatopic", "twice", "--ignore-not-found")
 
 
@@ -127,7 +127,7 @@ def test_with_the_operator_gone(demo, operator):
     assert demo.get("kafkatopic", "kept")["status"]["topicId"] == kept
     assert ask("consume", "kept", 1, "adopted") == ["precious"]
     demo.run("annotate", "kafkacluster", "demo", f"milena.dev/drop-topics={dropped}")
-    until("it is dropped", lambda: recorded(demo, dropped))
+    until("the topic is dropped", lambda: recorded(demo, dropped))
     until("nothing is missing", lambda: not missing())
     demo.run("annotate", "kafkacluster", "demo", "milena.dev/drop-topics-")
     demo.delete("kafkatopic", "kept")

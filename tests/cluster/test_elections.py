@@ -58,7 +58,7 @@ def test_preferred(three, ask):
         return [states[one].leader == 1 for one in away]
 
     with paused(three, 1):
-        until("others lead", lambda: not any(led_by_first()))
+        until("other brokers lead", lambda: not any(led_by_first()))
     replicas.await_whole(three, NAME)
     operators.await_decisions(three, NAME)
     assert not any(led_by_first()), "automatic leader rebalancing is disabled"

@@ -46,7 +46,7 @@ def kill(space, broker):
     machine.kill_pod_process(f"{NAME}-{broker}", space.name)
     until("the broker has restarted", lambda: space.get("pod", f"{NAME}-{broker}")["status"]
           ["containerStatuses"][0]["restartCount"] > before)
-    until("all is in sync", lambda: space.get("kafkacluster", NAME)["status"]["underReplicatedPartitions"] == 0
+    until("all replicas are in sync", lambda: space.get("kafkacluster", NAME)["status"]["underReplicatedPartitions"] == 0
           and space.get("kafkacluster", NAME)["status"]["offlinePartitions"] == 0)
 
 
@@ -180,7 +180,7 @@ def test_restore_without_a_missing_broker(three, operator):
     # The broker returns after all, with state that is now obsolete.
     machine.tool("start-node", node.removeprefix("node-"))
     three.wait_ready("kafkacluster", NAME)
-    until("all is in sync", lambda: three.get("kafkacluster", NAME)["status"]["underReplicatedPartitions"] == 0)
+    until("all replicas are in sync", lambda: three.get("kafkacluster", NAME)["status"]["underReplicatedPartitions"] == 0)
     after = states(three)
     assert all(is_newer(after[key], state) for key, state in before.items())
     wide.check()

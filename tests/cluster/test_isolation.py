@@ -69,7 +69,7 @@ def neighbours(operator):
         for name in ("one", "two"):
             space.wait_ready("kafkacluster", name)
             space.wait_ready("kafkatopic", f"{name}s")
-            until("its members are known", lambda name=name: condition(space, name) == "True")
+            until("the Members condition is True", lambda name=name: condition(space, name) == "True")
         yield space
 
 

@@ -17,7 +17,7 @@ def monitoring(*values):
     return {one["kind"]: one for one in yaml.safe_load_all(text)}
 
 
-def test_the_label_cluster_can_be_left_to_prometheus():
+def test_cluster_label_can_be_dropped():
     def labels(*values):
         endpoint, = monitoring(*values)["PodMonitor"]["spec"]["podMetricsEndpoints"]
         return [rule["targetLabel"] for rule in endpoint["relabelings"]]

@@ -45,7 +45,7 @@ def test_partitions_move_into_a_pool(pooled):
 
 
 @pytest.mark.long
-def test_pools_join_restart_and_go(pooled):
+def test_pools_are_added_restarted_and_removed(pooled):
     before = uids(pooled, "pooled")
     change(pooled, "pooled", pools=[LARGE])
     until("the pool has its share", lambda: hosts(pooled) == {0, 1, 100, 101})

@@ -48,7 +48,7 @@ def test_scaling_moves_partitions(space):
     space.run("scale", "kafkacluster/grow", "--replicas=3")
     until("the new broker has its share", lambda: is_even(space, "grow", 3) and is_still(space, "grow"))
     # The distribution can look even between moves, and a broker counts as settled once its last moves start.
-    until("it is settled", lambda: space.get("kafkacluster", "grow")["status"]["settledBrokers"] == [0, 1, 2]
+    until("all brokers are settled", lambda: space.get("kafkacluster", "grow")["status"]["settledBrokers"] == [0, 1, 2]
           and is_still(space, "grow"))
     assert sum(load(space, "grow").values()) == total >= 24
     before = replicas.of_topic(space, "many")
@@ -80,7 +80,7 @@ def test_scale_down_below_replica_count_is_blocked(space):
     assert space.get("statefulset", "stay")["spec"]["replicas"] == 2, "both brokers stay"
     # Lowering the replication factor unblocks the scale-down.
     space.patch("kafkatopic", "wide", {"spec": {"replicas": 1}})
-    until("one broker has all", lambda: load(space, "stay") == {0: 2} and is_still(space, "stay"))
+    until("all replicas are on one broker", lambda: load(space, "stay") == {0: 2} and is_still(space, "stay"))
     space.wait_ready("kafkacluster", "stay")
 
 
@@ -94,8 +94,8 @@ def test_annotation_drains_a_broker(space):
     assert len(space.list("pods", "milena.dev/cluster=swap")) == 3
     until("BrokersEmpty is True", lambda: condition(space, "swap", "BrokersEmpty")["status"] == "True")
     space.run("annotate", "kafkacluster/swap", "milena.dev/empty-brokers-")
-    until("it has its share again", lambda: load(space, "swap").get(1, 0) >= 3 and is_still(space, "swap"))
-    until("it is settled", lambda: space.get("kafkacluster", "swap")["status"]["settledBrokers"] == [0, 1, 2])
+    until("broker 1 has replicas again", lambda: load(space, "swap").get(1, 0) >= 3 and is_still(space, "swap"))
+    until("all brokers are settled", lambda: space.get("kafkacluster", "swap")["status"]["settledBrokers"] == [0, 1, 2])
     assert condition(space, "swap", "BrokersEmpty")["status"] is None
 
 
@@ -129,7 +129,7 @@ def test_the_disks_of_a_broker_are_replaced(space):
     assert space.get("pod", "fresh-1")["metadata"]["uid"] == pod
     # With a second replica, the replacement completes automatically.
     space.patch("kafkatopic", "single", {"spec": {"replicas": 2}})
-    until("it is replaced",
+    until("the broker is replaced",
           lambda: "milena.dev/replace-brokers" not in space.get("kafkacluster", "fresh")["metadata"]["annotations"])
     assert claim(space, "data-fresh-1") not in (None, old)
     now = set(in_sync(space, "fresh", 1))

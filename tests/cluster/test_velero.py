@@ -83,7 +83,7 @@ def restore(space, one):
 def move(space, broker):
     """Reassigns the only partition of the topic `moves` to a broker."""
     space.run("annotate", "--overwrite", "kafkatopic", "moves", f"milena.dev/reassign=0={broker}")
-    until("it has moved", lambda: list(replicas.of_topic(space, "moves")[0].replicas) == [broker])
+    until("the partition has moved", lambda: list(replicas.of_topic(space, "moves")[0].replicas) == [broker])
 
 
 @pytest.mark.parametrize("objects_first", [False, True], ids=["volumes are older", "objects are older"])

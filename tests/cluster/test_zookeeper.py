@@ -18,7 +18,7 @@ def test_a_topic_is_made_through_the_service(space):
     assert 'Created topic "sample"' in tools.run_old("kafka.admin.TopicCommand", "--zookeeper", service, *made)
     space.wait_ready("kafkatopic", "sample")
     assert space.get("kafkatopic", "sample")["spec"]["partitions"] == 2
-    listed = until("it is listed", lambda: tools.run_old("kafka.admin.TopicCommand", "--zookeeper", service, "--list").split())
+    listed = until("the topic is listed", lambda: tools.run_old("kafka.admin.TopicCommand", "--zookeeper", service, "--list").split())
     assert listed == ["sample"]
     # As in Kafka, the legacy host and port fields are empty when there is no plaintext listener.
     told = tools.run_old("org.apache.zookeeper.ZooKeeperMain", "-server", service, "get", "/brokers/ids/0")

@@ -39,14 +39,14 @@ ELSEWHERE = {
     "docker buildx build --platform": "not tested: it pushes to a registry",
     "minikube image load": "not tested: the test cluster loads images as kind does",
     "helm install milena charts/milena": "the kubernetes walk, with --set instead of a values file",
-    "helm test milena": "tests/cluster/test_a_install.py",
-    "kubectl port-forward service/demo-bootstrap 8080:9404": "tests/cluster/test_b_objects.py",
-    "kubectl taint node node-2 node.kubernetes.io/out-of-service=": "tests/cluster/test_i_lost_node.py",
-    "kubectl annotate --overwrite kc demo milena.dev/restored=": "tests/cluster/test_l_restore.py",
+    "helm test milena": "tests/cluster/test_install.py",
+    "kubectl port-forward service/demo-bootstrap 8080:9404": "tests/cluster/test_cluster_resources.py",
+    "kubectl taint node node-2 node.kubernetes.io/out-of-service=": "tests/cluster/test_lost_node.py",
+    "kubectl annotate --overwrite kc demo milena.dev/restored=": "tests/cluster/test_etcd_restore.py",
     "kafka-configs.sh --bootstrap-server localhost:9092 --entity-type broker-loggers": "tests/clients/test_tools.py",
-    "kubectl -n milena-system annotate lease milena milena.dev/log-levels=": "tests/cluster/test_d_monitoring.py",
-    "milena topics deleted": "tests/cluster/test_e_deletion.py",
-    "milena topics restore": "tests/cluster/test_e_deletion.py",
+    "kubectl -n milena-system annotate lease milena milena.dev/log-levels=": "tests/cluster/test_monitoring.py",
+    "milena topics deleted": "tests/cluster/test_deletion.py",
+    "milena topics restore": "tests/cluster/test_deletion.py",
     "cp 00000000000000004711": "not tested: it only gives the file a name that Kafka's tool accepts",
     "kafka-dump-log.sh --files /tmp/": "the standalone walk, with a local segment",
     "kafka-acls.sh": "tests/clients/test_acls.py",
@@ -92,7 +92,7 @@ FOREIGN_YAML = (
     "apiVersion: keda.sh/",
     # A Compose file.
     "services:",
-    # A fragment of a pod, which tests/cluster/test_g_identity.py runs.
+    # A fragment of a pod, which tests/cluster/test_service_accounts.py runs.
     "spec:\n  serviceAccountName:",
 )
 CHART = REPOSITORY / "charts/milena"

@@ -18,7 +18,7 @@ fn copy_spec() -> Value {
 }
 
 impl Scene {
-    pub async fn a_copy_deletes_what_it_wrote_at_its_end_alone(&self) {
+    pub async fn copy_deletes_its_data_only_with_its_cluster(&self) {
         let [origin, own] = ["origin", "own"].map(|name| self.data_dir.path().join(name));
         let [origin_url, own_url] = [&origin, &own].map(|folder| format!("file://{}", folder.display()));
         let mut production = Process::start(&["--object-storage", &origin_url]);
@@ -28,27 +28,27 @@ impl Scene {
         self.replace_cluster(copy_spec()).await;
         let mut copy =
             self.start_pod(&[("MILENA_OBJECT_STORAGE", &own_url), ("MILENA_COPY_OF", &origin_url)]);
-        let lease = self.says_of_its_bucket("Restoring: ").await;
+        let lease = self.wait_for_bucket_status("Restoring: ").await;
         let topic = wait_for("the topic is made", async || {
             self.api::<KafkaTopic>().get_opt("orders").await.unwrap().ok_or("not yet")
         })
         .await;
         assert_eq!((topic.spec.partitions, topic.owner_references()[0].name.as_str()), (2, "demo"));
         self.lead_by(1, &lease.annotations()[names::LOG_GENERATION], topic.topic_id().unwrap(), 2, 1).await;
-        self.says_of_its_bucket("Ready").await;
+        self.wait_for_bucket_status("Ready").await;
 
         assert!(copy.terminate());
         assert!(own.join("cluster.json").exists(), "a restart must not delete the copy's data");
         copy.kill_and_restart();
         self.registered_in("demo-1", 2).await;
-        self.says_of_its_bucket("Ready").await;
+        self.wait_for_bucket_status("Ready").await;
         self.api::<KafkaCluster>().delete("demo", &DeleteParams::default()).await.unwrap();
         assert!(copy.terminate());
         assert_eq!(std::fs::read_dir(&own).unwrap().count(), 0);
         assert!(origin.join("cluster.json").exists() && origin.join("catalog").exists());
     }
 
-    pub async fn a_restored_backup_takes_the_prefix_only_when_told(&self) {
+    pub async fn restored_backup_takes_the_prefix_only_on_request(&self) {
         let folder = self.data_dir.path().join("bucket");
         let owners = || {
             let claim = std::fs::read(folder.join("cluster.json")).unwrap_or_default();
@@ -61,7 +61,7 @@ impl Scene {
         let first = self.replace_cluster(json!({})).await;
         let mut broker =
             self.start_pod(&[("MILENA_OBJECT_STORAGE", &format!("file://{}", folder.display()))]);
-        self.says_of_its_bucket("Ready").await;
+        self.wait_for_bucket_status("Ready").await;
         self.write_states([].into()).await;
         belongs_to(&first).await;
 
@@ -81,7 +81,7 @@ impl Scene {
         let take_over = |uid: &str| json!({ "annotations": { "milena.dev/takes-over": uid } });
         self.patch_cluster(take_over(&first)).await;
         broker.kill_and_restart();
-        let lease = self.says_of_its_bucket("PrefixRefused: ").await;
+        let lease = self.wait_for_bucket_status("PrefixRefused: ").await;
         let said = &lease.annotations()[names::OBJECT_STORAGE];
         let command =
             format!("kubectl -n default annotate --overwrite kc demo milena.dev/takes-over={second}");
@@ -89,7 +89,7 @@ impl Scene {
         assert_eq!(owners(), before);
 
         self.patch_cluster(take_over(&second)).await;
-        self.says_of_its_bucket("Ready").await;
+        self.wait_for_bucket_status("Ready").await;
         belongs_to(&restored).await;
     }
 
@@ -108,7 +108,7 @@ impl Scene {
         self.replace_cluster(json!({})).await;
         let mut broker =
             self.start_pod(&[("MILENA_OBJECT_STORAGE", &format!("file://{}", folder.display()))]);
-        self.says_of_its_bucket("Ready").await;
+        self.wait_for_bucket_status("Ready").await;
         assert!(broker.terminate());
         let (file, series) = (broker.data.path().join("object-storage-owner"), owner()["series"].clone());
         let old_file = std::fs::read(&file).unwrap();
@@ -122,7 +122,7 @@ impl Scene {
                 set_lease_tokens(&old_lease).await;
             }
             broker.kill_and_restart();
-            self.says_of_its_bucket("Ready").await;
+            self.wait_for_bucket_status("Ready").await;
             assert!(broker.terminate());
             assert_eq!(owner()["series"], series, "either the volume or the Lease proves ownership");
         }
@@ -131,13 +131,13 @@ impl Scene {
         std::fs::write(&file, &old_file).unwrap();
         set_lease_tokens(&old_lease).await;
         broker.kill_and_restart();
-        let lease = self.says_of_its_bucket("PrefixRefused: this cluster is fenced").await;
+        let lease = self.wait_for_bucket_status("PrefixRefused: this cluster is fenced").await;
         let (said, series) = (&lease.annotations()[names::OBJECT_STORAGE], series.as_str().unwrap());
         assert!(said.contains(&format!("kc demo milena.dev/takes-over={series}")), "{said}");
         assert_eq!((owner(), broker.metric("milena_bucket_fenced")), (original, 1));
 
         self.patch_cluster(json!({ "annotations": { "milena.dev/takes-over": series } })).await;
-        self.says_of_its_bucket("Ready").await;
+        self.wait_for_bucket_status("Ready").await;
         assert_ne!(owner()["series"], series, "the annotation must not work a second time");
     }
 
@@ -148,7 +148,7 @@ impl Scene {
         let read = || serde_json::from_slice::<Value>(&std::fs::read(&file).unwrap()).unwrap();
         self.replace_cluster(json!({})).await;
         let mut broker = self.start_pod(&[("MILENA_OBJECT_STORAGE", &url)]);
-        self.says_of_its_bucket("Ready").await;
+        self.wait_for_bucket_status("Ready").await;
 
         let mut backed_up = Value::Null;
         broker.kill_change_restart(|_| backed_up = read());
@@ -168,7 +168,7 @@ impl Scene {
         .await;
 
         // The original has stopped.
-        self.says_of_its_bucket("Ready").await;
+        self.wait_for_bucket_status("Ready").await;
         assert_ne!(read()["token"], backed_up["token"]);
     }
 
@@ -236,7 +236,7 @@ impl Scene {
         self.api::<KafkaCluster>().patch("demo", &PatchParams::default(), &patch).await.unwrap();
     }
 
-    async fn says_of_its_bucket(&self, start: &str) -> Lease {
+    async fn wait_for_bucket_status(&self, start: &str) -> Lease {
         wait_for(start, async || {
             let lease = self.api::<Lease>().get_opt("demo-1").await.unwrap().ok_or(None)?;
             let said = lease.annotations().get(names::OBJECT_STORAGE).cloned();

@@ -4,19 +4,19 @@
 
 mod catch_up;
 mod copies;
-mod cut;
-mod deleted;
-mod logins;
+mod credential_plugins;
+mod isolated_leader;
+mod membership;
 mod mirrors;
 mod networks;
-mod plugins;
 mod process;
 mod renewals;
 mod scene;
 mod schemas;
+mod service_accounts;
 mod snapshots;
+mod soft_deletion;
 mod startup;
-mod strangers;
 mod usage;
 mod users;
 mod zones;
@@ -59,19 +59,19 @@ async fn control_plane_lifecycle() {
     let broker = scene.start_broker().await;
     scene.is_registered(1).await;
     scene.topics_are_objects(&broker).await;
-    scene.refusals_are_kafkas(&broker).await;
-    scene.names_are_found(&broker).await;
+    scene.errors_match_kafka(&broker).await;
+    scene.name_conflicts_are_detected(&broker).await;
     scene.in_sync_replicas_change_by_compare_and_swap(&broker).await;
     scene.many_changes_of_one_object_are_one_write(&broker).await;
-    scene.topics_change_and_go(&broker).await;
-    scene.settings_of_brokers_are_in_the_cluster(&broker).await;
-    scene.listeners_are_those_of_a_secret(&broker).await;
+    scene.topics_are_altered_and_deleted(&broker).await;
+    scene.broker_configs_are_stored_in_the_cluster(&broker).await;
+    scene.listeners_follow_the_secret(&broker).await;
     scene.users_are_objects(&broker).await;
-    scene.rbac_gives_rights().await;
-    scene.idle_is_renewals_alone().await;
-    scene.an_outage_hides_nothing(&broker).await;
-    scene.a_stop_is_told(broker).await;
-    scene.a_start_without_api_server_goes_by_memory().await;
+    scene.rbac_grants_access().await;
+    scene.idle_broker_only_renews_its_lease().await;
+    scene.outage_keeps_the_cached_image(&broker).await;
+    scene.shutdown_is_announced_in_the_lease(broker).await;
+    scene.start_without_api_server_uses_saved_state().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -79,8 +79,8 @@ async fn broker_process_runs_as_in_a_pod() {
     let Some(assets) = control_plane::assets() else { return };
     let mut scene = Scene::new(&assets).await;
     scene.a_process_serves().await;
-    scene.who_is_cut_off_hears_who_leads().await;
-    scene.clients_come_by_both_families_and_through_sidecars().await;
+    scene.isolated_leader_learns_the_new_leader().await;
+    scene.clients_connect_over_ipv4_ipv6_and_sidecars().await;
     scene.milena_logs_in_through_a_plugin();
     scene.refused_credentials_of_a_plugin_are_replaced().await;
 }
@@ -88,7 +88,7 @@ async fn broker_process_runs_as_in_a_pod() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn broker_reports_disk_usage_and_traffic() {
     let Some(assets) = control_plane::assets() else { return };
-    Scene::new(&assets).await.a_process_tells_its_usage().await;
+    Scene::new(&assets).await.process_reports_its_usage().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -100,7 +100,7 @@ async fn broker_receives_and_persists_mirror_plans() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lease_write_access_does_not_grant_membership() {
     let Some(assets) = control_plane::assets() else { return };
-    Scene::new(&assets).await.a_lease_makes_no_broker().await;
+    Scene::new(&assets).await.forged_lease_is_rejected().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -118,14 +118,14 @@ async fn a_recent_backup_does_not_fence_a_running_original() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn copy_starts_from_a_bucket_and_is_deleted_with_its_cluster() {
     let Some(assets) = control_plane::assets() else { return };
-    Scene::new(&assets).await.a_copy_deletes_what_it_wrote_at_its_end_alone().await;
+    Scene::new(&assets).await.copy_deletes_its_data_only_with_its_cluster().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn recreated_cluster_keeps_its_prefix_and_copied_topics() {
     let Some(assets) = control_plane::assets() else { return };
     let scene = Scene::new(&assets).await;
-    scene.a_restored_backup_takes_the_prefix_only_when_told().await;
+    scene.restored_backup_takes_the_prefix_only_on_request().await;
     scene.a_copy_that_was_orphaned_gives_its_topics_to_its_successor().await;
 }
 
@@ -139,7 +139,7 @@ async fn change_isr(broker: &Kubernetes, changes: Vec<IsrChange>) -> Vec<Outcome
 }
 
 impl Scene {
-    async fn listeners_are_those_of_a_secret(&self, broker: &Kubernetes) {
+    async fn listeners_follow_the_secret(&self, broker: &Kubernetes) {
         let (secrets, name) = (self.api::<Secret>(), names::listeners_secret("demo"));
         let mut wanted = broker.listeners(0);
         assert_eq!(*wanted.borrow(), WantedListeners::default());
@@ -199,7 +199,7 @@ impl Scene {
         assert!(broker.image().borrow().topic("others").is_none());
     }
 
-    async fn refusals_are_kafkas(&self, broker: &Kubernetes) {
+    async fn errors_match_kafka(&self, broker: &Kubernetes) {
         let refused = broker.create_topic(topic("mine", 1)).await.unwrap_err();
         assert_eq!(refused.code, ResponseError::TopicAlreadyExists);
         let refused =
@@ -217,7 +217,7 @@ impl Scene {
     }
 
     /// Covers name conflicts with another cluster's KafkaTopic and with one that is not reconciled yet.
-    async fn names_are_found(&self, broker: &Kubernetes) {
+    async fn name_conflicts_are_detected(&self, broker: &Kubernetes) {
         let id = broker.create_topic(topic("others", 1)).await.unwrap();
         let made = self.api::<KafkaTopic>().get(&names::object_name_in("demo", "others")).await.unwrap();
         assert_eq!((made.topic_id(), made.topic_name()), (Some(id), "others"));
@@ -329,7 +329,7 @@ impl Scene {
         self.lead(topic_id, 1, 3).await;
     }
 
-    async fn topics_change_and_go(&self, broker: &Kubernetes) {
+    async fn topics_are_altered_and_deleted(&self, broker: &Kubernetes) {
         let api = self.api::<KafkaTopic>();
         broker.grow_topic("mine", 4, Moves::default()).await.unwrap();
         assert_eq!(api.get("mine").await.unwrap().spec.partitions, 4);
@@ -388,7 +388,7 @@ impl Scene {
         .await;
     }
 
-    async fn settings_of_brokers_are_in_the_cluster(&self, broker: &Kubernetes) {
+    async fn broker_configs_are_stored_in_the_cluster(&self, broker: &Kubernetes) {
         let change = |name: &str, value: Option<&str>| -> ConfigChanges {
             [(name.to_owned(), value.map(str::to_owned))].into()
         };
@@ -418,7 +418,7 @@ impl Scene {
     }
 
     /// An idle broker writes only its Lease.
-    async fn idle_is_renewals_alone(&self) {
+    async fn idle_broker_only_renews_its_lease(&self) {
         let before = (self.versions().await, self.lease().await);
         let mut last = before.1.resource_version();
         for _ in 0..3 {
@@ -450,7 +450,7 @@ impl Scene {
         versions
     }
 
-    async fn an_outage_hides_nothing(&mut self, broker: &Kubernetes) {
+    async fn outage_keeps_the_cached_image(&mut self, broker: &Kubernetes) {
         let id = broker.create_topic(topic("kept", 1)).await.unwrap();
         self.lead(id, 1, 3).await;
         sees(broker, |image| image.topic("kept").is_some()).await;
@@ -483,7 +483,7 @@ impl Scene {
         );
     }
 
-    async fn a_stop_is_told(&self, broker: Kubernetes) {
+    async fn shutdown_is_announced_in_the_lease(&self, broker: Kubernetes) {
         broker.drain();
         wait_for("the Lease has the draining annotation", async || {
             self.lease().await.annotations().get(names::DRAINING).cloned().ok_or("no annotation")
@@ -494,7 +494,7 @@ impl Scene {
         assert_eq!((spec.holder_identity, spec.lease_transitions), (None, Some(1)));
     }
 
-    async fn a_start_without_api_server_goes_by_memory(&mut self) {
+    async fn start_without_api_server_uses_saved_state(&mut self) {
         self.plane.stop_api_server();
         // Only the second log directory still has the last known state.
         std::fs::remove_file(self.dirs.opened()[0].path().join("last-known-state")).unwrap();

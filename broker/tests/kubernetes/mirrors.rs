@@ -31,7 +31,7 @@ fn phase(image: &ClusterImage) -> Option<Phase> {
 impl Scene {
     pub async fn mirrors_are_planned_and_remembered(&mut self) {
         let broker = self.start_broker().await;
-        self.clients_see_and_cut_mirrors(&broker).await;
+        self.clients_list_and_cut_over_mirrors(&broker).await;
         self.plan(Phase::Returning).await;
         let origin = Origin::read("source//uid").unwrap();
         let mirrored = Some(Mirrored { mirror: "old".to_owned(), id: None, origin: origin.clone() });
@@ -100,7 +100,7 @@ impl Scene {
             .unwrap();
     }
 
-    async fn clients_see_and_cut_mirrors(&self, broker: &Kubernetes) {
+    async fn clients_list_and_cut_over_mirrors(&self, broker: &Kubernetes) {
         let api = self.api::<KafkaMirror>();
         for (name, cluster) in [("old", "demo"), ("others", "elsewhere")] {
             let source =

@@ -14,7 +14,7 @@ const ISTIO: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 6);
 impl Scene {
     /// Every port accepts IPv4 and IPv6. Connections from Istio's sidecar are not treated as a port-forward
     /// or as a single client.
-    pub async fn clients_come_by_both_families_and_through_sidecars(&self) {
+    pub async fn clients_connect_over_ipv4_ipv6_and_sidecars(&self) {
         let kubeconfig = self.data_dir.path().join("kubeconfig-networks");
         std::fs::write(&kubeconfig, self.plane.kubeconfig()).unwrap();
         let first = free_ports(4);

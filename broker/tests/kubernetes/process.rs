@@ -47,15 +47,15 @@ impl Scene {
 
         self.plane.start_api_server().await;
         self.registered_in("demo-1", 2).await;
-        self.what_cannot_be_remembered_is_not_acted_on(&mut process, &generation, id).await;
+        self.unpersisted_state_is_not_acted_on(&mut process, &generation, id).await;
         assert!(process.terminate(), "the shutdown was not clean");
         let marker = process.data.path().join(".kafka_cleanshutdown");
         assert!(!marker.exists(), "the next start would treat its saved state as complete");
         let spec = self.api::<Lease>().get("demo-1").await.unwrap().spec.unwrap();
         assert_eq!(spec.holder_identity, None);
         std::fs::remove_dir(process.data.path().join("last-known-state.new")).unwrap();
-        self.what_is_put_back_from_a_copy_counts_as_another_disks(&mut process, &generation).await;
-        self.what_lies_on_disks_is_told_to_another_cluster(&mut process, internal_port, id).await;
+        self.restored_volume_gets_a_new_generation(&mut process, &generation).await;
+        self.disk_topics_are_reported_to_a_new_cluster(&mut process, internal_port, id).await;
     }
 
     /// Starts broker 1 as the operator does.
@@ -82,12 +82,7 @@ impl Scene {
     }
 
     /// All resources are deleted, and the volume joins a new cluster with the same name.
-    async fn what_lies_on_disks_is_told_to_another_cluster(
-        &self,
-        process: &mut Process,
-        port: u16,
-        id: Uuid,
-    ) {
+    async fn disk_topics_are_reported_to_a_new_cluster(&self, process: &mut Process, port: u16, id: Uuid) {
         let later = self.api::<KafkaTopic>().get("later").await.unwrap().topic_id().unwrap();
         assert!(process.terminate());
         let (all, gone) = (ListParams::default(), DeleteParams::default());
@@ -147,11 +142,7 @@ impl Scene {
     }
 
     /// The volume is backed up between two incarnations and restored after the second.
-    async fn what_is_put_back_from_a_copy_counts_as_another_disks(
-        &self,
-        process: &mut Process,
-        generation: &str,
-    ) {
+    async fn restored_volume_gets_a_new_generation(&self, process: &mut Process, generation: &str) {
         let backup = tempfile::tempdir().unwrap();
         let backup = backup.path().join("data");
         let lease = self.api::<Lease>().get("demo-1").await.unwrap();
@@ -185,12 +176,7 @@ impl Scene {
     }
 
     /// Blocks the rewrite of `last-known-state`. The broker must not act on state that it could not persist.
-    async fn what_cannot_be_remembered_is_not_acted_on(
-        &self,
-        process: &mut Process,
-        generation: &str,
-        id: Uuid,
-    ) {
+    async fn unpersisted_state_is_not_acted_on(&self, process: &mut Process, generation: &str, id: Uuid) {
         let in_the_way = process.data.path().join("last-known-state.new");
         wait_for("the broker's temporary file is gone", async || std::fs::create_dir(&in_the_way)).await;
         process.kill_and_restart();

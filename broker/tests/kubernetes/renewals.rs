@@ -1,6 +1,6 @@
 //! Measures the API server load from many brokers' Leases. Each broker is only a control plane, without logs
 //! or clients. `MILENA_SIMULATED_BROKERS=100` with `--nocapture` prints the results used in
-//! docs/installing.md.
+//! docs/guides/install.md.
 
 use std::time::Instant;
 

@@ -19,8 +19,8 @@ use milena_test_support::{control_plane, wire::free_ports};
 use serde_json::{Value, from_value, json};
 
 use crate::{
-    logins::{make_account, token},
     scene::{Scene, wait_for},
+    service_accounts::{make_account, token},
 };
 
 /// Returns the response's status and JSON body. The body is null if the registry does not respond yet.

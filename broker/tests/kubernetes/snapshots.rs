@@ -104,7 +104,7 @@ impl Broker {
         wait_for("the mark rises", async || (mark().await > before).then_some(()).ok_or(before)).await;
     }
 
-    async fn is_found_out(&mut self, scene: &Scene, what: &str) {
+    async fn assert_rollback_detected(&mut self, scene: &Scene, what: &str) {
         self.registers(scene).await;
         assert!(!self.generations.contains(&self.generation), "{what}: {} again", self.generation);
         assert!(latest(&self.process).is_err(), "{what}: it leads without its last records");
@@ -133,7 +133,7 @@ async fn restored_snapshot_gets_a_new_generation() {
     broker.leads(&scene).await;
     for what in ["rolled back within one incarnation, on the same boot", "the same snapshot again"] {
         broker.process.kill_change_restart(|data| mirror(running.path(), data));
-        broker.is_found_out(&scene, what).await;
+        broker.assert_rollback_detected(&scene, what).await;
     }
 
     assert!(broker.process.terminate());
@@ -148,9 +148,9 @@ async fn restored_snapshot_gets_a_new_generation() {
     scene.plane.start_api_server().await;
     wait_for("it ends", async || (!broker.process.is_running()).then_some(()).ok_or("it runs")).await;
     let known_since = fs::read(broker.process.data.path().join("last-known-state")).unwrap();
-    assert!(known == known_since, "it took newer states, which name its generation");
+    assert!(known == known_since, "the broker saved newer states that name its generation");
     broker.process.kill_and_restart();
-    broker.is_found_out(&scene, "started while the API server was away").await;
+    broker.assert_rollback_detected(&scene, "started while the API server was down").await;
 
     // Without the Lease, nothing records the later incarnations, whose generations followed the snapshot's.
     assert!(broker.process.terminate());
@@ -186,7 +186,7 @@ async fn a_rollback_that_the_lease_cannot_show_gets_a_new_generation() {
         fs::copy(data.join("log-mark"), before.path().join("log-mark")).unwrap();
         mirror(before.path(), data);
     });
-    broker.is_found_out(&scene, "rolled back to after the last renewal").await;
+    broker.assert_rollback_detected(&scene, "rolled back to after the last renewal").await;
 
     for in_new_pod in [false, true] {
         scene.plane.stop_api_server();

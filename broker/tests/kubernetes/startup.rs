@@ -19,8 +19,8 @@ use serde_json::{Value, from_value, json};
 use tempfile::TempDir;
 
 use crate::{
-    logins::make_account,
     scene::{Scene, wait_for},
+    service_accounts::make_account,
 };
 
 /// Broker 1 with its log in a file. It need not come as far as serving clients.

@@ -13,7 +13,7 @@ use crate::scene::{Scene, wait_for};
 
 impl Scene {
     /// Produces to one of two partitions and consumes from the other.
-    pub async fn a_process_tells_its_usage(&self) {
+    pub async fn process_reports_its_usage(&self) {
         let port = free_ports(1);
         let process = self.start_process(port);
         let lease = self.registered_in("demo-1", 1).await;
@@ -59,6 +59,6 @@ impl Scene {
         assert!(ask().await.0.is_empty());
         assert_eq!(read(&mut client, 1), 0);
         assert_eq!(ask().await.0, [1]);
-        self.it_tells_where_records_come_from(&mut client, port, id).await;
+        self.reports_producer_zones(&mut client, port, id).await;
     }
 }

@@ -94,7 +94,7 @@ impl Scene {
         sees(broker, |image| !may_read(image) && quotas::all(&image.users).is_empty()).await;
     }
 
-    pub async fn rbac_gives_rights(&self) {
+    pub async fn rbac_grants_access(&self) {
         let role = json!({
             "metadata": { "name": "reads-orders" },
             "rules": [{

@@ -17,7 +17,7 @@ use crate::scene::{Scene, wait_for};
 impl Scene {
     /// Places broker 1 and the client in zone `a`. The broker leads `topic` and serves the operator on
     /// `port`.
-    pub async fn it_tells_where_records_come_from(&self, client: &mut Client, port: u16, topic: Uuid) {
+    pub async fn reports_producer_zones(&self, client: &mut Client, port: u16, topic: Uuid) {
         let parameters = PatchParams::default();
         let allowed = Patch::Merge(json!({ "spec": { "zones": { "leadNearProducers": true } } }));
         self.api::<KafkaCluster>().patch("demo", &parameters, &allowed).await.unwrap();
@@ -27,7 +27,7 @@ impl Scene {
         let mut members = KafkaPartitions::new("demo-members", spec);
         members.annotations_mut().insert(names::NODE_RANGES.into(), r#"{"a":["127.0.0.0/24"]}"#.into());
         self.api::<KafkaPartitions>().create(&PostParams::default(), &members).await.unwrap();
-        let origin = wait_for("it knows the producer's zone", async || {
+        let origin = wait_for("the broker knows the producer's zone", async || {
             produce(client, topic, 1, batch(100_000));
             let frame = self.ask_as_operator(port, &Request {}.encode()).await;
             let answer = frame.map(|frame| Response::decode(&frame).unwrap());

@@ -131,7 +131,7 @@ fn oversized_requests_are_rejected() {
     assert_eq!(
         send(&broker, &request(plain, &huge, 1)),
         Some((0, String::new())),
-        "it is checked piece by piece"
+        "the batch is validated incrementally"
     );
     for (topic, setting) in
         [("gzip", ("compression.type", "gzip")), ("compacted", ("cleanup.policy", "compact"))]

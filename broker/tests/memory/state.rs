@@ -80,7 +80,7 @@ fn write(
 }
 
 #[test]
-fn new_transactional_ids_are_refused_and_known_ones_go_on() {
+fn new_transactional_ids_are_refused_and_known_ones_keep_working() {
     let mut broker = start(&[]);
     let mut client = broker.connect();
     create(&mut client, "t", 1);
@@ -167,7 +167,7 @@ fn join(client: &mut Client, group: usize) -> i16 {
 }
 
 #[test]
-fn new_groups_are_refused_and_existing_groups_go_on() {
+fn new_groups_are_refused_and_existing_groups_keep_working() {
     let mut broker = start(&["--config", "offsets.topic.num.partitions=1"]);
     let mut client = broker.connect();
     create(&mut client, "t", 10);

@@ -40,7 +40,7 @@ fn without_an_authorizer_acls_are_refused_in_every_version() {
 }
 
 #[test]
-fn quorum_consists_of_the_advertised_controller() {
+fn quorum_leader_is_the_advertised_controller() {
     let broker = Process::start_several(3, &["--brokers", "3"]);
     let mut client = broker.connect();
     let controller = client.ask(9, &MetadataRequest::default()).controller_id;
@@ -83,7 +83,7 @@ fn offset_delete_applies_to_existing_partitions() {
     // FindCoordinator creates the offsets topic.
     let find = FindCoordinatorRequest::default().with_key(group.0.clone());
     until("the group has a coordinator", || client.ask(3, &find).error_code == 0);
-    until("it takes commits", || client.ask(8, &commit).topics[0].partitions[0].error_code == 0);
+    until("the commit succeeds", || client.ask(8, &commit).topics[0].partitions[0].error_code == 0);
     let topics = [("missing", &[0][..]), ("sample", &[1, 0, -1])].map(|(topic, indexes)| {
         let partition = |index: &i32| {
             offset_delete_request::OffsetDeleteRequestPartition::default().with_partition_index(*index)
@@ -107,5 +107,5 @@ fn offset_delete_applies_to_existing_partitions() {
         [("missing", 0, unknown), ("sample", 1, unknown), ("sample", 0, 0), ("sample", -1, unknown)]
     );
     let fetched = client.ask(7, &OffsetFetchRequest::default().with_group_id(group).with_topics(None));
-    assert_eq!(fetched.topics, [], "what was deleted is gone");
+    assert_eq!(fetched.topics, [], "the offsets are deleted");
 }

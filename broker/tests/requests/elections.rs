@@ -277,6 +277,7 @@ fn empty_disk_is_not_elected_after_total_power_loss() {
         dirs(data).iter().for_each(|dir| lose_power(dir));
         fs::remove_dir_all(data.join("broker.2")).unwrap();
     });
-    three.until("t", "one with its disk leads", |partition| (0..2).contains(&partition.leader_id.0));
+    three
+        .until("t", "a broker that kept its disk leads", |partition| (0..2).contains(&partition.leader_id.0));
     three.until("t", "all in sync again", |partition| partition.isr_nodes.len() == 3);
 }

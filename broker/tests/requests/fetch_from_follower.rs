@@ -46,12 +46,12 @@ fn followers_serve_consumers_with_and_without_a_selector() {
         produce(&mut Client::connect(port(leader)).unwrap(), topic, 0, batch(1_000));
         for follower in (0..3).filter(|id| *id != leader) {
             let unknown = kafka_protocol::ResponseError::UnknownTopicOrPartition.code();
-            let code = wait_for("the follower hears of the topic", || {
+            let code = wait_for("the follower knows the topic", || {
                 let code = fetch_at(port(follower), 10, topic, 10, 0).0;
                 if code == unknown { Err(code) } else { Ok(code) }
             });
             assert_eq!(code, not_leader, "clients that predate KIP-392 are rejected");
-            until("the follower learns what is committed", || {
+            until("the follower learns the high watermark", || {
                 let (code, high_watermark, bytes) = fetch_at(port(follower), 16, topic, 500, 0);
                 assert_eq!(code, 0);
                 assert!(high_watermark < 1 || bytes > 1_000);

@@ -61,7 +61,7 @@ fn follower_with_a_full_disk_leaves_and_rejoins_the_isr() {
     let three = Three::start();
     three.create(1);
     let in_sync = |count| move |p: &metadata_response::MetadataResponsePartition| p.isr_nodes.len() == count;
-    three.until("all are in sync", in_sync(3));
+    three.until("all replicas are in sync", in_sync(3));
     // Avoid the first broker, whose directory also holds the cluster's resources.
     let follower = [1, 2].into_iter().find(|broker| *broker != three.leader(0)).unwrap();
     let id = follower.to_string();
@@ -73,16 +73,16 @@ fn follower_with_a_full_disk_leaves_and_rejoins_the_isr() {
         return left_out("a file system cannot be mounted");
     };
     three.done(&["start", &id]);
-    three.until("all are in sync", in_sync(3));
+    three.until("all replicas are in sync", in_sync(3));
     disk.fill();
     // Space preallocated for the segment may absorb some of the writes.
     for _ in 0..40 {
         assert_eq!(write(&three), 0);
     }
-    three.until("it is out of the ISR", |p| {
+    three.until("the broker is out of the ISR", |p| {
         p.isr_nodes.len() == 2 && !p.isr_nodes.contains(&BrokerId(follower))
     });
     fs::remove_file(disk.filler()).unwrap();
-    three.until("all are in sync", in_sync(3));
+    three.until("all replicas are in sync", in_sync(3));
     three.done(&["stop", &id]);
 }

@@ -130,7 +130,7 @@ fn list_at(three: &Three, broker: i32, replica_id: i32, epoch: i32, time: i64) -
 fn only_the_leader_serves_consumers() {
     let three = Three::start();
     three.create(1);
-    three.until("all are in sync", |partition| partition.isr_nodes.len() == 3);
+    three.until("all replicas are in sync", |partition| partition.isr_nodes.len() == 3);
     Writer { id: 1, partition: 0, sequence: 0 }.write(&three);
     let leader = three.leader(0);
     let [not_leader, unknown_epoch] =
@@ -138,7 +138,7 @@ fn only_the_leader_serves_consumers() {
     for broker in 0..3 {
         // A follower starts fetching shortly before the topic appears in its metadata.
         let missing = ResponseError::UnknownTopicOrPartition.code();
-        until("it shows the topic", || list_at(&three, broker, -2, -1, -2).0 != missing);
+        until("the broker knows the topic", || list_at(&three, broker, -2, -1, -2).0 != missing);
         for (time, offset) in [(-1, 1), (-2, 0), (-3, 0), (-4, 0), (-5, -1), (0, 0)] {
             let expected = if broker == leader { (0, offset) } else { (not_leader, -1) };
             assert_eq!(list_at(&three, broker, -1, -1, time), expected, "{time} at {broker} of {leader}");

@@ -56,7 +56,7 @@ fn new_replica_uses_the_requested_directory() {
     let [first, second] = dirs(other);
     let not_here = ResponseError::ReplicaNotAvailable.code();
     let mut client = Client::connect(process.port + other).unwrap();
-    until("it hears of the topic", || alter_dir(&mut client, &second) == not_here);
+    until("the broker knows the topic", || alter_dir(&mut client, &second) == not_here);
     move_to(&mut process.connect(), other.into());
     until("the replica is created", || has_log(&first) || has_log(&second));
     assert!(has_log(&second) && !has_log(&first));
@@ -152,7 +152,7 @@ fn replicas_in_a_failed_directory_are_offline() {
         std::fs::remove_dir_all(&lost).unwrap();
         std::fs::write(&lost, "the disk is away").unwrap();
     });
-    wait_for("one broker lacks some", || {
+    wait_for("one broker has offline replicas", || {
         let told = offline(&mut process.connect());
         if told.iter().all(|told| *told == expected) { Ok(()) } else { Err(told) }
     });

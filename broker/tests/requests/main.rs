@@ -8,38 +8,38 @@
     clippy::string_slice
 )]
 
+mod acls;
 mod administration;
 mod alter_configs;
 mod assignments;
+mod audit_log;
+mod case_sensitivity;
 mod clocks;
 #[cfg(target_os = "linux")]
 mod cold_reads;
 mod compaction;
 mod consumer_groups;
-mod copies;
 mod describe_configs;
 mod elections;
 mod fetch_data;
 mod fetch_from_follower;
 mod fetch_sessions;
 mod full_disk;
-mod group_settings;
+mod group_configs;
 mod histograms;
-mod hostile;
+mod internal_ports;
 mod list_offsets;
 mod log_dirs;
+mod malformed_input;
 mod offsets_topic;
 mod produce;
 mod quotas;
 mod reassignment;
+mod rebuild_throttle;
 mod replication;
 mod retention;
-mod rights;
-mod spelling;
-mod strangers;
 mod temporary;
 mod topic_ids;
-mod trail;
 mod transactions;
 mod versions;
 mod zones;

@@ -49,7 +49,7 @@ fn commit(process: &Process, offset: i64) {
     let topic =
         OffsetCommitRequestTopic::default().with_name(name("sample")).with_partitions(vec![partition]);
     let request = OffsetCommitRequest::default().with_group_id(group()).with_topics(vec![topic]);
-    until("it takes the commit", || {
+    until("the commit succeeds", || {
         connect(process, coordinator(process)).ask(8, &request).topics[0].partitions[0].error_code == 0
     });
 }
@@ -111,8 +111,8 @@ fn a_groups_record_may_be_larger_than_a_segment() {
 /// leader.
 fn damage_leaders_copy(process: &mut Process, topic: &str) -> i32 {
     let before = partitions(&mut process.connect(), topic)[0].clone();
-    assert_eq!(before.replica_nodes.len(), 3, "as many as the cluster is to have brokers");
-    until("all are in sync", || partitions(&mut process.connect(), topic)[0].isr_nodes.len() == 3);
+    assert_eq!(before.replica_nodes.len(), 3, "one replica per broker");
+    until("all replicas are in sync", || partitions(&mut process.connect(), topic)[0].isr_nodes.len() == 3);
     let leader = before.leader_id.0;
     assert!(process.terminate(), "a clean shutdown is needed to skip log recovery");
     process.kill_change_restart(|data| {
@@ -140,9 +140,9 @@ fn groups_fail_over_from_a_corrupt_leader() {
         let offset = answer.topics.first().map(|topic| topic.partitions[0].committed_offset);
         if offset == Some(5) { Ok(now) } else { Err((now, answer.error_code)) }
     });
-    assert_ne!(found, leader, "another copy is read");
+    assert_ne!(found, leader, "another replica must take over");
     let listed = connect(&process, leader).ask(4, &ListGroupsRequest::default());
-    assert_eq!(listed.error_code, 0, "a list leaves out what cannot be read");
+    assert_eq!(listed.error_code, 0, "ListGroups skips unreadable partitions");
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn transactions_fail_over_from_a_corrupt_leader() {
         .with_transactional_id(Some(TransactionalId(id)))
         .with_transaction_timeout_ms(60_000);
     let producer = |process: &Process| {
-        wait_for("a producer begins", || {
+        wait_for("a producer is initialized", || {
             let found = process.connect().ask(3, &find);
             if found.error_code != 0 {
                 return Err((found.error_code, found.error_message));
@@ -168,6 +168,6 @@ fn transactions_fail_over_from_a_corrupt_leader() {
     let (_, id, epoch) = producer(&process);
     let leader = damage_leaders_copy(&mut process, TRANSACTIONS);
     let (found, same, next) = producer(&process);
-    assert_ne!(found, leader, "another copy is read");
-    assert_eq!((same, next > epoch), (id, true), "it is known there");
+    assert_ne!(found, leader, "another replica must take over");
+    assert_eq!((same, next > epoch), (id, true), "the new coordinator knows the producer");
 }

@@ -52,7 +52,7 @@ fn rejected_records_close_an_acks_0_connection() {
 fn non_leader_closes_an_acks_0_connection() {
     let three = Three::start();
     three.create(1);
-    three.until("all are in sync", |partition| partition.isr_nodes.len() == 3);
+    three.until("all replicas are in sync", |partition| partition.isr_nodes.len() == 3);
     let leader = three.leader(0);
     for broker in 0..3 {
         let mut client = three.connect(broker).unwrap();
@@ -185,7 +185,7 @@ fn idle_producers_expire_as_configured() {
 fn unreplicated_records_time_out() {
     let three = Three::start();
     three.create(1);
-    three.until("all are in sync", |partition| partition.isr_nodes.len() == 3);
+    three.until("all replicas are in sync", |partition| partition.isr_nodes.len() == 3);
     let leader = three.leader(0);
     let mut client = three.connect(leader).unwrap();
     let record = request(three::name(), -1, batch(100));

@@ -83,20 +83,20 @@ fn a_partition_moves_under_load_and_leaves_nothing_behind() {
         let now = written.load(Ordering::Relaxed);
         until(what, || written.load(Ordering::Relaxed) > now + 5);
     };
-    goes_on("records are taken");
+    goes_on("records are accepted");
     // Remove the leader and keep a follower.
     let target = [other, before[1]];
     assert_eq!(move_to(&three, 0, Some(&target)), 0);
-    three.until("it has moved", |partition| settled(partition, &target));
+    three.until("the partition has moved", |partition| settled(partition, &target));
     until("nothing moves", || moving(&three) == 0);
     until("a broker that has left has no log", || !has_log(&three, before[0]));
     assert!(target.iter().all(|id| has_log(&three, *id)));
-    goes_on("records are taken after the move");
+    goes_on("records are accepted after the move");
     // Move it back.
     assert_eq!(move_to(&three, 0, Some(&before)), 0);
-    three.until("it is back", |partition| settled(partition, &before));
+    three.until("the partition has moved back", |partition| settled(partition, &before));
     until("a broker that has left has no log", || !has_log(&three, other));
-    goes_on("records are taken where it was");
+    goes_on("records are accepted after moving back");
     stop.store(true, Ordering::Relaxed);
     let count = writer.join().unwrap();
     let expected: Vec<String> = (0..count).map(|number| format!("0-{number}")).collect();
@@ -139,7 +139,7 @@ fn reassignment_to_a_stopped_broker_waits_and_can_be_canceled() {
     );
     writer.write(&three);
     assert_eq!(move_to(&three, 0, None), 0);
-    three.until("it is where it was", |partition| settled(partition, &before));
+    three.until("the original replicas are restored", |partition| settled(partition, &before));
     assert_eq!(moving(&three), 0);
     three.done(&["start", &other.to_string()]);
     writer.write(&three);
@@ -147,9 +147,9 @@ fn reassignment_to_a_stopped_broker_waits_and_can_be_canceled() {
     assert!(!has_log(&three, other));
     // A broker that was down during the reassignment deletes its replica when it starts.
     three.done(&["stop", &before[1].to_string()]);
-    three.until("it is alone", |partition| partition.isr_nodes.len() == 1);
+    three.until("one replica is left in the ISR", |partition| partition.isr_nodes.len() == 1);
     assert_eq!(move_to(&three, 0, Some(&target)), 0);
-    three.until("it has moved", |partition| settled(partition, &target));
+    three.until("the partition has moved", |partition| settled(partition, &target));
     assert!(has_log(&three, before[1]));
     three.done(&["start", &before[1].to_string()]);
     until("a broker that has left has no log", || !has_log(&three, before[1]));
@@ -191,7 +191,7 @@ fn one_replica_becomes_three_and_then_two() {
     // Change only one of two partitions and revert it. The other keeps its replica count.
     for count in [2, 3] {
         assert_eq!(move_to(&three, 0, Some(&all(0)[..count])), 0);
-        three.until("each has its own number", |partition| {
+        three.until("each partition has its replica count", |partition| {
             let wanted = if partition.partition_index == 0 { count } else { 3 };
             partition.replica_nodes.len() == wanted && partition.isr_nodes.len() == wanted
         });
@@ -221,11 +221,11 @@ fn replica_count_change_can_be_canceled_per_partition() {
         let target = [first[usize::try_from(partition).unwrap()], away];
         assert_eq!(move_to(&three, partition, Some(&target)), 0);
     }
-    until("two move", || moving(&three) == 2);
+    until("two reassignments are running", || moving(&three) == 2);
     for partition in 0..2 {
         assert_eq!(move_to(&three, partition, None), 0);
         let left = usize::try_from(1 - partition).unwrap();
-        until("the others go on", || moving(&three) == left);
+        until("the other reassignments continue", || moving(&three) == left);
     }
     assert!(three.partitions().iter().all(|partition| partition.replica_nodes.len() == 1));
     three.done(&["start", &away.to_string()]);
@@ -241,7 +241,7 @@ fn replica_count_change_can_be_canceled_per_partition() {
         let wanted = if partition.partition_index == 0 { 1 } else { 2 };
         partition.replica_nodes.len() == wanted && partition.isr_nodes.len() == wanted
     };
-    three.until("each has its own number", own_number);
+    three.until("each partition has its replica count", own_number);
     until("nothing moves", || moving(&three) == 0);
     // Creating a topic makes the controller run all pending decisions.
     create(&mut three.any(), "another", 1);

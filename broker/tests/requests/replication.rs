@@ -47,17 +47,19 @@ fn failover_neither_loses_nor_duplicates_records() {
     // Each broker leads one partition. Stop and restart each in turn.
     for broker in ["0", "1", "2"] {
         let id: i32 = broker.parse().unwrap();
-        three.until("all are in sync", all_in_sync);
+        three.until("all replicas are in sync", all_in_sync);
         three.done(&["stop", broker]);
-        three.until("others lead", |partition| partition.leader_id.0 != id && partition.leader_id.0 >= 0);
-        three.until("it is out of the ISR", |partition| !partition.isr_nodes.contains(&BrokerId(id)));
+        three.until("other brokers lead", |partition| {
+            partition.leader_id.0 != id && partition.leader_id.0 >= 0
+        });
+        three.until("the broker is out of the ISR", |partition| !partition.isr_nodes.contains(&BrokerId(id)));
         let before: Vec<i32> = written.iter().map(|count| count.load(Ordering::Relaxed)).collect();
         until("records are written while one broker is down", || {
             written.iter().zip(&before).all(|(now, before)| now.load(Ordering::Relaxed) >= before + 3)
         });
         three.done(&["start", broker]);
     }
-    three.until("all are in sync again", all_in_sync);
+    three.until("all replicas are in sync again", all_in_sync);
     stop.store(true, Ordering::Relaxed);
     for (partition, writer) in (0..).zip(writers) {
         let count = writer.join().unwrap();
@@ -70,13 +72,13 @@ fn failover_neither_loses_nor_duplicates_records() {
         (0..3).map(|partition| (partition, read(&three, partition))).collect();
     for gone in ["0", "1"] {
         three.done(&["stop", gone]);
-        three.until("others lead", |partition| partition.leader_id.0 >= 0);
+        three.until("other brokers lead", |partition| partition.leader_id.0 >= 0);
         for (partition, values) in &values {
             assert_eq!(&read(&three, *partition), values);
         }
         if gone == "0" {
             three.done(&["start", gone]);
-            three.until("all are in sync", all_in_sync);
+            three.until("all replicas are in sync", all_in_sync);
         }
     }
 }
@@ -89,7 +91,7 @@ fn stopping_broker_redirects_its_clients() {
     const MOVED: i16 = 6;
     let three = Three::start();
     three.create(1);
-    three.until("all are in sync", all_in_sync);
+    three.until("all replicas are in sync", all_in_sync);
     let mut writer = Writer { id: 1, partition: 0, sequence: 0 };
     writer.write(&three);
     let leader = three.leader(0);
@@ -109,12 +111,12 @@ fn stopping_broker_redirects_its_clients() {
 fn min_isr_is_enforced_and_the_last_broker_cannot_be_stopped() {
     let three = Three::start();
     three.create(1);
-    three.until("all are in sync", all_in_sync);
+    three.until("all replicas are in sync", all_in_sync);
     let mut writer = Writer { id: 1, partition: 0, sequence: 0 };
     writer.write(&three);
     three.done(&["stop", "1"]);
     three.done(&["stop", "2"]);
-    three.until("it is alone", |partition| partition.isr_nodes.len() == 1);
+    three.until("one replica is left in the ISR", |partition| partition.isr_nodes.len() == 1);
     let mut client = three.connect(0).unwrap();
     // NOT_ENOUGH_REPLICAS
     assert_eq!(writer.attempt(&mut client), Some(19));
@@ -130,13 +132,13 @@ fn min_isr_is_enforced_and_the_last_broker_cannot_be_stopped() {
 fn replicated_records_survive_killing_all_brokers() {
     let mut three = Three::start();
     three.create(2);
-    three.until("all are in sync", all_in_sync);
+    three.until("all replicas are in sync", all_in_sync);
     let mut writers = [0, 1].map(|partition| Writer { id: 7, partition, sequence: 0 });
     for _ in 0..20 {
         writers.iter_mut().for_each(|writer| writer.write(&three));
     }
     three.process.kill_and_restart();
-    three.until("all are in sync", all_in_sync);
+    three.until("all replicas are in sync", all_in_sync);
     writers.iter_mut().for_each(|writer| writer.write(&three));
     for partition in 0..2 {
         let expected: Vec<String> = (0..21).map(|number| format!("{partition}-{number}")).collect();
@@ -158,7 +160,7 @@ fn delete(client: &mut Client, offset: i64) -> (i16, i64) {
 fn deleted_records_do_not_come_back_with_another_leader() {
     let three = Three::start();
     three.create(1);
-    three.until("all are in sync", all_in_sync);
+    three.until("all replicas are in sync", all_in_sync);
     let mut writer = Writer { id: 1, partition: 0, sequence: 0 };
     (0..10).for_each(|_| writer.write(&three));
     // No later write propagates the new log start offset.
@@ -176,7 +178,7 @@ fn deleted_records_do_not_come_back_with_another_leader() {
         assert_eq!(earliest_at(&mut three.connect(three.leader(0)).unwrap(), -1), start);
         // The request does not wait for a stopped broker, which catches up when it restarts.
         three.done(&["start", leader]);
-        three.until("all are in sync", all_in_sync);
+        three.until("all replicas are in sync", all_in_sync);
     }
 }
 
@@ -200,17 +202,17 @@ fn earliest_at(client: &mut Client, asking: i32) -> i64 {
 fn failover_works_with_flush_on_every_record() {
     let mut three = Three::start_with(&["--config", "log.flush.interval.messages=1"]);
     three.create(1);
-    three.until("all are in sync", all_in_sync);
+    three.until("all replicas are in sync", all_in_sync);
     let mut writer = Writer { id: 7, partition: 0, sequence: 0 };
     for broker in 0..3 {
         three.done(&["stop", &broker.to_string()]);
         writer.write(&three);
         three.done(&["start", &broker.to_string()]);
-        three.until("all are in sync", all_in_sync);
+        three.until("all replicas are in sync", all_in_sync);
         writer.write(&three);
     }
     three.process.kill_and_restart();
-    three.until("all are in sync", all_in_sync);
+    three.until("all replicas are in sync", all_in_sync);
     let expected: Vec<String> = (0..6).map(|number| format!("0-{number}")).collect();
     assert_eq!(read(&three, 0), expected);
     writer.write(&three);
@@ -220,7 +222,7 @@ fn failover_works_with_flush_on_every_record() {
 fn wiped_replica_joins_the_isr_only_after_catching_up() {
     let three = Three::start();
     three.create(1);
-    three.until("all are in sync", all_in_sync);
+    three.until("all replicas are in sync", all_in_sync);
     let mut writer = Writer { id: 1, partition: 0, sequence: 0 };
     let mut client = three.connect(three.leader(0)).unwrap();
     // One batch of 10 records. The log start offset will fall inside it.
@@ -239,11 +241,11 @@ fn wiped_replica_joins_the_isr_only_after_catching_up() {
     three.done(&["stop", "2"]);
     std::fs::remove_dir_all(three.process.data.path().join("broker.2")).unwrap();
     three.done(&["start", "2"]);
-    three.until("all are in sync", all_in_sync);
+    three.until("all replicas are in sync", all_in_sync);
     three.done(&["stop", "0"]);
     writer.write(&three);
     three.done(&["start", "0"]);
-    three.until("all are in sync", all_in_sync);
+    three.until("all replicas are in sync", all_in_sync);
     three.done(&["stop", "1"]);
     three.done(&["stop", "0"]);
     three.until("broker 2 leads", |partition| partition.leader_id.0 == 2);
@@ -309,6 +311,6 @@ fn committed_offsets_follow_the_leader_of_their_partition() {
         }
         three.done(&["start", broker]);
         // Wait before stopping the next broker.
-        three.until_of(&offsets, "all are in sync", all_in_sync);
+        three.until_of(&offsets, "all replicas are in sync", all_in_sync);
     }
 }

@@ -64,7 +64,7 @@ fn the_first_write_makes_a_partition_part_of_a_transaction() {
         producer.write("sample", 1, &format!("{round}")).unwrap();
         producer.commit_offset("group", "sample", round).unwrap();
         producer.end(round % 2 == 0).unwrap();
-        assert_eq!(producer.epoch, epoch + 1, "each transaction has its own");
+        assert_eq!(producer.epoch, epoch + 1, "each transaction bumps the epoch");
     }
     producer.end(false).unwrap();
     until_committed(&cluster, "sample", 0, &["0", "and", "2", "and", "4", "and"]);
@@ -150,7 +150,7 @@ fn producer_retries_an_epoch_bump_after_a_broker_crash() {
 }
 
 #[test]
-fn transactions_go_on_while_brokers_stop_and_start() {
+fn transactions_survive_broker_restarts() {
     let three = Three::start();
     three.create(2);
     let cluster = Cluster(&three.process);
@@ -171,7 +171,7 @@ fn transactions_go_on_while_brokers_stop_and_start() {
             expected.extend((round % 3 != 1).then_some(value));
         }
         three.done(&["start", &broker]);
-        three.until("all are in sync again", |partition| partition.isr_nodes.len() == 3);
+        three.until("all replicas are in sync again", |partition| partition.isr_nodes.len() == 3);
     }
     expected.sort();
     for (partition, broker) in [(0, 0), (0, 1), (0, 2), (1, 0), (1, 1), (1, 2)] {
@@ -259,7 +259,7 @@ fn transactions_are_listed_by_pattern_and_duration() {
     assert_eq!(list("orders-.", -1), all(&["orders-1", "orders-2"]));
     assert_eq!(list("orders", -1), all(&[]), "the whole id has to match");
     assert_eq!(list("", 3_600_000), all(&[]));
-    wait_for("it has lasted for more than nothing", || {
+    wait_for("the transaction has a nonzero duration", || {
         let found = list("orders-.", 0);
         if found == all(&["orders-2"]) { Ok(()) } else { Err(found) }
     });
@@ -297,7 +297,7 @@ fn init_in_two_phases<'a>(
     body.extend_from_slice(&[0, 0, 0, 1]);
     body.extend_from_slice(&[0xff; 10]);
     body.extend_from_slice(&[1, u8::from(keeps_transaction), 0]);
-    wait_for("the producer begins", || {
+    wait_for("the producer is initialized", || {
         let mut client = cluster.coordinator(TRANSACTION, id);
         let mut answer = client.exchange(InitProducerIdRequest::KEY, 6, &body).ok_or(0_i16)?;
         let answer = InitProducerIdResponse::decode(&mut answer, 6).unwrap();
@@ -346,7 +346,11 @@ fn admin_aborts_a_hanging_transaction() {
     producer.write("sample", 0, "a").unwrap();
     producer.end(true).unwrap();
     let cluster = Cluster(&process);
-    assert_eq!(committed(&cluster, "sample", 0), Vec::<String>::new(), "it hides all that follows");
+    assert_eq!(
+        committed(&cluster, "sample", 0),
+        Vec::<String>::new(),
+        "the open transaction hides later records"
+    );
     let topic = WritableTxnMarkerTopic::default().with_name(name("sample")).with_partition_indexes(vec![0]);
     let marker = WritableTxnMarker::default()
         .with_producer_id(ProducerId(lost.producer_id))

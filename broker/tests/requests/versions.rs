@@ -138,7 +138,11 @@ fn admin_apis_respond_in_every_version() {
             assert_eq!(answer.brokers.len(), 1);
             assert_eq!(answer.topics[0].error_code == 0, topic == "sample", "version {version}");
             if version >= 8 {
-                assert_eq!(answer.topics[0].topic_authorized_operations, i32::MIN, "nobody asked");
+                assert_eq!(
+                    answer.topics[0].topic_authorized_operations,
+                    i32::MIN,
+                    "authorized operations were not requested"
+                );
                 let asking = request.with_include_topic_authorized_operations(true);
                 let told = client.ask(version, &asking).topics[0].topic_authorized_operations;
                 assert_eq!(told, 0b1101_1111_1000, "version {version}");
@@ -313,7 +317,7 @@ fn unknown_api_versions_version_gets_a_version_0_response() {
     let answer: ApiVersionsResponse = kafka_protocol::protocol::Decodable::decode(&mut body, 0).unwrap();
     assert_eq!(answer.error_code, ResponseError::UnsupportedVersion.code());
     assert!(answer.api_keys.iter().any(|row| row.api_key == 18 && row.max_version == 5));
-    assert!(!served(&mut client).is_empty(), "the connection goes on");
+    assert!(!served(&mut client).is_empty(), "the connection stays open");
 }
 
 #[test]

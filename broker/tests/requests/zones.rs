@@ -94,13 +94,13 @@ fn consumer_is_redirected_to_its_zone_if_supported() {
     let process = in_three_zones("", &[]);
     for (zone, version, rack, sent_to, why) in [
         (2, 11, "", 1, "by its address"),
-        (3, 12, "", 2, "by a range that is written as one of IPv6"),
+        (3, 12, "", 2, "by a range in IPv6 notation"),
         (2, 12, "c", 2, "client.rack decides"),
         (2, 12, "a", SERVED, "client.rack decides"),
         (1, 12, "", SERVED, "the leader is in its zone"),
         (4, 12, "", SERVED, "no replica is in its zone"),
         (5, 12, "", SERVED, "its zone is not known"),
-        (2, 10, "", SERVED, "its version cannot say where to go"),
+        (2, 10, "", SERVED, "this version has no preferred read replica"),
     ] {
         assert_eq!(
             fetch(&mut connect(&process, 0, zone), version, rack),

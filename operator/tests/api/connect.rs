@@ -1,5 +1,5 @@
 //! Tests KafkaConnects and KafkaConnectors with the chart's RBAC roles. No pods run here;
-//! `tests/cluster/test_i_connect.py` tests real workers.
+//! `tests/cluster/test_connect.py` tests real workers.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};

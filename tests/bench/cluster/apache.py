@@ -1,5 +1,4 @@
-"""Three brokers of Apache Kafka on this machine, each broker and controller: the program that MILENA_KAFKA_TOOLS
-names."""
+"""Runs three local Apache Kafka nodes, each a broker and controller, using the script in MILENA_KAFKA_TOOLS."""
 
 import contextlib
 import os
@@ -22,7 +21,7 @@ CONFIG = "min.insync.replicas=2\noffsets.topic.num.partitions=4\ngroup.initial.r
 
 
 class Apache:
-    """The cluster, and what is done to its processes."""
+    """An Apache Kafka cluster with fault injection."""
 
     bootstrap = ",".join(f"127.0.0.1:{PORT + broker}" for broker in range(3))
 
@@ -49,7 +48,7 @@ class Apache:
         until("it has leaders", lambda: self.is_whole(topic))
 
     def is_whole(self, topic):
-        """Every partition has a leader and three replicas in sync."""
+        """Returns whether every partition has a leader and three in-sync replicas."""
         try:
             found = self.admin.list_topics(topic).topics[topic].partitions.values()
         except KafkaException:
@@ -57,16 +56,16 @@ class Apache:
         return bool(found) and all(one.leader >= 0 and len(one.isrs) == 3 for one in found)
 
     def leaders(self, topic):
-        """Of each partition; Kafka's brokers are counted from 1."""
+        """Returns each partition's leader, numbered from 0. Kafka's broker IDs start at 1."""
         return [one.leader - 1 for one in self.admin.list_topics(topic).topics[topic].partitions.values()]
 
     def kill(self, broker, away=0):
-        """kill -9, and the start that a service manager does at once, or after so many seconds."""
+        """Sends SIGKILL and restarts the broker after `away` seconds, as a service manager would."""
         os.kill(self.processes[broker], signal.SIGKILL)
         self.start_again(broker, away)
 
     def stop(self, broker):
-        """SIGTERM: it hands its leadership over and ends; then it is started again."""
+        """Sends SIGTERM for a controlled shutdown, then restarts the broker."""
         os.kill(self.processes[broker], signal.SIGTERM)
         self.start_again(broker)
 
@@ -95,7 +94,7 @@ class Apache:
 
 
 def client(*arguments):
-    """A driver beside the brokers."""
+    """Starts a load driver on the host."""
     return subprocess.Popen(
         machine.python("load.py", *arguments),
         text=True,

@@ -1,4 +1,4 @@
-"""The clusters of tests/cluster, and the figures that are measured there."""
+"""Reuses the fixtures of tests/cluster and collects the benchmark results."""
 import json
 
 import pytest
@@ -8,7 +8,7 @@ pytest_plugins = ["harness.fixtures", "harness.three_nodes"]
 
 @pytest.fixture
 def figure(request):
-    """Notes a measured figure, to be printed at the end."""
+    """Records a result for the summary at the end of the run."""
     figures = request.config.__dict__.setdefault("figures", {})
     return lambda name, value: figures.__setitem__(name, value)
 

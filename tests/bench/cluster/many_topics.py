@@ -1,9 +1,9 @@
-"""Makes topics of one partition with the defaults of the cluster: `many_topics.py BOOTSTRAP PREFIX COUNT`."""
+"""Creates single-partition topics with the cluster's defaults: `many_topics.py BOOTSTRAP PREFIX COUNT`."""
 import sys
 
 from confluent_kafka.admin import AdminClient, NewTopic
 
-# Topics of one request.
+# Topics per request.
 TOGETHER = 250
 
 bootstrap, prefix, count = sys.argv[1:]

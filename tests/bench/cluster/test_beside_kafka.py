@@ -1,10 +1,9 @@
-"""The same faults under the same clients, beside Apache Kafka on the same machine:
+"""Compares Milena with Apache Kafka under the same faults and clients, on the same machine:
 
     MILENA_BENCH_ROUNDS=3 tests/bench/cluster/run -k beside_kafka
 
-Milena runs in pods of the test cluster, whose control plane, kubelets and operator take their part of the processors;
-Kafka runs as three processes, each broker and controller. A killed process is started again at once: by the kubelet,
-and here.
+Milena runs in pods and shares the CPUs with the test cluster's control plane, kubelets, and operator. Kafka runs as
+three processes, each a broker and controller. A killed process is restarted immediately in both cases.
 """
 import os
 import statistics
@@ -19,17 +18,17 @@ from harness.wait import until
 from harness import replicas
 
 ROUNDS = int(os.environ.get("MILENA_BENCH_ROUNDS", "0"))
-# Seconds that a lost broker is away, and that a paused one is stopped.
+# Seconds that a lost broker stays down or a paused broker stays paused.
 AWAY = 20
 
 pytestmark = pytest.mark.skipif(not ROUNDS, reason="a comparison: set MILENA_BENCH_ROUNDS")
 
 
 def measure(load, fault, is_whole, notes):
-    """One fault; the gap of each client goes to the notes."""
+    """Injects one fault and appends each client's longest stall to `notes`."""
     begun = time.monotonic()
     fault()
-    # Until the longest time-out is over after which a broker is missed, everything may look whole.
+    # The cluster can look healthy until the longest failure detection timeout has passed.
     time.sleep(12)
     until("every replica is in sync", is_whole, every=0.3)
     load.flows()
@@ -39,10 +38,12 @@ def measure(load, fault, is_whole, notes):
 
 
 def rounds(load, faults, is_whole, leaders):
-    """By fault and client the gaps of all rounds. `leaders` are the leaders of the partitions: the broker with the
-    most is hit, or the one with the fewest where the fault is a follower's."""
+    """Returns the stalls of all rounds by fault and client.
+
+    Leader faults hit the broker that leads the most partitions, and follower faults the one that leads the fewest.
+    """
     notes = {name: {} for name in faults}
-    # Clients and servers are warm after the first.
+    # One unrecorded round warms up clients and servers.
     measure(load, lambda: next(iter(faults.values()))(0), is_whole, {})
     for _ in range(ROUNDS):
         for name, fault in faults.items():
@@ -71,7 +72,7 @@ def test_milena(scene, load, figure):
 
     show(figure, "Milena", rounds(load, {
         "the leader killed": faulty(killed),
-        "the leader stopped in order": faulty(deleted),
+        "the leader stopped cleanly": faulty(deleted),
         "the leader lost": faulty(powered_off),
         "a follower paused": faulty(paused),
         "the leader paused": faulty(paused),
@@ -90,7 +91,7 @@ def test_apache_kafka(figure):
         load.flows()
         show(figure, "Apache Kafka", rounds(load, {
             "the leader killed": kafka.kill,
-            "the leader stopped in order": kafka.stop,
+            "the leader stopped cleanly": kafka.stop,
             "the leader lost": lambda broker: kafka.kill(broker, AWAY),
             "a follower paused": lambda broker: kafka.pause(broker, AWAY),
             "the leader paused": lambda broker: kafka.pause(broker, AWAY),

@@ -1,4 +1,4 @@
-"""How long people wait for a cluster from a bucket."""
+"""Time to restore or copy a cluster from a bucket."""
 import time
 
 from harness import bucket
@@ -14,8 +14,8 @@ def test_a_restore_and_a_copy(space, figure):
         space.apply(bucket.with_bucket(path, "prod", config=bucket.TIERED), topic("orders", "prod", PARTITIONS))
         space.wait_ready("kafkatopic", "orders")
         ask("produce", "orders", "first", bootstrap=f"prod-bootstrap.{space.name}:9092")
-        until("the bucket has it", lambda: any(".segment" in one.read_text() for one in path.glob("prod/topics/*/*/manifest.json")))
-        until("a moment has the topic", lambda: any('"orders"' in one.read_text() for one in path.glob("prod/catalog/*.json")))
+        until("the segment is uploaded", lambda: any(".segment" in one.read_text() for one in path.glob("prod/topics/*/*/manifest.json")))
+        until("a restore point includes the topic", lambda: any('"orders"' in one.read_text() for one in path.glob("prod/catalog/*.json")))
         for name, field in (("restored", "restoreFrom"), ("copy", "copyOf")):
             began = time.monotonic()
             space.apply(bucket.with_bucket(path, name, **{field: {"url": bucket.url("prod")}}))

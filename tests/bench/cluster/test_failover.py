@@ -1,7 +1,8 @@
-"""A broker is killed that leads thousands of partitions of as many topics: until all have new leaders, until all take
-acks=all writes again, and how many writes that takes.
+"""Kills a broker that leads thousands of single-partition topics.
 
-One broker leads them all: the others were killed together before, and leadership does not go back by itself here."""
+Measures the time until all have new leaders and accept acks=all writes again, and counts the API writes. One broker
+leads them all because the others were killed first and automatic leader rebalancing is off.
+"""
 import os
 import re
 import signal
@@ -18,12 +19,12 @@ from harness import machine, replicas
 HERE = Path(__file__).parent
 LOST = 0
 OTHERS = (1, 2)
-# Seconds without a write.
+# Seconds without API writes after which the cluster counts as settled.
 QUIET = 7
 
 
 class Takeover:
-    """When all partitions had been seen with another leader, and without the lost broker among the replicas in sync."""
+    """Records when all partitions had a new leader, and when the lost broker had left every ISR."""
 
     def __init__(self, watch):
         self.watch, self.objects = watch, len(watch.items)
@@ -32,7 +33,7 @@ class Takeover:
         self.elected = self.removed = None
 
     def is_over(self):
-        """Looks at what has come. Not as it comes: the processors are for what is measured."""
+        """Processes the queued watch events. Parsing is deferred so that it takes no CPU from the measurement."""
         for at, _, chunk in self.watch.take():
             for key, text in chunk["spec"]["partitions"].items():
                 state = replicas.parse(text)
@@ -46,7 +47,7 @@ class Takeover:
 
 
 def writes(resource="kafkapartitions"):
-    """Requests that changed objects of a kind, as the API server counts them, by verb and code."""
+    """Returns the API server's write counts for a resource, by verb and status code."""
     found = {}
     for line in kubectl("get", "--raw", "/metrics").splitlines():
         if line.startswith("apiserver_request_total") and f'resource="{resource}"' in line:
@@ -58,7 +59,7 @@ def writes(resource="kafkapartitions"):
 
 
 def make(space, name, count):
-    """The topics, by a Kafka client, and all of them led by one broker."""
+    """Creates the topics with a Kafka client and makes one broker lead them all."""
     bootstrap = f"{name}-bootstrap.{space.name}.svc:9092"
     machine.inside(*machine.python(HERE / "many_topics.py", bootstrap, "many-", count))
     until("every topic is there and in sync", lambda: whole(space, name, count), every=1)
@@ -74,8 +75,7 @@ def make(space, name, count):
 
 
 def settle():
-    """Waits until what the preparation left is written: that replicas are out of sync, and back, comes to 5,000 topics'
-    statuses seconds later."""
+    """Waits for the status writes caused by the setup, which take seconds to reach 5,000 topics."""
     seen = []
 
     def is_quiet():
@@ -93,7 +93,7 @@ def led(space, name):
     return sum(state.leader == LOST for state in replicas.states(space, name).values())
 
 
-# So many partitions take long to make and to remove, beside which other tests would wait.
+# Optional, because creating and deleting this many partitions delays the other tests.
 MORE = [(5000, 3, 5)] if os.environ.get("MILENA_BENCH_MANY") else []
 
 
@@ -107,7 +107,7 @@ def test_a_broker_that_leads_all_is_killed(space, operator, figure, count, leade
     make(space, name, count)
     settle()
     addresses = [space.get("pod", f"{name}-{broker}")["status"]["podIP"] for broker in OTHERS]
-    writer = machine.start_inside(*machine.python(HERE / "takes_writes.py", count, "many-", *addresses))
+    writer = machine.start_inside(*machine.python(HERE / "write_recovery.py", count, "many-", *addresses))
     watch = Watch(space, "kafkapartitions")
     takeover = Takeover(watch)
     try:

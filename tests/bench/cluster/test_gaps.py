@@ -1,5 +1,4 @@
-"""How long clients wait while something happens to one of three brokers: the longest time in which some partition
-gave them nothing."""
+"""Measures client stalls while one of three brokers fails or changes: the longest gap in any partition."""
 import time
 from pathlib import Path
 
@@ -10,26 +9,25 @@ from harness.wait import until
 
 from harness import machine, operators, replicas
 
-# Seconds that no client may wait for. Where a fault is silent, a client waits for its own request time-out: that is
-# only noted.
+# Maximum stall in seconds. Silent faults have no bound, because clients wait for their own request timeout.
 LONGEST = {
     "killed (kill -9)": 5,
     "pod deleted": 5,
-    # milena.replica.silence.max.ms, and what clients take.
+    # milena.replica.silence.max.ms plus the clients' reaction time.
     "cut from the other brokers": 8,
     "a setting that needs a restart": 5,
     "an image of another tag": 5,
     "kubectl drain and uncordon": 5,
     "replicas taken away and added": 3,
 }
-# Until others lead where a node is lost with a leader and the working operator.
+# Maximum seconds to elect new leaders after losing a node with a partition leader and the operator leader.
 ELECTED = 6
-# Until a client that comes back to a pod that goes is served or refused.
+# Maximum seconds until a connection to a terminating pod is accepted or refused.
 ANSWERED = 5
 
 
 def note(load, figure, what, begun):
-    """The gap of each client since then."""
+    """Records each client's longest stall since `begun` and checks the bound."""
     load.flows()
     gaps = load.gaps(begun, time.monotonic())
     figure(f"{what}: gaps, s", gaps)
@@ -38,7 +36,7 @@ def note(load, figure, what, begun):
 
 @pytest.mark.parametrize("fault", FAULTS)
 def test_faults(scene, load, figure, fault):
-    """Twice: the second time finds what the first one left behind."""
+    """Injects each fault twice, to catch state left behind by the first."""
     scene.hold = scene.pause = 20
     for time_ in ("first", "second"):
         replicas.lead_evenly(scene.space, scene.topic)
@@ -64,10 +62,10 @@ def test_changes(scene, load, figure, change):
 
 @pytest.mark.parametrize("trio", [1, 2], indirect=True)
 def test_a_disk_that_fails(trio, scene, load, figure):
-    """A broker's only one, and one of two."""
+    """Fails a broker's only disk, or one of its two disks."""
     begun = time.monotonic()
     scene.disks[1].fail()
-    until("it is noticed", lambda: replicas.lacking(scene.space, scene.name))
+    until("a replica leaves the ISR", lambda: replicas.lacking(scene.space, scene.name))
     note(load, figure, f"a disk of {len(scene.volumes[1])} fails", begun)
     with volume_lost(scene, 1):
         pass
@@ -75,7 +73,7 @@ def test_a_disk_that_fails(trio, scene, load, figure):
     load.end()
 
 
-def test_a_node_with_a_leader_and_the_working_operator_is_lost(scene, operator, figure):
+def test_node_with_partition_and_operator_leader_is_lost(scene, operator, figure):
     replicas.lead_evenly(scene.space, scene.topic)
     works = operators.working(operator)
     node = works["spec"]["nodeName"]
@@ -83,7 +81,7 @@ def test_a_node_with_a_leader_and_the_working_operator_is_lost(scene, operator, 
     processes = machine.pid_of_pod(works["metadata"]["name"], operator.name), scene.process(broker)
     begun = time.monotonic()
     with node_lost(node, *processes):
-        until("others lead", lambda: all(
+        until("other brokers lead", lambda: all(
             state.leader != broker for state in replicas.of_topic(scene.space, scene.topic).values()), every=0)
         took = time.monotonic() - begun
     figure("a node is lost with a leader and the working operator: s until others lead", round(took, 2))
@@ -91,14 +89,14 @@ def test_a_node_with_a_leader_and_the_working_operator_is_lost(scene, operator, 
     assert took < ELECTED
 
 
-def test_who_comes_back_to_a_pod_that_goes_is_refused_at_once(scene, figure):
-    """Not left without an answer until the client gives up: the broker leads again long before that."""
+def test_connections_to_a_terminating_pod_fail_fast(scene, figure):
+    """A connection attempt must not hang until the client's timeout, which is long after the broker is back."""
     address = scene.space.get("service", f"{scene.name}-broker-0")["spec"]["clusterIP"]
-    knocks = machine.start_inside(*machine.python(Path(__file__).with_name("knocks.py"), address))
+    knocks = machine.start_inside(*machine.python(Path(__file__).with_name("connect_loop.py"), address))
     with FAULTS["pod deleted"](scene, 0):
         pass
     scene.space.wait_ready("kafkacluster", scene.name)
     served, refused, longest = knocks.communicate()[0].split()
     assert int(served) > 0 and int(refused) > 0
-    figure("the longest attempt to connect to a broker whose pod is made anew, s", float(longest))
+    figure("the longest attempt to connect to a broker whose pod is re-created, s", float(longest))
     assert float(longest) < ANSWERED

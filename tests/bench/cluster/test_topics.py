@@ -1,4 +1,4 @@
-"""How long people wait for topics."""
+"""Time until new topics are Ready."""
 import time
 
 from harness.kube import cluster, condition_of, topic

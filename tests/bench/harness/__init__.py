@@ -1,1 +1,1 @@
-"""The benchmark program: servers, clients, what is measured, and the report."""
+"""The benchmark harness: servers, clients, measurements, and the report."""

@@ -1,4 +1,4 @@
-"""The command line: which rows, how long, where to."""
+"""Benchmarks Milena, and optionally Apache Kafka, and prints a table of results."""
 
 import argparse
 import json
@@ -17,15 +17,15 @@ OUT = servers.REPOSITORY / "target/bench"
 def arguments():
     parser = argparse.ArgumentParser(prog="tests/bench/run", description=__doc__)
     parser.add_argument("--rows", metavar="REGEX", help="only rows whose group and title contain this")
-    parser.add_argument("--list", action="store_true", help="names the rows")
-    parser.add_argument("--quick", action="store_true", help="everything, briefly")
-    parser.add_argument("--rounds", type=int, help="times that each row is measured with each server")
+    parser.add_argument("--list", action="store_true", help="list the rows and exit")
+    parser.add_argument("--quick", action="store_true", help="run all rows with shorter measurements")
+    parser.add_argument("--rounds", type=int, help="number of measurements per row and server")
     parser.add_argument("--steady", type=int, metavar="SECONDS", help="length of the load at 100 MB/s (300)")
-    parser.add_argument("--without-kafka", action="store_true", help="Milena alone, though Kafka is there")
-    parser.add_argument("--write", action="store_true", help="measures the rows of docs/reference/benchmarks.md, and renews it")
-    parser.add_argument("--keep", action="store_true", help="adds to the results of the last run")
+    parser.add_argument("--without-kafka", action="store_true", help="measure only Milena, even if Kafka is available")
+    parser.add_argument("--write", action="store_true", help="measure the rows in docs/reference/benchmarks.md and update it")
+    parser.add_argument("--keep", action="store_true", help="merge with the results of the last run")
     parser.add_argument("--dir", type=Path, metavar="DIR", help="where servers keep their data (/var/tmp)")
-    parser.add_argument("--port", type=int, help="first port; Kafka's are 50 further on")
+    parser.add_argument("--port", type=int, help="first port; Kafka's ports start 50 higher")
     return parser.parse_args()
 
 

@@ -1,4 +1,4 @@
-"""A certificate that both servers show, by openssl."""
+"""Generates the TLS certificate that both servers use."""
 
 import subprocess
 from dataclasses import dataclass
@@ -7,11 +7,11 @@ from pathlib import Path
 
 @dataclass(frozen=True)
 class Certificates:
-    """Its files."""
+    """Paths of the certificate files."""
 
     chain: Path
     key: Path
-    # Both in one, as Kafka wants it.
+    # Key and certificate in one file, as Kafka requires.
     both: Path
 
 
@@ -29,7 +29,7 @@ def make(folder: Path) -> Certificates:
 
 
 def settings(made: Certificates) -> dict[str, str]:
-    """By which librdkafka trusts it."""
+    """Returns the librdkafka config that trusts the certificate."""
     return {
         "security.protocol": "ssl",
         "ssl.ca.location": str(made.chain),

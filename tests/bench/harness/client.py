@@ -1,6 +1,6 @@
-"""The clients: librdkafka's rdkafka_performance, and flow.c beside this folder for fixed rates.
+"""The load generators: librdkafka's rdkafka_performance, and flow.c for fixed rates.
 
-librdkafka's sources come with the crate rdkafka-sys, by cargo; they are built once into the cache.
+librdkafka's sources come from the rdkafka-sys crate and are built once into the cache.
 """
 
 import fcntl
@@ -20,7 +20,7 @@ LINKED = ["-lssl", "-lcrypto", "-lpthread", "-lm", "-ldl"]
 
 
 def build():
-    """Builds what is missing; a minute at the first time."""
+    """Builds any missing client. The first build takes about a minute."""
     HOME.mkdir(parents=True, exist_ok=True)
     with (CACHE / "librdkafka.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -63,8 +63,11 @@ def run(*command, cwd):
 
 
 def performance(*arguments, delivered=None, timeout=600):
-    """Runs rdkafka_performance; the MB/s that it reports. A producer counts what is in its queue while it ends, and
-    then may exit as if a record were missing that it says was `delivered`."""
+    """Runs rdkafka_performance and returns the MB/s that it reports.
+
+    A producer can exit with an error because of a stale queue count. That is ignored if it reports `delivered`
+    records.
+    """
     command = [str(HOME / "rdkafka_performance"), *map(str, arguments)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=timeout)
     found = re.findall(r"([\d.]+) MB/s", done.stdout)
@@ -79,8 +82,7 @@ def options(settings):
 
 
 def produce(bootstrap, topic, size, total, acks=1, codec="none", linger=1000, security=None):
-    """Produces `total` bytes of records of that size as fast as it goes; MB/s. The last batch is seldom full, and waits
-    for `linger` ms."""
+    """Produces `total` bytes at full speed and returns MB/s. The last batch is rarely full and waits `linger` ms."""
     count = max(1, total // size)
     asked = ["-P", "-t", topic, "-b", bootstrap, "-s", size, "-c", count, "-a", acks, "-z", codec]
     asked += options({"linger.ms": linger, **(security or {})})
@@ -88,14 +90,13 @@ def produce(bootstrap, topic, size, total, acks=1, codec="none", linger=1000, se
 
 
 def consume(bootstrap, topic, size, total, security=None):
-    """Consumes `total` bytes of partition 0 from its beginning; MB/s."""
+    """Consumes `total` bytes from the start of partition 0 and returns MB/s."""
     asked = ["-C", "-t", topic, "-p", 0, "-b", bootstrap, "-o", "beginning", "-c", max(1, total // size)]
     return performance(*asked, *options(security))
 
 
 def at_rate(bootstrap, topic, rate, seconds, **options):
-    """Runs flow; what it prints. Options are its own: size, warm, acks, consumers, linger, partitions,
-    interval."""
+    """Runs flow and returns its results. Options: size, warm, acks, consumers, linger, partitions, interval."""
     command = [str(flow()), "-b", bootstrap, "-t", topic, "-r", str(rate), "-d", str(seconds)]
     for name, value in options.items():
         command += [f"-{name[0]}", str(value)]
@@ -104,5 +105,7 @@ def at_rate(bootstrap, topic, rate, seconds, **options):
         raise RuntimeError(f"{' '.join(command)}: {done.returncode}\n{done.stderr[-2000:]}")
     found = json.loads(done.stdout)
     if done.returncode:
-        raise RuntimeError(f"{' '.join(command)}: not all was acknowledged and seen: {found | {'series': []}}")
+        raise RuntimeError(
+            f"{' '.join(command)}: some records were not acknowledged or consumed: {found | {'series': []}}"
+        )
     return found

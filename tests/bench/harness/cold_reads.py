@@ -1,4 +1,4 @@
-"""Cold reads from a bucket behind a link of a fixed speed, so that the bucket is the limit and not the processors.
+"""Cold reads from a bucket over a rate-limited link, so that the bucket is the bottleneck instead of the CPUs.
 
 tests/bench/run --module harness.cold_reads [--gb 1] [--link 200]; needs root and iproute2."""
 
@@ -12,9 +12,9 @@ CLONE_NEWNET = 0x40000000
 
 
 def enter_own_network():
-    """This process and its children get a loopback device of their own, so that nothing else is slowed down."""
+    """Moves this process into a new network namespace, so that the rate limit affects nothing else."""
     if ctypes.CDLL(None).unshare(CLONE_NEWNET) != 0:
-        raise SystemExit("a network namespace cannot be made: run this as root")
+        raise SystemExit("failed to create a network namespace; run this as root")
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
 
 
@@ -34,7 +34,7 @@ def main():
     asked = parser.parse_args()
     total = int(asked.gb * tiering.GB)
     client.build()
-    # Installs MinIO, while there still is a network.
+    # Install MinIO while the network is still reachable.
     tiering.buckets.Minio().close()
     enter_own_network()
     minio = tiering.buckets.Minio()

@@ -1,8 +1,8 @@
-"""Many connections to a broker, held by processes of their own: a process has only so many file descriptors.
+"""Opens many connections to a broker from child processes, to stay within the file descriptor limit.
 
-As a program (`python -m harness.crowd HOST:PORT COUNT [TOPIC]`) it opens COUNT connections, of which each asks once:
-for the versions that are served, or, with TOPIC, for all that partition 0 of it has, and reads none of that. It says
-`ready`, and holds them until its input ends.
+`python -m harness.crowd HOST:PORT COUNT [TOPIC]` opens COUNT connections. Each sends one ApiVersions request or,
+with TOPIC, fetches all of partition 0 without reading the response. It then prints `ready` and holds the
+connections until standard input closes.
 """
 
 import contextlib
@@ -16,15 +16,15 @@ from pathlib import Path
 from . import wire
 
 FETCH, VERSION = 1, 4
-# Each process holds so many.
+# Connections per process.
 SHARE = 2500
-# What the kernel keeps for a client that does not read is to be small: it is not the broker's.
+# Keep the client's receive buffer small, because that memory is not the broker's.
 RECEIVE_BUFFER = 4096
 
 
 @contextlib.contextmanager
 def crowd(bootstrap, count, topic=None):
-    """So many connections, as long as the block lasts."""
+    """Holds `count` connections open for the duration of the block."""
     processes = []
     try:
         for begin in range(0, count, SHARE):
@@ -47,14 +47,14 @@ def crowd(bootstrap, count, topic=None):
 
 
 def everything(topic):
-    """The body of a fetch of partition 0 from its beginning, as much as may be."""
+    """Builds a Fetch body for all of partition 0, with the largest size limits."""
     most = 2**31 - 1
     body = struct.pack(">iiiib", -1, 100, 1, most, 0) + struct.pack(">ih", 1, len(topic)) + topic.encode()
     return body + struct.pack(">iiqi", 1, 0, 0, most)
 
 
 def hold(bootstrap, count, topic):
-    """Opens them, says so, and waits."""
+    """Opens the connections, prints `ready`, and waits for standard input to close."""
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     host, port = bootstrap.rsplit(":", 1)

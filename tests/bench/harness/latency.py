@@ -1,5 +1,8 @@
-"""End-to-end latency at a fixed rate, by flow, until a consumer has the record: at low load from when the client
-library had it, for that is what a server can do something about; for minutes at a higher load from when it was due."""
+"""End-to-end latency at a fixed rate, measured with flow.
+
+At low load it counts from when the client library got the record, which is the part a server can influence. Under
+sustained load it counts from when the record was due.
+"""
 
 from . import client
 
@@ -7,7 +10,7 @@ STEADY_PARTITIONS = 4
 
 
 def tenth(server, plan, step=1000):
-    """`step`: the load hands records over so often, in microseconds."""
+    """Measures latency at 30 MB/s. `step` is the interval between sends, in microseconds."""
     topic = server.create()
     found = client.at_rate(
         server.bootstrap, topic, 30e6, plan.latency_seconds, size=1000, consumers=1, linger=0, warm=2, interval=step
@@ -17,7 +20,7 @@ def tenth(server, plan, step=1000):
 
 
 def steady(server, plan):
-    """Minutes at 100 MB/s. Retention keeps the disk from filling, and every page lives long enough to be written."""
+    """Runs for minutes at 100 MB/s. Retention bounds disk usage but keeps pages long enough to be written back."""
     topic = server.create(STEADY_PARTITIONS, retention_bytes=2 << 30, segment_bytes=256 << 20)
     before = server.cpu()
     found = client.at_rate(

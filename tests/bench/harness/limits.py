@@ -1,4 +1,4 @@
-"""Rates that settings hold the broker's own work to: how much of what is allowed it takes, and how far off it is."""
+"""Measures how closely the broker's background work follows its configured rate limits."""
 
 import contextlib
 import os
@@ -15,25 +15,24 @@ MIB = 1 << 20
 CLEANER_RATE = "log.cleaner.io.max.bytes.per.second"
 MOVE_RATE = "replica.alter.log.dirs.io.max.bytes.per.second"
 ALTER_REPLICA_LOG_DIRS = 34
-# Seconds over which a rate is taken.
+# Seconds over which a rate is measured.
 WATCHED = 5
 
 
 def compaction(start, plan):
-    """Bytes that a cleaning reads and writes a second, in percent of what is allowed."""
+    """Returns the log cleaner's read and write rate as a percentage of its limit."""
     allowed = 2_000_000
     with start(config={CLEANER_RATE: allowed, "log.cleaner.backoff.ms": 100}) as server:
         topic = server.create(segment_bytes=MIB)
         fill(server, topic, records=150, size=100_000)
         began = time.monotonic()
         alter(server, ResourceType.TOPIC, topic, "cleanup.policy", "compact")
-        read, written = wait_for(lambda: cleaned(server, topic), "a cleaning")
+        read, written = wait_for(lambda: cleaned(server, topic), "a compaction")
         return {"part": (read + written) / (time.monotonic() - began) / allowed * 100}
 
 
 def move(start, plan):
-    """How far a copy from one log directory to another is off its rate, in percent: a slow one, and a faster one that
-    is set meanwhile."""
+    """Returns how far a move between log directories deviates from its limit, in percent, as the limit is raised."""
     with start(directories=2) as server:
         topic = server.create()
         fill(server, topic, records=600, size=40_000)
@@ -44,7 +43,7 @@ def move(start, plan):
             alter(server, ResourceType.BROKER, "0", MOVE_RATE, allowed)
             if not found:
                 move_to(server, there, topic)
-                wait_for(lambda: copied(there, topic), "a copy that has begun")
+                wait_for(lambda: copied(there, topic), "the start of the move")
             before, began = copied(there, topic), time.monotonic()
             time.sleep(WATCHED)
             rate = (copied(there, topic) - before) / (time.monotonic() - began)
@@ -56,13 +55,13 @@ def wait_for(look, what, timeout=300):
     end = time.monotonic() + timeout
     while not (found := look()):
         if time.monotonic() > end:
-            raise TimeoutError(f"{what}: not after {timeout} s")
+            raise TimeoutError(f"timed out after {timeout} s waiting for {what}")
         time.sleep(0.02)
     return found
 
 
 def fill(server, topic, records, size):
-    """Records one by one, under three keys."""
+    """Produces records one at a time, cycling through three keys."""
     producer = Producer({"bootstrap.servers": server.bootstrap, "linger.ms": 0})
     for number in range(records):
         producer.produce(topic, os.urandom(size), str(number % 3))
@@ -76,7 +75,7 @@ def alter(server, kind, name, setting, value):
 
 
 def cleaned(server, topic):
-    """Bytes that the first cleaning read and wrote, once it is done."""
+    """Returns the bytes that the first compaction read and wrote, or None until it finishes."""
     log = (server.home / "broker.log").read_text(errors="replace")
     found = re.search(rf"compacted partition={topic}-0 .*bytes_read=(\d+) bytes_written=(\d+)", log)
     return found and [int(count) for count in found.groups()]
@@ -90,11 +89,11 @@ def move_to(server, directory, topic):
     with wire.connect(server.bootstrap) as sock:
         (code,) = struct.unpack(">h", wire.ask(sock, ALTER_REPLICA_LOG_DIRS, 1, body)[-2:])
     if code:
-        raise RuntimeError(f"the move of {topic} is refused: {code}")
+        raise RuntimeError(f"moving {topic} failed with error {code}")
 
 
 def copied(directory, topic):
-    """Bytes of the copy."""
+    """Returns the size of the future replica in bytes."""
     total = 0
     for file in directory.glob(f"{topic}-0.*-future/*.log"):
         with contextlib.suppress(FileNotFoundError):

@@ -1,4 +1,4 @@
-"""Memory of a broker: fresh, for each thing that only waits, and after load."""
+"""Broker memory: when idle, per idle connection and partition, and after load."""
 
 import time
 
@@ -8,14 +8,14 @@ from .servers import Milena
 
 KIB, MIB = 1024, 1024 * 1024
 CONNECTIONS = 10_000
-# What each of these asks for, and then reads nothing.
+# Number of clients that do not read their response, and the size of each response.
 UNREAD, ANSWER_BYTES = 500, 50_000_000
-# A JVM's heap says nothing on single partitions; that it makes them at all takes it long.
+# Skipped for Kafka: the JVM heap hides per-partition cost, and creating the partitions is slow.
 PARTITIONS = {"Milena": 10_000, "Kafka": 0}
 
 
 def fresh(start, plan):
-    """Idle; then 10,000 connections that asked once; then partitions that were never written to."""
+    """Measures an idle broker, 10,000 connections with one request each, and empty partitions."""
     with start() as server:
         time.sleep(plan.settle_seconds)
         found = {"idle": server.resident("RssAnon") / MIB}
@@ -34,8 +34,7 @@ def fresh(start, plan):
 
 
 def unread(start, plan):
-    """500 connections, each with an answer of 50 MB on its way that its client does not read: what the broker holds for
-    them, and what the kernel does."""
+    """Measures broker and kernel memory for 500 connections that each leave a 50 MB response unread."""
     with start() as server:
         topic = server.create()
         client.produce(server.bootstrap, topic, 1000, ANSWER_BYTES)
@@ -53,7 +52,7 @@ def unread(start, plan):
 
 
 def growth(server, plan, count):
-    """Bytes that so many connections take."""
+    """Returns the bytes of memory that `count` connections add."""
     before = server.resident()
     with crowd(server.bootstrap, count):
         time.sleep(plan.settle_seconds)

@@ -1,4 +1,4 @@
-"""A second opinion: the performance tools that come with Apache Kafka."""
+"""Cross-checks the results with Apache Kafka's own performance tools."""
 
 import os
 import re
@@ -24,7 +24,7 @@ def tool(*arguments):
 
 
 def producer(server, plan, codec="none"):
-    """Records of random letters, which a codec makes a third smaller."""
+    """Produces records of random letters, which compress by about a third."""
     total = plan.bytes_of(1000)
     topic = server.create()
     machine.touch_memory(server.home, total * 3 // 2)

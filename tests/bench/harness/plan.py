@@ -1,14 +1,14 @@
-"""How long everything takes: the whole, within half an hour beside Kafka, or a quick look."""
+"""Measurement sizes for a full run (about 30 minutes with Kafka) and for a quick run."""
 
 from dataclasses import dataclass
 
 
 @dataclass
 class Plan:
-    """Lengths of all measurements."""
+    """The size or duration of each measurement."""
 
     rounds: int = 3
-    # Bytes that a throughput row moves, for records of 1,000 bytes and for small ones.
+    # Bytes per throughput row, for 1,000-byte records and for small records.
     large: int = 2_000_000_000
     small: int = 600_000_000
     warm: int = 4_000_000_000

@@ -1,4 +1,4 @@
-"""The plot of latency over time, as SVG: p99 of each second, and the median below it, on a logarithmic scale."""
+"""Plots per-second p99 and median latency as SVG, on a logarithmic scale."""
 
 import math
 

@@ -1,4 +1,4 @@
-"""Runs the rows: round by round, one server after the other, so that both see the same machine."""
+"""Runs the rows, alternating between servers in each round so that both see the same machine conditions."""
 
 import contextlib
 import functools
@@ -10,7 +10,7 @@ from . import client, machine
 from .servers import Kafka
 
 KAFKA_PORTS = 50
-# The servers that rows share, in the order in which they are measured, as Kafka's warm-up is long.
+# Server setups in measurement order. Rows share them because Kafka takes long to warm up.
 SHARED = {
     "running": {"brokers": 1},
     "tls": {"brokers": 1, "tls": True},
@@ -21,9 +21,10 @@ SHARED = {
 
 
 class Runner:
-    """Servers that run for the rows that share them, and the results: {row: {server: [values of a round]}}.
+    """Manages the shared servers and the results: {row: {server: [values of a round]}}.
 
-    They are saved after each row: after an interruption the other rows are measured with `--keep` and `--rows`."""
+    Results are saved after each row, so an interrupted run can be completed with `--keep` and `--rows`.
+    """
 
     def __init__(self, kinds, plan, home, port, results, saved):
         self.kinds, self.plan, self.home, self.port = kinds, plan, home, port
@@ -61,7 +62,7 @@ class Runner:
                 del self.running[kind]
 
     def warm_up(self, server):
-        """The JVM compiles what is used much: a fresh one needs four times as much processor time."""
+        """Warms up the JIT compiler. A cold JVM needs 4 times as much CPU time."""
         print(f"-- warming {server.name} up", flush=True)
         plan = self.plan
         for size, part, partitions in ((1000, 0.6, 1), (100, 0.2, 1), (1000, 0.2, 100)):

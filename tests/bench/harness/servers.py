@@ -1,4 +1,4 @@
-"""The servers that are measured: Milena's binary, and Apache Kafka by the program that runs it."""
+"""The servers under test: Milena and Apache Kafka."""
 
 import contextlib
 import itertools
@@ -18,19 +18,19 @@ from . import certificates, machine, wire
 REPOSITORY = Path(__file__).resolve().parents[3]
 BINARY = Path(os.environ.get("MILENA_BROKER") or REPOSITORY / "target/release/milena-broker")
 KAFKA_TOOLS = os.environ.get("MILENA_KAFKA_TOOLS")
-# Both delete what retention no longer keeps after seconds rather than minutes, or the disk would fill. The delay is
-# set for brokers: a topic's own setting goes with the topic.
+# Delete expired segments within seconds, or the disk would fill up. The delay is a broker config because a
+# topic's config is deleted with the topic.
 SETTINGS = {"log.retention.check.interval.ms": 5000, "log.segment.delete.delay.ms": 1000}
 NAMES = itertools.count(1)
 
 
 class Server:
-    """Brokers of one kind. `name` is what the report calls them."""
+    """A cluster of one server type. `name` is its label in the report."""
 
     def __init__(self, port, brokers, home, tls=False):
         self.port, self.brokers, self.home = port, brokers, home
         self.client = None
-        # By which clients, and brokers among themselves, encrypt what they send.
+        # Used for both client and inter-broker TLS.
         self.certificates = certificates.make(home) if tls else None
 
     @property
@@ -39,12 +39,12 @@ class Server:
 
     @property
     def bootstrap(self):
-        """What clients use: the port for TLS, behind those in plain text, where there is one."""
+        """The client address. With TLS, its port follows the plaintext ports."""
         return f"127.0.0.1:{self.port + self.brokers}" if self.certificates else self.plain
 
     @property
     def security(self):
-        """librdkafka's settings."""
+        """The security config for librdkafka."""
         return certificates.settings(self.certificates) if self.certificates else {}
 
     @property
@@ -63,7 +63,7 @@ class Server:
         return self.client
 
     def create(self, partitions=1, timeout=60, **config):
-        """A new topic on all brokers, once each of its partitions has a leader; its name."""
+        """Creates a topic replicated to all brokers, waits for its leaders, and returns its name."""
         topic = f"bench-{next(NAMES)}"
         settings = {name.replace("_", "."): str(value) for name, value in config.items()}
         new = NewTopic(topic, partitions, self.replicas, config=settings)
@@ -77,8 +77,7 @@ class Server:
         raise TimeoutError(f"{self.name}: {topic} has no leaders after {timeout} s")
 
     def delete(self, topic, timeout=60):
-        """Deletes a topic, and waits until its files are gone and nothing waits for the disk: what is measured next
-        does not pay for it."""
+        """Deletes a topic and waits for its files to be removed and flushed, so the next measurement is unaffected."""
         try:
             self.admin().delete_topics([topic])[topic].result(30)
         except KafkaException as error:
@@ -93,7 +92,7 @@ class Server:
         os.sync()
 
     def keeps(self, topic):
-        """Whether there are files of a topic. os.walk passes over directories that go while it looks."""
+        """Returns whether any files of a topic remain. os.walk tolerates concurrently deleted directories."""
         found = (name for _, names, _ in os.walk(self.home) for name in names)
         return any(name.startswith(f"{topic}-") for name in found)
 
@@ -113,7 +112,7 @@ class Milena(Server):
         self.process = None
 
     def start(self, timeout=60):
-        """Starts it; the seconds from exec to the first answer."""
+        """Starts the server and returns the seconds from exec to its first response."""
         command = [str(BINARY), "--listen", self.plain, "--data-dir", ",".join(map(str, self.directories))]
         command += ["--brokers", str(self.brokers)] if self.brokers > 1 else []
         command += [part for name, value in self.config.items() for part in ("--config", f"{name}={value}")]
@@ -134,7 +133,7 @@ class Milena(Server):
         self.process.wait()
 
     def stop(self):
-        """Ends it in order, and leaves its data."""
+        """Stops the server cleanly and keeps its data."""
         self.process.send_signal(signal.SIGTERM)
         self.process.wait(60)
 
@@ -145,7 +144,7 @@ class Milena(Server):
 
 
 class Kafka(Server):
-    """Apache Kafka, by the program that MILENA_KAFKA_TOOLS names."""
+    """Apache Kafka, run by the script in MILENA_KAFKA_TOOLS."""
 
     name = "Kafka"
 
@@ -153,7 +152,7 @@ class Kafka(Server):
         super().__init__(port, brokers, Path(tempfile.mkdtemp(prefix="kafka-bench-", dir=home)), tls)
         settings = {**SETTINGS, **(config or {})}
         if tls:
-            # The program gives each broker one listener for everybody: by that name, it speaks TLS.
+            # The script gives each broker a single listener, so map that listener's name to TLS.
             settings |= {
                 "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:SSL",
                 "ssl.keystore.type": "PEM",
@@ -200,7 +199,7 @@ class Kafka(Server):
         for pid in self.running:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
-        # A JVM is gone when its last thread is, and its ports with it.
+        # A JVM releases its ports only when its last thread has exited.
         while any(wire.listens(f"127.0.0.1:{self.port + i}") for i in range(self.brokers)):
             time.sleep(0.01)
 

@@ -1,4 +1,4 @@
-"""Many share consumers on one broker: its processor time and memory, beside those of Apache Kafka 4.4.
+"""Compares broker CPU time and memory with Apache Kafka 4.4 under many share consumers.
 
 tests/bench/run --module harness.shares [--consumers 1000] [--partitions 100] [--rate 5000] [--seconds 60]"""
 
@@ -16,14 +16,14 @@ from confluent_kafka import Producer
 from .servers import KAFKA_TOOLS, REPOSITORY, Kafka, Milena
 
 RECORD = bytes(1024)
-# Milena is to need no more than this part of what Kafka does.
+# Maximum allowed ratio of Milena's usage to Kafka's.
 BOUND = 0.5
-# Seconds after which consumers that have had no record are not waited for any more.
+# Seconds to wait for every consumer to receive a record.
 JOINING = 240
 
 
 class Crowd:
-    """Consumers of franz-go in one process, each with connections of its own."""
+    """franz-go consumers in one process, each with its own connections."""
 
     def __init__(self, program, server, topic, count):
         command = [program, "share-crowd", server.bootstrap, "crowd", topic, str(count)]
@@ -37,7 +37,7 @@ class Crowd:
 
 
 def produce(producer, topic, options, seconds):
-    """At a fixed rate, in batches of ten records to one partition after the other; how many."""
+    """Produces at a fixed rate, in round-robin batches of 10 records, and returns the record count."""
     began, total = time.monotonic(), options.rate * seconds // 10
     for number in range(total):
         time.sleep(max(0, began + number * 10 / options.rate - time.monotonic()))
@@ -49,7 +49,7 @@ def produce(producer, topic, options, seconds):
 
 
 def settle(crowd):
-    """Waits until no more records come."""
+    """Waits until the consumers stop receiving records."""
     before = None
     while before != crowd.records:
         before = crowd.records
@@ -64,7 +64,7 @@ def measure(server, program, options):
         end = time.monotonic() + JOINING
         while crowd.served < options.consumers and time.monotonic() < end:
             produce(producer, topic, options, 2)
-        # A JVM compiles meanwhile.
+        # Warm up the JVM.
         produce(producer, topic, options, options.seconds)
         settle(crowd)
         cpu, before = server.cpu(), crowd.records
@@ -78,8 +78,8 @@ def measure(server, program, options):
         if crowd.records - before < sent:
             sys.exit(f"{server.name} has not delivered all records")
         return {
-            "processor under load, % of one": 100 * busy / options.seconds,
-            "processor without records, % of one": 200 * idle / options.seconds,
+            "CPU under load, % of one core": 100 * busy / options.seconds,
+            "CPU when idle, % of one core": 200 * idle / options.seconds,
             "memory under load, MiB": memory / 2**20,
         }
     finally:
@@ -113,7 +113,7 @@ def main():
         theirs = figures.get("Kafka", {}).get(name)
         print(f"| {name} | {ours:.1f} | " + (f"{theirs:.1f} | {ours / theirs:.2f} |" if theirs else "| |"))
         is_within &= not theirs or ours <= BOUND * theirs
-    sys.exit(0 if is_within else f"Milena needs more than {BOUND} of what Kafka does")
+    sys.exit(0 if is_within else f"Milena uses more than {BOUND} times Kafka's resources")
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
-"""A soak: full load for a while, with retention and compaction at work all the time. What must hold:
+"""Soak test: full load with retention and compaction running continuously.
 
-memory is flat, the disk holds no more than retention and compaction leave, every acknowledged record arrives, and a
-probe's records arrive within a bound.
+Checks that memory stays flat, disk usage is bounded, every acknowledged record arrives, and probe latency is
+bounded.
 """
 
 import argparse
@@ -20,24 +20,24 @@ from .servers import Milena
 MIB = 1 << 20
 SEGMENT, RETENTION = 64 * MIB, 512 * MIB
 KEYS, VALUE = 20_000, 500
-# What the compacted topic may hold: each key once, twice while a clean copy is made, and what is not clean yet.
+# Size limit of the compacted topic: each key once, twice during compaction, plus the dirty section.
 COMPACTED = 4 * KEYS * (VALUE + 100) + 64 * MIB
-# Checked often, so that retention and compaction are always at work.
+# Short intervals keep retention and compaction busy.
 CONFIG = {
     "log.retention.check.interval.ms": 1000,
     "log.cleaner.backoff.ms": 1000,
     "log.flush.offset.checkpoint.interval.ms": 5000,
 }
-# What memory may grow by between the first third and the last, and what a topic may hold beyond what it should.
+# Allowed memory growth from the first third of the run to the last, and allowed excess disk usage.
 GROWTH, SLACK = 8 * MIB, 512 * MIB
-# Bounds on the probe's end-to-end latency beside a producer that takes all that the machine gives.
+# Bounds on the probe's end-to-end latency while another producer saturates the machine.
 P999_MS, MAX_MS = 250, 1000
-# Its first seconds do not count.
+# Warm-up seconds to exclude from the probe's results.
 WARM = 3
 
 
 class Load:
-    """What runs until it is told to stop."""
+    """Background load that runs until it is stopped."""
 
     def __init__(self, server):
         self.server, self.stop = server, threading.Event()
@@ -57,13 +57,13 @@ class Load:
             self.stop.set()
 
     def flood(self, topic):
-        """As fast as it goes, into a topic whose old segments go all the time."""
+        """Produces at full speed to a topic whose old segments expire continuously."""
         while not self.stop.is_set():
             client.produce(self.server.bootstrap, topic, 1000, 500_000_000)
             self.flood_bytes += 500_000_000
 
     def keys(self, topic):
-        """New values for the same keys."""
+        """Keeps overwriting the same keys."""
         producer = Producer({"bootstrap.servers": self.server.bootstrap, "linger.ms": 20})
         draw = random.Random(1)
         while not self.stop.is_set():
@@ -93,7 +93,7 @@ def file_size(path):
 
 
 def soak(server, seconds):
-    """Runs the load; the list of what did not hold."""
+    """Runs the load and returns the names of the failed checks."""
     flood = server.create(segment_bytes=SEGMENT, retention_bytes=RETENTION)
     compacted = server.create(
         cleanup_policy="compact", segment_bytes=4 * MIB, min_cleanable_dirty_ratio=0.1, min_compaction_lag_ms=0
@@ -125,7 +125,7 @@ def judge(server, load, found):
         ("disk", max(load.disk) <= RETENTION + COMPACTED + SLACK, f"at most {max(load.disk) / MIB:.0f} MiB"),
         ("probe p99.9", probe["p999"] <= P999_MS, f"{probe['p999']:.1f} ms (bound {P999_MS})"),
         ("probe max", probe["max"] <= MAX_MS, f"{probe['max']:.1f} ms (bound {MAX_MS}); p50 {probe['p50']:.2f}"),
-        # Whose it was: what the client handed over late, or the broker acknowledged late, arrives late.
+        # Shows whether the client sent late or the broker acknowledged late.
         ("probe's worst", True, f"in second {worst[0]}; {delays(found)}"),
         ("compaction", compactions > 0, f"{compactions} times"),
         ("serves", wire.serves(server.bootstrap), ""),
@@ -141,8 +141,8 @@ def delays(found):
 
 def main():
     parser = argparse.ArgumentParser(prog="tests/bench/soak", description=__doc__)
-    parser.add_argument("--seconds", type=int, default=300, help="how long (300)")
-    parser.add_argument("--dir", type=Path, default=Path("/var/tmp"), metavar="DIR", help="where data lies (/var/tmp)")
+    parser.add_argument("--seconds", type=int, default=300, help="duration in seconds (300)")
+    parser.add_argument("--dir", type=Path, default=Path("/var/tmp"), metavar="DIR", help="data directory (/var/tmp)")
     parser.add_argument("--port", type=int, help="the broker's port")
     options = parser.parse_args()
     client.build()

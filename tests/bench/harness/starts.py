@@ -1,4 +1,4 @@
-"""Start times: from exec until the broker answers, or until every partition has a leader. In milliseconds."""
+"""Startup times in milliseconds, from exec until the broker responds or every partition has a leader."""
 
 import statistics
 import time
@@ -10,20 +10,20 @@ OPEN_SEGMENTS = 16
 
 
 def empty(start, plan):
-    """Empty data. The median of several."""
+    """Measures startup with an empty data directory, as the median of several runs."""
     found = []
     for _ in range(5):
         with start() as server:
             found.append(server.started * 1000)
             if server.name == "Kafka":
-                # Its program makes the data directory, too, which is no part of a start.
+                # Kafka's first start also formats the data directory, so measure a restart.
                 server.kill()
                 return {"seconds": server.start() * 1000}
     return {"seconds": statistics.median(found)}
 
 
 def many_partitions(start, plan):
-    """10,000 partitions with a record in some of them, cleanly shut down."""
+    """Measures startup with 10,000 mostly empty partitions after a clean shutdown."""
     with start() as server:
         topics = [server.create(1000) for _ in range(PARTITIONS // 1000)]
         client.produce(server.bootstrap, topics[0], 1000, 10_000_000)
@@ -32,7 +32,7 @@ def many_partitions(start, plan):
 
 
 def killed(start, plan):
-    """kill -9 with so much in segments that were never sealed."""
+    """Measures startup after SIGKILL with `plan.open_bytes` in active segments."""
     with start() as server:
         topic = server.create(OPEN_SEGMENTS, segment_bytes=1 << 30)
         client.produce(server.bootstrap, topic, 1000, plan.open_bytes)
@@ -41,7 +41,7 @@ def killed(start, plan):
 
 
 def again(server, topics):
-    """Milliseconds from exec until each partition has a leader again."""
+    """Returns the milliseconds from exec until every partition has a leader again."""
     began = time.monotonic()
     server.start()
     for topic in topics:

@@ -1,4 +1,4 @@
-"""Broker processor time per GB, and MB/s. A GB is 10^9 bytes of records as clients see them, before compression."""
+"""Broker CPU time per GB, and MB/s. A GB is 10^9 bytes of uncompressed records."""
 
 import re
 import subprocess
@@ -9,12 +9,12 @@ from confluent_kafka import Producer
 from . import client, machine
 
 GB = 1e9
-# Milliseconds that the last batch waits: a second would be a third of a round, in which nobody has anything to do.
+# Milliseconds that the last batch waits. A full second would leave a third of a round idle.
 LINGER = 50
 
 
 def produce(server, plan, size, acks, codec, partitions, part=1):
-    """As fast as it goes, by rdkafka_performance."""
+    """Produces at full speed with rdkafka_performance."""
     total = int(plan.bytes_of(size) * part)
     topic = server.create(partitions)
     machine.touch_memory(server.home, total * server.replicas * 3 // 2)
@@ -26,7 +26,7 @@ def produce(server, plan, size, acks, codec, partitions, part=1):
 
 
 def catch_up(server, plan, size):
-    """One consumer reads a topic from its beginning, which the page cache has."""
+    """Reads a topic from the start with one consumer, from the page cache."""
     total = plan.bytes_of(size)
     topic = server.create()
     client.produce(server.bootstrap, topic, size, total, security=server.security)
@@ -38,7 +38,7 @@ def catch_up(server, plan, size):
 
 
 def tail(server, plan, consumers, rate):
-    """What consumers at the log's end add to the cost of producing at the same rate without them."""
+    """Measures the CPU time that tailing consumers add to producing at the same rate."""
     topic = server.create()
     spent = {}
     for count in (0, consumers):
@@ -51,8 +51,7 @@ def tail(server, plan, consumers, rate):
 
 
 def transactions(server, plan, records):
-    """One producer that commits so many records of 100 bytes at a time: processor time for a thousand transactions, and
-    how many are committed a second."""
+    """Commits `records` 100-byte records per transaction. Returns CPU time per 1,000 transactions and the rate."""
     topic, value = server.create(3), b"x" * 100
     producer = Producer({"bootstrap.servers": server.bootstrap, "transactional.id": topic, "linger.ms": 0})
     producer.init_transactions(60)
@@ -70,8 +69,7 @@ def transactions(server, plan, records):
 
 
 def connections(server, plan):
-    """One client that connects anew again and again, each time with a whole handshake: processor time for a thousand,
-    and how many there are a second."""
+    """Reconnects repeatedly with a full TLS handshake. Returns CPU time per 1,000 connections and the rate."""
     before = server.cpu()
     asked = ["openssl", "s_time", "-connect", server.bootstrap, "-new", "-time", str(plan.tail_seconds)]
     done = subprocess.run(asked, capture_output=True, text=True, check=False)

@@ -1,4 +1,4 @@
-"""What a bucket costs, with MinIO on this machine: tests/bench/run --module harness.tiering [--gb 2] [--rounds 3]"""
+"""Measures tiered storage with a local MinIO: tests/bench/run --module harness.tiering [--gb 2] [--rounds 3]"""
 
 import argparse
 import contextlib
@@ -17,7 +17,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from . import client, machine, servers
 from .tiering_probes import ThreadTime, read_bare, serves
 
-# The servers of the real-client tests, whose package has the name of this one.
+# Import the real-client tests' harness under another name, because both packages are named `harness`.
 os.environ.setdefault("MILENA_TEST_PATIENCE", "600")
 sys.modules["clients"] = types.ModuleType("clients")
 sys.modules["clients"].__path__ = [str(servers.REPOSITORY / "tests/clients/harness")]
@@ -25,9 +25,9 @@ buckets, backups, wait = (importlib.import_module(f"clients.{name}") for name in
 
 GB, SIZE = 10**9, 1000
 BUCKET_THREADS = "milena-bucket"
-# Four of the producer's batches: a chunk.
+# Bytes per range request: one chunk, or four producer batches.
 RANGE = 4_000_000
-# Dollars for a thousand requests to S3 Standard in us-east-1.
+# Dollars per 1,000 requests to S3 Standard in us-east-1.
 PRICES = {"put": 0.005, "list": 0.005, "get": 0.0004, "delete": 0}
 SETTINGS = {
     "remote.log.manager.task.interval.ms": 500,
@@ -38,7 +38,7 @@ SETTINGS = {
 
 @contextlib.contextmanager
 def broker(minio, prefix, **variables):
-    """Not started yet. Its bucket is named by the environment."""
+    """Yields a broker that is not started yet. Its bucket is configured through the environment."""
     server, http = servers.Milena(wait.free_ports(), config=SETTINGS), wait.free_ports()
     variables |= minio.credentials | {
         "MILENA_OBJECT_STORAGE": url(prefix),
@@ -60,7 +60,7 @@ def url(prefix):
 
 
 def objects(minio, prefix):
-    """The segments below a prefix: MinIO has a folder for each object."""
+    """Returns the segments under a prefix. MinIO stores each object as a directory."""
     data = minio.root / "data"
     return sorted(path.relative_to(data) for path in (data / buckets.BUCKET / prefix).rglob("*.segment"))
 
@@ -76,12 +76,14 @@ def show_requests(what, counts, total):
 
 
 def produce(minio, prefix, total, tiered, then=None):
-    """The broker's processor time for each GB until the bucket has all of it, the producer's MB/s, and the requests.
-    `then` gets the broker and the topic."""
+    """Returns the broker's CPU time per GB until all data is uploaded, the producer's MB/s, and request counts.
+
+    `then` is called with the broker and the topic.
+    """
     with broker(minio, prefix) as server:
         server.start()
         topic = server.create(remote_storage_enable=str(tiered).lower(), segment_bytes=256 << 20)
-        # For the log, and for MinIO's files.
+        # Pre-touch enough memory for both the log and MinIO's files.
         machine.touch_memory(server.home, total * 5 // 2)
         with ThreadTime(server.process.pid, BUCKET_THREADS) as copying:
             before = server.cpu()
@@ -99,7 +101,7 @@ def produce(minio, prefix, total, tiered, then=None):
 
 
 def curl(minio, *transfers):
-    """Makes these requests over one connection, each a path with curl's options; the bytes of all answers."""
+    """Sends the requests (a path plus curl options each) over one connection and returns the bytes received."""
     login = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", ":".join(minio.credentials.values())]
     common = ["-sSf", "--noproxy", "*", *login, "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "-o", os.devnull]
     command = ["curl", "--fail-early"]
@@ -109,7 +111,7 @@ def curl(minio, *transfers):
 
 
 def send_directly(minio, server, topic, total):
-    """The floor of a copy: curl reads the log's files and sends them, and verifies nothing."""
+    """Measures a lower bound for uploads: curl sends the log's files without verifying them."""
     before = os.times()
     for path in server.home.rglob(f"{topic}-0*/*.log"):
         curl(minio, (f"{buckets.BUCKET}/floor/{path.name}", "-T", path))
@@ -119,7 +121,7 @@ def send_directly(minio, server, topic, total):
 
 
 def read_directly(minio, transfers, at_a_time):
-    """MB/s of curl, which drops what it gets."""
+    """Returns the MB/s at which curl downloads and discards the data."""
     shares, began = [transfers[first::at_a_time] for first in range(at_a_time)], time.monotonic()
     with ThreadPoolExecutor(at_a_time) as pool:
         sizes = pool.map(lambda share: curl(minio, *share), filter(None, shares))
@@ -127,7 +129,7 @@ def read_directly(minio, transfers, at_a_time):
 
 
 def own_reads(minio, prefix, total):
-    """What the bucket gives with no broker between: whole objects, and ranges such as brokers ask for."""
+    """Measures direct bucket reads, of whole objects and of ranges like those that brokers request."""
     whole = [(path,) for path in objects(minio, prefix)]
     ranges = [
         (path, "-r", f"{start}-{start + RANGE - 1}")
@@ -136,11 +138,11 @@ def own_reads(minio, prefix, total):
     ]
     for what, transfers, at_a_time in (("objects", whole, 1), ("objects", whole, 4), ("ranges", ranges, 4)):
         read = partial(read_directly, minio, transfers, at_a_time)
-        show_read(f"the bucket's own, {what}, {at_a_time} at a time", read, total, MinIO=minio.process)
+        show_read(f"direct bucket read, {what}, {at_a_time} at a time", read, total, MinIO=minio.process)
 
 
 def readers(topic, total):
-    """By name, what reads the topic from a broker's address and gives its MB/s."""
+    """Returns readers by name. Each takes a broker address, reads the topic, and returns MB/s."""
     # By default librdkafka pauses for a second whenever its queue is full.
     eager = {"fetch.queue.backoff.ms": 1}
     return {
@@ -152,7 +154,7 @@ def readers(topic, total):
 
 
 def show_read(what, read, total, **processes):
-    """Its MB/s, and the processor time that these processes spend on it."""
+    """Prints a reader's MB/s and the CPU time that the given processes spend on it."""
     before = {name: machine.cpu_seconds([one.pid]) for name, one in processes.items()}
     rate = read()
     spent = {name: machine.cpu_seconds([one.pid]) - before[name] for name, one in processes.items()}
@@ -166,7 +168,7 @@ def local_reads(server, topic, total):
 
 
 def cold_reads(minio, prefix, topic, total):
-    """Each from a new copy, which has nothing on its disk."""
+    """Runs each reader against a new copy of the cluster with an empty disk."""
     for number, (name, read) in enumerate(readers(topic, total).items()):
         with broker(minio, f"{prefix}-reader-{number}", MILENA_COPY_OF=url(prefix)) as server:
             server.start()
@@ -209,7 +211,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--gb", type=float, default=2, help="GB that each round produces")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--partitions", type=int, default=1000, help="of the cluster that is restored")
+    parser.add_argument("--partitions", type=int, default=1000, help="partitions in the restored cluster")
     asked = parser.parse_args()
     total = int(asked.gb * GB)
     client.build()

@@ -1,4 +1,4 @@
-"""What the benchmark of buckets measures with: processor time by thread, and readers that cost as little as curl."""
+"""Probes for the tiering benchmark: per-thread CPU time, and readers that are as cheap as curl."""
 
 import contextlib
 import itertools
@@ -11,12 +11,12 @@ from pathlib import Path
 from . import wire
 
 FETCH = 1
-# What consumers ask of a partition by default.
+# Consumers' default fetch size per partition.
 FETCH_BYTES = 1 << 20
 
 
 class ThreadTime:
-    """After the block, `seconds` is the processor time that a process's threads of that name have had in it."""
+    """After the block, `seconds` is the CPU time used during it by the process's threads with the given name."""
 
     def __init__(self, pid, name):
         self.tasks, self.name, self.seen = Path(f"/proc/{pid}/task"), name, {}
@@ -31,7 +31,7 @@ class ThreadTime:
         return sum(self.seen.values()) / 1e9
 
     def watch(self):
-        """A thread takes its count with it when it ends, after ten idle seconds."""
+        """Samples regularly, because a thread exits after 10 idle seconds and its counter disappears."""
         while not self.ended.wait(1):
             self.look()
 
@@ -47,7 +47,7 @@ class ThreadTime:
 
 
 class Fetcher:
-    """Fetches from partition 0 by version 4, and looks at nothing but the heads of batches."""
+    """Fetches partition 0 with Fetch v4 and parses only batch headers."""
 
     def __init__(self, sock, topic):
         self.sock, self.topic, self.buffer = sock, topic.encode(), memoryview(bytearray(8 * FETCH_BYTES))
@@ -62,11 +62,12 @@ class Fetcher:
         return self.buffer[:count]
 
     def fetch(self, offset, wait_ms=500):
-        """The error's code, and the batches."""
+        """Returns the error code and the batches."""
         head = struct.pack(">iiiibih", -1, wait_ms, 1, FETCH_BYTES, 0, 1, len(self.topic))
         wire.send(self.sock, FETCH, 4, head + self.topic + struct.pack(">iiqi", 1, 0, offset, FETCH_BYTES))
         answer = self.receive(int.from_bytes(self.receive(4), "big"))
-        # Behind the partition's number: the code, two offsets, no aborted transactions, the length of the batches.
+        # After the partition index: error code, two offsets, empty aborted transactions, and the records'
+        # length.
         at = 22 + len(self.topic)
         return struct.unpack_from(">h", answer, at)[0], answer[at + 26 :]
 
@@ -83,13 +84,13 @@ class Fetcher:
 
 
 def serves(address, topic, end):
-    """Whether a consumer may wait at that offset. No record is read for it."""
+    """Returns whether the broker accepts a fetch at that offset, without reading any record."""
     with wire.connect(address) as sock:
         return Fetcher(sock, topic).fetch(end, wait_ms=0)[0] == 0
 
 
 def read_bare(address, topic, count, readers):
-    """MB/s of so many readers, each with its share of `count` records."""
+    """Returns the total MB/s of parallel readers that split `count` records between them."""
 
     def read(offsets):
         with wire.connect(address, timeout=60) as sock:

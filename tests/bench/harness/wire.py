@@ -1,4 +1,4 @@
-"""As much of the protocol as it takes to see that a broker serves."""
+"""A minimal Kafka protocol client for checking that a broker is serving."""
 
 import random
 import socket
@@ -9,14 +9,14 @@ METADATA, API_VERSIONS = 3, 18
 
 
 def ask(sock, key, version, body=b""):
-    """One request and its answer's body."""
+    """Sends a request and returns the response body."""
     send(sock, key, version, body)
     (length,) = struct.unpack(">i", receive(sock, 4))
     return receive(sock, length)[4:]
 
 
 def send(sock, key, version, body=b""):
-    """One request; its answer is left where it is."""
+    """Sends a request without reading the response."""
     frame = struct.pack(">hhi", key, version, 1) + struct.pack(">h", -1) + body
     sock.sendall(struct.pack(">i", len(frame)) + frame)
 
@@ -37,7 +37,7 @@ def connect(bootstrap, timeout=10):
 
 
 def free_port(count=8):
-    """The first of `count` consecutive ports that nothing has, below those that outgoing connections are given."""
+    """Returns the first of `count` consecutive free ports below the ephemeral range."""
     while True:
         first = random.randrange(12000, 28000)
         if all(_is_free(first + i) for i in range(count)):
@@ -71,18 +71,18 @@ def serves(bootstrap):
 
 
 def until_served(bootstrap, timeout, process=None):
-    """Waits for the first answer."""
+    """Waits until the broker responds."""
     end = time.monotonic() + timeout
     while not serves(bootstrap):
         if process and process.poll() is not None:
             raise RuntimeError(f"the broker on {bootstrap} exited with {process.returncode}")
         if time.monotonic() > end:
-            raise TimeoutError(f"no answer from {bootstrap} after {timeout} s")
+            raise TimeoutError(f"no response from {bootstrap} after {timeout} s")
         time.sleep(0.001)
 
 
 def leaders(bootstrap, topic, timeout=60):
-    """Waits until every partition of a topic has a leader; used where a start counts until all of them serve."""
+    """Waits until every partition of a topic has a leader."""
     body = struct.pack(">ih", 1, len(topic)) + topic.encode()
     end = time.monotonic() + timeout
     while time.monotonic() < end:
@@ -94,7 +94,7 @@ def leaders(bootstrap, topic, timeout=60):
 
 
 def all_led(answer):
-    """Whether a Metadata answer of version 0 about one topic names a leader for each of its partitions."""
+    """Returns whether a single-topic Metadata v0 response has a leader for every partition."""
     fields = Fields(answer)
     for _ in range(fields.take("i")):
         fields.take("i")
@@ -114,7 +114,7 @@ def all_led(answer):
 
 
 class Fields:
-    """Reads an answer from its beginning on."""
+    """Reads a response's fields in order."""
 
     def __init__(self, content):
         self.content, self.at = content, 0

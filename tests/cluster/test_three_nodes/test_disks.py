@@ -25,7 +25,7 @@ def test_a_disk_that_fails(scene, load):
     broker, led = 1, led_by(scene, 1)
     assert led
     scene.disks[broker].fail()
-    until("others lead", lambda: others_lead(scene, broker, led))
+    until("other brokers lead", lambda: others_lead(scene, broker, led))
     until("it is out of sync everywhere", lambda: out_of_sync(scene, broker, range(scene.partitions)))
     load.flows()
     load.check()

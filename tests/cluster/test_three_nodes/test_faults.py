@@ -90,7 +90,7 @@ def test_isolated_leader_gives_up_leadership(scene, load):
     for _ in range(2):
         replicas.lead_evenly(scene.space, scene.topic)
         with FAULTS["cut from the other brokers"](scene, 0):
-            until("others lead", lambda: all(
+            until("other brokers lead", lambda: all(
                 state.leader not in (None, 0) for state in replicas.of_topic(scene.space, scene.topic).values()))
         replicas.await_whole(scene.space, scene.name)
         load.flows()

@@ -42,7 +42,7 @@ def as_plan(scene, assignment):
 
 
 @needs_tools
-def test_replicas_come_and_go_under_load(scene, load, reassign):
+def test_reassignment_under_load(scene, load, reassign):
     first = placed(scene)
     fewer = {partition: brokers[1:] for partition, brokers in first.items()}
     assert "Successfully started" in reassign("--execute", as_plan(scene, fewer), "--throttle", 50_000_000)

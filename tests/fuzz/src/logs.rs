@@ -122,7 +122,7 @@ fn write(log: &mut Log, mode: OpenMode) {
     let (again, _) = Log::open(&dir, config(), start, NOW).expect("a log that was closed does not open");
     if mode == OpenMode::Recover {
         assert_eq!(again.log_end_offset(), log.log_end_offset(), "a clean stop moved the end");
-        again.reader().read(end, 4096, i64::MAX, true).expect("what was appended cannot be read");
+        again.reader().read(end, 4096, i64::MAX, true).expect("the appended batch cannot be read");
     }
 }
 

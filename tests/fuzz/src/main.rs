@@ -36,7 +36,7 @@ fn chosen() -> Option<&'static Target> {
 
 /// Lists the targets if none is selected, or writes the target's seeds to `MILENA_FUZZ_SEEDS`. Returns
 /// whether it did either.
-fn told() -> bool {
+fn run_subcommand() -> bool {
     let Some(target) = chosen() else {
         TARGETS.iter().for_each(|target| println!("{}", target.name));
         return true;
@@ -61,7 +61,7 @@ mod libfuzzer {
 
     libfuzzer_sys::fuzz_target!(
         init: {
-            if super::told() {
+            if super::run_subcommand() {
                 std::process::exit(0);
             }
         },
@@ -74,7 +74,7 @@ mod libfuzzer {
 
 #[cfg(not(feature = "libfuzzer"))]
 fn main() {
-    if told() {
+    if run_subcommand() {
         return;
     }
     for path in std::env::args_os().skip(1) {

@@ -9,7 +9,7 @@ use crate::{bucket, targets::TARGETS};
 fn targets_survive_seeds_and_mutations() {
     for target in TARGETS {
         let seeds = (target.seeds)();
-        assert!(!seeds.is_empty(), "{} has nothing to begin with", target.name);
+        assert!(!seeds.is_empty(), "{} has no seeds", target.name);
         for seed in &seeds {
             assert_eq!(target.limit(seed).len(), seed.len(), "a seed of {} is too long", target.name);
             target.once(seed);

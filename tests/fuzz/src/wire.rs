@@ -46,7 +46,7 @@ pub fn inquiry(input: &[u8]) {
     let _ = Introduction::decode(input);
     let _ = IntroductionResponse::decode(input);
     if let Some(endpoint) = std::str::from_utf8(input).ok().and_then(|text| Endpoint::read(text, 1)) {
-        assert_eq!(Endpoint::read(&endpoint.annotation(1), 1), Some(endpoint), "what is read can be written");
+        assert_eq!(Endpoint::read(&endpoint.annotation(1), 1), Some(endpoint), "the value must round-trip");
     }
     let _ = Request::decode(input);
     let _ = log_ends::Response::decode(input);
@@ -61,7 +61,7 @@ pub fn inquiry(input: &[u8]) {
         assert_eq!(
             elections::parse(&elections::text(&wishes)).as_ref(),
             Ok(&wishes),
-            "what is read can be written"
+            "the value must round-trip"
         );
     }
 }
@@ -80,8 +80,9 @@ pub fn fetch_answer(input: &[u8]) {
     // Skip the length, the correlation ID, and, from version 12, the empty tagged fields.
     bytes.advance(if version >= 12 { 9 } else { 8 });
     if version >= 4 {
-        FetchResponse::decode(&mut bytes, version).expect("a fetch answer is not what its version says");
-        assert!(bytes.is_empty(), "a fetch answer of version {version} is too long");
+        FetchResponse::decode(&mut bytes, version)
+            .expect("the Fetch response does not decode in its version");
+        assert!(bytes.is_empty(), "the Fetch response of version {version} is too long");
     }
 }
 
@@ -179,7 +180,10 @@ pub fn message_set(input: &[u8]) {
     }
     if let Ok(batches) = up_convert(&bytes, DECOMPRESSED) {
         for batch in Batches::new(&batches) {
-            assert!(batch.is_ok_and(|batch| batch.verify_crc().is_ok()), "converted into no batch");
+            assert!(
+                batch.is_ok_and(|batch| batch.verify_crc().is_ok()),
+                "conversion produced an invalid batch"
+            );
         }
         for format in [MessageFormat::V0, MessageFormat::V1] {
             let _ = down_convert(&batches, format, 0, DECOMPRESSED);
@@ -222,13 +226,13 @@ pub fn group_record(input: &[u8]) {
 pub fn partition_state(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     if let Ok(key) = text.parse::<PartitionKey>() {
-        assert_eq!(key.to_string(), text, "a key is written otherwise");
+        assert_eq!(key.to_string(), text, "a key does not round-trip");
     }
     if let Ok(state) = text.parse::<milena_crds::partition::RemoteState>() {
         assert_eq!(state.to_string(), text, "a remote state does not round-trip");
     }
     if let Ok(state) = text.parse::<PartitionState>() {
-        assert_eq!(state.to_string(), text, "a state is written otherwise");
-        state.validate().expect("a state that cannot be was read");
+        assert_eq!(state.to_string(), text, "a state does not round-trip");
+        state.validate().expect("an invalid state was accepted");
     }
 }

@@ -37,7 +37,7 @@ pub struct ControlPlane {
 pub fn assets() -> Option<PathBuf> {
     let assets = std::env::var_os("KUBEBUILDER_ASSETS").map(PathBuf::from);
     if assets.is_none() {
-        let why = "KUBEBUILDER_ASSETS names no folder with etcd and kube-apiserver";
+        let why = "KUBEBUILDER_ASSETS is not set to a directory with etcd and kube-apiserver";
         assert!(std::env::var_os("CI").is_none(), "{why}");
         // Bypass the test harness's output capture.
         let test = std::thread::current();

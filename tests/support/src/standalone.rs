@@ -40,7 +40,7 @@ impl Broker {
             .unwrap();
         let mut broker = Broker { child, port, data };
         until("the broker serves", || {
-            assert!(broker.child.try_wait().unwrap().is_none(), "the broker has ended");
+            assert!(broker.child.try_wait().unwrap().is_none(), "the broker has exited");
             TcpStream::connect(("127.0.0.1", port)).is_ok()
         });
         broker

@@ -95,7 +95,7 @@ impl Process {
 
     fn wait(&mut self) {
         wait_for("the broker serves", || {
-            assert!(self.is_running(), "the broker has ended");
+            assert!(self.is_running(), "the broker has exited");
             TcpStream::connect((self.host, self.port))
         });
     }
@@ -238,7 +238,7 @@ impl Client {
         let schema = version.clamp(R::VERSIONS.min, R::VERSIONS.max);
         let response =
             <R::Response as kafka_protocol::protocol::Decodable>::decode(&mut body, schema).unwrap();
-        assert!(body.is_empty(), "{} bytes are left of the answer in version {version}", body.len());
+        assert!(body.is_empty(), "{} trailing bytes in the response of version {version}", body.len());
         response
     }
 
@@ -255,7 +255,7 @@ impl Client {
         let frame = framed(key, version, self.correlation, body);
         self.stream.write_all(&frame).ok()?;
         let answer = self.receive()?;
-        assert_eq!(answer[..4], self.correlation.to_be_bytes(), "answers come in the order of requests");
+        assert_eq!(answer[..4], self.correlation.to_be_bytes(), "responses must arrive in request order");
         let header = if milena_protocol::response_header_version(key, version) >= 1 { 5 } else { 4 };
         Some(answer.slice(header..))
     }

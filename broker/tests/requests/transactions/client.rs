@@ -32,13 +32,13 @@ impl Cluster<'_> {
                 .with_key_type(kind)
                 .with_key(StrBytes::from_string(key.to_owned()));
             let mut client =
-                (0..3).find_map(|broker| self.connect(broker)).ok_or("nobody serves".to_owned())?;
-            let mut body = client.ask_raw(3, &request).ok_or("no answer".to_owned())?;
+                (0..3).find_map(|broker| self.connect(broker)).ok_or("no broker is reachable".to_owned())?;
+            let mut body = client.ask_raw(3, &request).ok_or("no response".to_owned())?;
             let found = FindCoordinatorResponse::decode(&mut body, 3).unwrap();
             if found.error_code != 0 {
                 return Err(format!("{found:?}"));
             }
-            self.connect(found.node_id.0).ok_or_else(|| "it is gone".to_owned())
+            self.connect(found.node_id.0).ok_or_else(|| "the coordinator is unreachable".to_owned())
         })
     }
 
@@ -46,13 +46,14 @@ impl Cluster<'_> {
         wait_for("there is a leader", || {
             let asked = metadata_request::MetadataRequestTopic::default().with_name(Some(name(topic)));
             let request = MetadataRequest::default().with_topics(Some(vec![asked]));
-            let mut client = (0..3).find_map(|broker| self.connect(broker)).ok_or("nobody serves")?;
-            let mut body = client.ask_raw(9, &request).ok_or("no answer")?;
+            let mut client =
+                (0..3).find_map(|broker| self.connect(broker)).ok_or("no broker is reachable")?;
+            let mut body = client.ask_raw(9, &request).ok_or("no response")?;
             let answer = MetadataResponse::decode(&mut body, 9).unwrap();
             let partitions = &answer.topics[0].partitions;
             let found =
                 partitions.iter().find(|one| one.partition_index == partition).ok_or("no partition")?;
-            self.connect(found.leader_id.0).ok_or("it is gone")
+            self.connect(found.leader_id.0).ok_or("the leader is unreachable")
         })
     }
 }
@@ -137,7 +138,7 @@ impl<'a> Producer<'a> {
         let connect = || cluster.coordinator(TRANSACTION, id);
         let given = |answer: InitProducerIdResponse| (answer.producer_id.0, answer.producer_epoch);
         let (producer_id, epoch) =
-            ask("the producer begins", 4, &request, connect, |answer| answer.error_code, given)?;
+            ask("the producer is initialized", 4, &request, connect, |answer| answer.error_code, given)?;
         Ok(Producer { cluster, is_newer: false, id, producer_id, epoch, sequences: [0; 2] })
     }
 
@@ -189,7 +190,7 @@ impl<'a> Producer<'a> {
         let code = |answer: &ProduceResponse| {
             let partition = &answer.responses[0].partition_responses[0];
             let is_unknown = partition.error_code == ResponseError::UnknownProducerId.code();
-            assert!(!is_unknown || partition.log_start_offset >= 0, "Java would ask for ever");
+            assert!(!is_unknown || partition.log_start_offset >= 0, "the Java client would retry forever");
             partition.error_code
         };
         ask("it is written", version, &request, || self.cluster.leader(topic, partition), code, drop)
@@ -310,7 +311,7 @@ pub fn text(value: &[u8]) -> String {
 
 /// Waits until consumers see exactly `expected`. Markers are written after the producer gets its response.
 pub fn until_committed(cluster: &Cluster<'_>, topic: &str, partition: i32, expected: &[&str]) {
-    wait_for("what is committed is read", || {
+    wait_for("the committed records are consumed", || {
         let found = committed(cluster, topic, partition);
         if found == expected { Ok(()) } else { Err(found) }
     });

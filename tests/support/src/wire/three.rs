@@ -104,7 +104,7 @@ impl Three {
         let request = MetadataRequest::default().with_topics(Some(vec![topic]));
         // A stopping broker closes connections with requests in flight, so retry.
         let answer = || self.any().ask_raw(9, &request).ok_or("no broker responds");
-        let mut body = wait_for("the partitions are told", answer);
+        let mut body = wait_for("metadata is returned", answer);
         let mut answer =
             <MetadataResponse as kafka_protocol::protocol::Decodable>::decode(&mut body, 9).unwrap();
         answer.topics.remove(0).partitions
@@ -144,7 +144,7 @@ pub struct Writer {
 
 impl Writer {
     pub fn write(&mut self, three: &Three) {
-        wait_for("the record is taken", || {
+        wait_for("the record is acknowledged", || {
             let leader = three.leader(usize::try_from(self.partition).unwrap());
             let code = three.connect(leader).and_then(|mut client| self.attempt(&mut client));
             if code == Some(0) { Ok(()) } else { Err(code) }
@@ -183,7 +183,7 @@ pub fn read_from(three: &Three, partition: i32, offset: i64) -> Vec<String> {
         let leader = three.leader(usize::try_from(partition).unwrap());
         let mut client = three.connect(leader).ok_or("no connection")?;
         let latest = latest(&mut client, partition).ok_or("no latest offset")?;
-        values(&mut client, partition, offset, latest).ok_or("another one leads")
+        values(&mut client, partition, offset, latest).ok_or("the leader changed")
     })
 }
 

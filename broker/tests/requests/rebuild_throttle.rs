@@ -28,7 +28,7 @@ fn stop(three: &Three, broker: i32) {
 fn empty_replica_is_throttled_but_catches_up_with_faster_producers() {
     let three = Three::start();
     three.create(1);
-    three.until("all are in sync", |partition| partition.isr_nodes.len() == 3);
+    three.until("all replicas are in sync", |partition| partition.isr_nodes.len() == 3);
     let leader = three.leader(0);
     // Avoid the first broker, whose directory also holds the cluster's resources.
     let lost = if leader == 1 { 2 } else { 1 };
@@ -47,7 +47,7 @@ fn empty_replica_is_throttled_but_catches_up_with_faster_producers() {
         usize::try_from(segment.map_or(0, |segment| segment.len())).unwrap() / BATCH
     };
     write(20);
-    until("all have it", || copied() == 20);
+    until("all replicas have the records", || copied() == 20);
 
     stop(&three, lost);
     fs::remove_dir_all(&dir).unwrap();

@@ -93,7 +93,7 @@ impl Scene {
         exec["args"].as_array_mut().unwrap().insert(0, json!(self.data_dir.path().join("login")));
         let access = Access { plugin: serde_json::from_value(exec).unwrap(), ..self.plane.access.clone() };
         let client = milena_kubeclient::client(&access, "test").unwrap();
-        wait_for("the token is taken", async || client.apiserver_version().await).await;
+        wait_for("the token is accepted", async || client.apiserver_version().await).await;
         self.take_runs();
         client.apiserver_version().await.unwrap();
         assert_eq!(self.take_runs().len(), 0, "the token must be cached");

@@ -347,7 +347,7 @@ cases! {
             (answer.responses[0].name.is_some(), answer.responses[0].error_code)
         };
         let (secret, seen) = (one(client, topics.secret_id), one(client, topics.seen_id));
-        assert_eq!((secret.0, seen.0), (false, true), "names are told to who may describe them");
+        assert_eq!((secret.0, seen.0), (false, true), "only authorized clients see topic names");
         vec![secret.1, seen.1]
     };
     CreatePartitions "" => [TOPIC], |client, topics| {

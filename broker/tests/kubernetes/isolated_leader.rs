@@ -32,8 +32,8 @@ const PATIENT_MS: i32 = 3_600_000;
 
 impl Scene {
     /// Clients with pending requests are also redirected to the new leader.
-    pub async fn who_is_cut_off_hears_who_leads(&self) {
-        let way = Way::to(self.plane.access.server.authority().unwrap().as_str().parse().unwrap()).await;
+    pub async fn isolated_leader_learns_the_new_leader(&self) {
+        let way = ApiProxy::to(self.plane.access.server.authority().unwrap().as_str().parse().unwrap()).await;
         let direct = self.plane.kubeconfig();
         let [leader, next, third] = BROKERS;
         let old = self.start_one(leader, &self.plane.kubeconfig_by(&format!("https://{}", way.address)));
@@ -53,9 +53,11 @@ impl Scene {
             self.write_states([(format!("{topic}/0"), state)].into())
         };
         led_by(leader, 1).await;
-        wait_for("a record is on all three", async || match produce(&mut old.connect(), topic) {
-            (0, ..) => Ok(()),
-            other => Err(other),
+        wait_for("a record is replicated to all three brokers", async || {
+            match produce(&mut old.connect(), topic) {
+                (0, ..) => Ok(()),
+                other => Err(other),
+            }
         })
         .await;
 
@@ -108,13 +110,13 @@ impl Scene {
 }
 
 /// A proxy between one broker and the API server.
-struct Way {
+struct ApiProxy {
     address: SocketAddr,
     cut: watch::Sender<bool>,
 }
 
-impl Way {
-    async fn to(server: SocketAddr) -> Way {
+impl ApiProxy {
+    async fn to(server: SocketAddr) -> ApiProxy {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (address, cut) = (listener.local_addr().unwrap(), watch::Sender::new(false));
         let is_cut = cut.subscribe();
@@ -123,7 +125,7 @@ impl Way {
                 tokio::spawn(carry(near, server, is_cut.clone()));
             }
         });
-        Way { address, cut }
+        ApiProxy { address, cut }
     }
 }
 

@@ -1,7 +1,6 @@
-"""Connects to a broker again and again: `knocks.py ADDRESS`, until its standard input ends.
+"""Connects to a broker every 20 ms until standard input closes: `connect_loop.py ADDRESS`.
 
-Each attempt begins 20 ms after the one before, however long that takes. At the end it prints how many were served,
-how many were refused, and the seconds that the longest took to be either.
+Attempts can overlap. Finally prints the number of accepted and failed attempts, and the longest attempt in seconds.
 """
 import asyncio
 import sys
@@ -9,12 +8,12 @@ import time
 
 PORT = 9092
 PAUSE = 0.02
-# A client without an answer by then has none.
+# Connection timeout in seconds.
 PATIENCE = 20
 
 
 async def knock(address):
-    """Whether it was served, and the seconds until that was known."""
+    """Returns whether the connection was accepted, and how many seconds the attempt took."""
     begun = time.monotonic()
     try:
         async with asyncio.timeout(PATIENCE):

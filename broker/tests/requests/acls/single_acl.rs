@@ -6,8 +6,8 @@ use std::{
 };
 
 use super::{
-    AT_HOME, AWAY, Client, DESCRIBE, GROUP, Guarded, LITERAL, PREFIXED, READ, TOPIC, acl, commit, name,
-    refused, text, topic, wait_for,
+    ADMIN_HOST, Client, DESCRIBE, GROUP, Guarded, LITERAL, PREFIXED, READ, RESTRICTED_HOST, TOPIC, acl,
+    commit, name, refused, text, topic, wait_for,
 };
 use kafka_protocol::messages::{
     DeleteAclsRequest, DeleteTopicsRequest, FindCoordinatorRequest, InitProducerIdRequest, TransactionalId,
@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 
 /// Each line has a resource type, an operation, and the APIs that this ACL allows. Created topics persist, so
 /// the ACLs that allow creation come last.
-const OPENS: &str = include_str!("alone.txt");
+const OPENS: &str = include_str!("single_acl.txt");
 
 /// Resource types, starting at Kafka's code 2.
 const KINDS: [&str; 4] = ["topic", "group", "cluster", "transactionalid"];
@@ -38,7 +38,7 @@ const OPERATIONS: [&str; 13] = [
 ];
 
 /// APIs that are skipped, because changing ACLs could grant every permission.
-const CHANGES_RIGHTS: [&str; 2] = ["CreateAcls", "DeleteAcls"];
+const ACL_APIS: [&str; 2] = ["CreateAcls", "DeleteAcls"];
 /// A case that is skipped, because Milena accepts it only from brokers, on the internal port.
 const OF_BROKERS: &str = "AddPartitionsToTxn as if it were a broker";
 
@@ -48,7 +48,7 @@ const REFUSALS: [i16; 4] = [29, 30, 31, 53];
 /// Returns the APIs that allow the restricted client more than the baseline ACLs do.
 fn opened(broker: &Guarded, topics: &refused::Topics) -> BTreeSet<String> {
     let more = |case: &&refused::Case| {
-        let mut client = broker.connect(AWAY);
+        let mut client = broker.connect(RESTRICTED_HOST);
         // A case panics if the response reveals more than the baseline allows.
         let Ok(answer) = catch_unwind(AssertUnwindSafe(|| (case.ask)(&mut client, topics))) else {
             return true;
@@ -58,19 +58,18 @@ fn opened(broker: &Guarded, topics: &refused::Topics) -> BTreeSet<String> {
             .zip(case.kafka)
             .any(|(code, without)| REFUSALS.contains(without) && !REFUSALS.contains(code))
     };
-    let cases =
-        refused::CASES.iter().filter(|case| !CHANGES_RIGHTS.contains(&case.api) && case.asks != OF_BROKERS);
+    let cases = refused::CASES.iter().filter(|case| !ACL_APIS.contains(&case.api) && case.asks != OF_BROKERS);
     cases.filter(more).map(|case| case.api.to_owned()).collect()
 }
 
 /// Deletes the restricted client's ACLs.
-fn take_all_back(admin: &mut Client) {
+fn revoke_acls(admin: &mut Client) {
     let from_away = DeleteAclsFilter::default()
         .with_resource_type_filter(1)
         .with_pattern_type_filter(1)
         .with_principal_filter(None)
         .with_resource_name_filter(None)
-        .with_host_filter(Some(text(&AWAY.to_string())))
+        .with_host_filter(Some(text(&RESTRICTED_HOST.to_string())))
         .with_operation(1)
         .with_permission_type(1);
     admin.ask(3, &DeleteAclsRequest::default().with_filters(vec![from_away]));
@@ -79,7 +78,7 @@ fn take_all_back(admin: &mut Client) {
 #[test]
 fn each_acl_allows_the_same_apis_as_in_kafka() {
     let broker = Guarded::start();
-    let host = AWAY.to_string();
+    let host = RESTRICTED_HOST.to_string();
     let mut wrong = Vec::new();
     let number = |names: &[&str], first: i8, name: &str| {
         let place = names.iter().position(|known| *known == name).unwrap();
@@ -88,7 +87,7 @@ fn each_acl_allows_the_same_apis_as_in_kafka() {
     let producer = InitProducerIdRequest::default()
         .with_transactional_id(Some(TransactionalId(text("hidden"))))
         .with_transaction_timeout_ms(10_000);
-    let mut admin = broker.connect(AT_HOME);
+    let mut admin = broker.connect(ADMIN_HOST);
     let find = FindCoordinatorRequest::default().with_key_type(1).with_coordinator_keys(vec![text("hidden")]);
     wait_for("there is a transaction", || {
         admin.ask(4, &find);
@@ -102,7 +101,7 @@ fn each_acl_allows_the_same_apis_as_in_kafka() {
         let (kind, operation) = right.split_once(' ').unwrap();
         let resource = if kind == "cluster" { "kafka-cluster" } else { "*" };
         let (kind, operation) = (number(&KINDS, 2, kind), number(&OPERATIONS, 3, operation));
-        take_all_back(&mut admin);
+        revoke_acls(&mut admin);
         let ((secret, secret_id), (seen, seen_id)) = (topic(&mut admin, "secret"), topic(&mut admin, "seen"));
         assert_eq!(commit(&mut admin, "hidden", &secret), 0);
         // Kafka applies a request's ACLs atomically but after it responds, so wait for a marker ACL.
@@ -113,7 +112,7 @@ fn each_acl_allows_the_same_apis_as_in_kafka() {
             acl(GROUP, "readers", LITERAL, READ, &host),
             acl(GROUP, &mark, LITERAL, DESCRIBE, &host),
         ]);
-        let mut client = broker.connect(AWAY);
+        let mut client = broker.connect(RESTRICTED_HOST);
         let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(&mark)]);
         wait_for("the ACLs take effect", || match client.ask(4, &find).coordinators[0].error_code {
             0 => Ok(()),
@@ -126,7 +125,7 @@ fn each_acl_allows_the_same_apis_as_in_kafka() {
         }
     }
     // Clean up, because other tests may share an external broker.
-    take_all_back(&mut admin);
+    revoke_acls(&mut admin);
     let made = ["mine", "seen-absent"].map(name).to_vec();
     admin.ask(1, &DeleteTopicsRequest::default().with_timeout_ms(10_000).with_topic_names(made));
     assert!(wrong.is_empty(), "opened here:\n{}", wrong.join("\n"));

@@ -19,7 +19,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::{
-    cut::produce,
+    isolated_leader::produce,
     scene::{Scene, wait_for},
 };
 
@@ -28,7 +28,7 @@ const BROKERS: [i32; 3] = [6, 7, 8];
 
 impl Scene {
     /// Brokers authenticate each other with data that only they and the operator can write.
-    pub async fn a_lease_makes_no_broker(&self) {
+    pub async fn forged_lease_is_rejected(&self) {
         let operator = KeyPair::generate().unwrap();
         self.members_are_known(&operator).await;
         let [leader, follower, stranger] = BROKERS;
@@ -44,11 +44,9 @@ impl Scene {
         let isr = isr.join(",");
         let state = format!("replicas=6,7 leader=6 leaderEpoch=1 partitionEpoch=1 isr={isr} elr=");
         self.write_states([(format!("{topic}/0"), state)].into()).await;
-        wait_for("a record is on both: they know each other", async || {
-            match produce(&mut led.connect(), topic) {
-                (0, ..) => Ok(()),
-                other => Err(other),
-            }
+        wait_for("the brokers replicate a record", async || match produce(&mut led.connect(), topic) {
+            (0, ..) => Ok(()),
+            other => Err(other),
         })
         .await;
 

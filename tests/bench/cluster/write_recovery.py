@@ -1,13 +1,11 @@
-"""When each of many topics takes a record with acks=all again: `takes_writes.py TOPICS PREFIX ADDRESS...`.
+"""Measures when each of many topics accepts acks=all writes again: `write_recovery.py TOPICS PREFIX ADDRESS...`.
 
-It connects to the brokers at those addresses, prints `ready`, and waits for a line. Then it has them take one record
-for each of the topics `PREFIX0000`…, and prints `TIME COUNT` whenever some have, on the monotonic clock, one for all
-processes of the machine. It speaks the protocol itself: a client library would spend the time on 5,000 topics'
-metadata.
+Connects to the brokers, prints `ready`, and waits for a line of input. Then produces one record to each topic
+(`PREFIX0000` and so on) and prints `TIME COUNT` whenever some succeed, using the system-wide monotonic clock. Uses
+raw sockets, because a client library would spend its time on the metadata of 5,000 topics.
 
-Clients send records to a partition's leader, and wait until there is one. Here a broker is asked for a few topics of
-each group until it takes one, and then for all of them: to refuse thousands of records ten times a second is nobody's
-work but the brokers', which have another to do.
+Real clients wait for a leader. To avoid loading the brokers with thousands of rejected records 10 times per second,
+this driver probes a few topics per group and sends the rest only after a probe succeeds.
 """
 import os
 import socket
@@ -16,13 +14,13 @@ import sys
 import threading
 import time
 
-# Topics of one request and connection.
+# Topics per request and connection.
 GROUP = 125
-# Topics of a group that a broker is asked for until it takes one, others each time.
+# Topics per group to probe in each attempt. The selection rotates.
 SCOUTS = 8
-# Seconds between two tries: as Kafka's `retry.backoff.ms`, halved, for all are asked only after a few were.
+# Seconds between attempts: half of Kafka's `retry.backoff.ms`, because the full request follows a probe.
 PAUSE = 0.05
-# How long a broker may wait for replicas, in seconds.
+# Produce timeout in seconds.
 PATIENCE = 2
 PORT = 9092
 
@@ -46,7 +44,7 @@ def crc32c(data):
 
 
 def batch():
-    """One record, of no producer in particular (KIP-98)."""
+    """Builds a batch with one record and no producer ID (KIP-98)."""
     value = b"again"
     record = b"\0\0\0\1" + bytes([len(value) * 2]) + value + b"\0"
     now = int(time.time() * 1000)
@@ -60,7 +58,7 @@ def text(value):
 
 
 def produce(entries):
-    """Produce, version 3, of what is to be written to each topic."""
+    """Builds a Produce v3 request from encoded topic entries."""
     body = struct.pack(">hhih", 0, 3, 7, -1) + struct.pack(">hhii", -1, -1, PATIENCE * 1000, len(entries))
     body += b"".join(entries)
     return struct.pack(">i", len(body)) + body
@@ -74,7 +72,7 @@ def read(stream, count):
 
 
 def taken(answer):
-    """The topics of an answer that have taken their record."""
+    """Yields the topics in a response whose record was accepted."""
     (count,), at = struct.unpack_from(">i", answer, 4), 8
     for _ in range(count):
         (length,) = struct.unpack_from(">h", answer, at)
@@ -86,7 +84,7 @@ def taken(answer):
 
 
 def ask(stream, pending, topics):
-    """Asks for these topics, and takes those out of what is pending that have taken their record; how many."""
+    """Produces to `topics`, removes those that succeed from `pending`, and returns their number."""
     stream.sendall(produce([entry for topic in topics if (entry := pending.get(topic))]))
     (length,) = struct.unpack(">i", read(stream, 4))
     done = [topic for topic in taken(read(stream, length)) if pending.pop(topic, None)]
@@ -96,7 +94,7 @@ def ask(stream, pending, topics):
 
 
 def write(stream, pending):
-    """Asks one broker for what is pending, which others may shorten."""
+    """Produces to one broker until `pending`, which is shared with other threads, is empty."""
     turn = 0
     while topics := list(pending):
         step = -(-len(topics) // SCOUTS)

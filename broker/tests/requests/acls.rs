@@ -5,8 +5,8 @@
 //! `authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer` and
 //! `allow.everyone.if.no.acl.found=true`.
 
-mod alone;
 mod refused;
+mod single_acl;
 
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, ToSocketAddrs as _};
 
@@ -24,9 +24,9 @@ use socket2::{Domain, Socket, Type};
 use uuid::Uuid;
 
 /// The client address that is allowed everything.
-const AT_HOME: Ipv4Addr = Ipv4Addr::LOCALHOST;
+const ADMIN_HOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 /// The client address that has only the ACLs that a test grants.
-const AWAY: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
+const RESTRICTED_HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
 const ALL: i8 = 2;
 const READ: i8 = 3;
@@ -70,7 +70,7 @@ impl Guarded {
             }
         };
         let everything = [(TOPIC, "*"), (GROUP, "*"), (4, "kafka-cluster"), (5, "*")];
-        let home = AT_HOME.to_string();
+        let home = ADMIN_HOST.to_string();
         guarded.allow(&everything.map(|(kind, name)| acl(kind, name, LITERAL, ALL, &home)));
         guarded
     }
@@ -87,7 +87,7 @@ impl Guarded {
 
     fn allow(&self, acls: &[AclCreation]) {
         let request = CreateAclsRequest::default().with_creations(acls.to_vec());
-        let answer = self.connect(AT_HOME).ask(3, &request);
+        let answer = self.connect(ADMIN_HOST).ask(3, &request);
         assert!(answer.results.iter().all(|result| result.error_code == 0), "{answer:?}");
     }
 }
@@ -144,15 +144,15 @@ fn metadata(client: &mut Client, topic: &str) -> (i16, usize) {
 #[test]
 fn unauthorized_requests_get_the_same_errors_as_in_kafka() {
     let broker = Guarded::start();
-    let mut admin = broker.connect(AT_HOME);
+    let mut admin = broker.connect(ADMIN_HOST);
     let (secret, secret_id) = topic(&mut admin, "secret");
     let (seen, seen_id) = topic(&mut admin, "seen");
     assert_eq!(commit(&mut admin, "hidden", &secret), 0);
-    let host = AWAY.to_string();
+    let host = RESTRICTED_HOST.to_string();
     broker
         .allow(&[acl(TOPIC, "seen", PREFIXED, DESCRIBE, &host), acl(GROUP, "readers", LITERAL, READ, &host)]);
     let topics = refused::Topics { secret, secret_id, seen, seen_id };
-    let mut client = broker.connect(AWAY);
+    let mut client = broker.connect(RESTRICTED_HOST);
     wait_for("the ACLs take effect", || match metadata(&mut client, &topics.seen) {
         (0, _) => Ok(()),
         other => Err(other),
@@ -181,8 +181,8 @@ fn every_authorized_api_has_a_test_case() {
 fn streams_internal_topics_are_created_with_the_members_acls() {
     const CREATE: i8 = 5;
     let broker = Guarded::start();
-    let mut admin = broker.connect(AT_HOME);
-    let ((seen, _), host) = (topic(&mut admin, "seen"), AWAY.to_string());
+    let mut admin = broker.connect(ADMIN_HOST);
+    let ((seen, _), host) = (topic(&mut admin, "seen"), RESTRICTED_HOST.to_string());
     // The group and its changelog are named after the topic.
     let changelog = format!("{seen}-changelog");
     assert_eq!(commit(&mut admin, &seen, &seen), 0);
@@ -191,7 +191,7 @@ fn streams_internal_topics_are_created_with_the_members_acls() {
     for tasks in [&mut joining.active_tasks, &mut joining.standby_tasks, &mut joining.warmup_tasks] {
         *tasks = Some(Vec::new());
     }
-    let mut client = broker.connect(AWAY);
+    let mut client = broker.connect(RESTRICTED_HOST);
     let mut missing = || {
         let answer = client.ask(1, &joining);
         let status = answer.status.iter().flatten().find(|status| status.status_code == 3);
@@ -212,9 +212,9 @@ fn streams_internal_topics_are_created_with_the_members_acls() {
 #[test]
 fn regex_subscription_matches_only_authorized_topics() {
     let broker = Guarded::start();
-    let mut admin = broker.connect(AT_HOME);
+    let mut admin = broker.connect(ADMIN_HOST);
     let ((_, secret), (seen_name, seen)) = (topic(&mut admin, "secret"), topic(&mut admin, "seen"));
-    let host = AWAY.to_string();
+    let host = RESTRICTED_HOST.to_string();
     broker.allow(&[
         acl(TOPIC, &seen_name, LITERAL, DESCRIBE, &host),
         acl(GROUP, "group", LITERAL, READ, &host),
@@ -230,9 +230,9 @@ fn regex_subscription_matches_only_authorized_topics() {
             if topics.is_empty() { Err((answer.error_code, answer.error_message)) } else { Ok(topics) }
         })
     };
-    assert_eq!(found(&mut broker.connect(AWAY), &joining("a")), [seen]);
+    assert_eq!(found(&mut broker.connect(RESTRICTED_HOST), &joining("a")), [seen]);
     let all = found(&mut admin, &joining("b").with_group_id(GroupId(text("other"))));
-    assert!(all.contains(&secret) && all.contains(&seen), "who may see everything");
+    assert!(all.contains(&secret) && all.contains(&seen), "an authorized member matches all topics");
 }
 
 /// Fetches in a session, as real consumers do.
@@ -258,12 +258,12 @@ fn fetch(client: &mut Client, topic: Uuid, session: &mut (i32, i32), offset: i64
 #[test]
 fn revoked_acl_applies_to_an_open_session() {
     let broker = Guarded::start();
-    let mut admin = broker.connect(AT_HOME);
+    let mut admin = broker.connect(ADMIN_HOST);
     let (shared, id) = topic(&mut admin, "shared");
-    let host = AWAY.to_string();
+    let host = RESTRICTED_HOST.to_string();
     broker.allow(&[acl(TOPIC, &shared, LITERAL, READ, &host)]);
     produce(&mut admin, id, 0, batch(10));
-    let (mut consumer, mut session) = (broker.connect(AWAY), (0, 0));
+    let (mut consumer, mut session) = (broker.connect(RESTRICTED_HOST), (0, 0));
     let read = wait_for("the ACL takes effect", || match fetch(&mut consumer, id, &mut session, 0) {
         (0, bytes) if bytes > 0 => Ok(bytes),
         other => Err(other),

@@ -26,18 +26,18 @@ use milena_test_support::wire::{
 use uuid::Uuid;
 
 /// A partition's public metadata.
-struct Known {
+struct PartitionInfo {
     topic: Uuid,
     leader: i32,
     epoch: i32,
 }
 
-fn known(three: &Three) -> Known {
+fn known(three: &Three) -> PartitionInfo {
     let topic = MetadataRequestTopic::default().with_name(Some(name()));
     let mut answer = three.any().ask(12, &MetadataRequest::default().with_topics(Some(vec![topic])));
     let mut topic = answer.topics.remove(0);
     let partition = topic.partitions.remove(0);
-    Known { topic: topic.topic_id, leader: partition.leader_id.0, epoch: partition.leader_epoch }
+    PartitionInfo { topic: topic.topic_id, leader: partition.leader_id.0, epoch: partition.leader_epoch }
 }
 
 fn frame(body: &[u8]) -> Vec<u8> {
@@ -48,7 +48,7 @@ fn frame(body: &[u8]) -> Vec<u8> {
 }
 
 /// Builds the messages of a caught-up follower that then announces a new leader.
-fn follower_leaves(partition: &Known, follower: i32) -> Vec<u8> {
+fn follower_leaves(partition: &PartitionInfo, follower: i32) -> Vec<u8> {
     let mut hello = Vec::new();
     hello.put_i16(0x4d49);
     hello.put_i16(1);
@@ -145,7 +145,7 @@ fn idle_connections_do_not_block_probes() {
     let port = broker.port - 1;
     let begin = |_| {
         let mut stream =
-            wait_for("it is open a moment after Kafka's", || TcpStream::connect(("127.0.0.1", port)));
+            wait_for("the port opens after the Kafka port", || TcpStream::connect(("127.0.0.1", port)));
         stream.write_all(b"GET /livez HTTP/1.1\r\nHost:").unwrap();
         stream
     };

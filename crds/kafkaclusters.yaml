@@ -20,7 +20,7 @@ spec:
       jsonPath: .status.brokers
       name: Brokers
       type: integer
-    - description: Whether the cluster serves
+    - description: Whether the cluster is serving clients
       jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
@@ -32,15 +32,15 @@ spec:
       jsonPath: .status.offlinePartitions
       name: Offline
       type: integer
-    - description: Partitions of which some replica is not in sync
+    - description: Partitions with an out-of-sync replica
       jsonPath: .status.underReplicatedPartitions
       name: Under-Replicated
       type: integer
-    - description: The image that all brokers run, or ran before an upgrade began
+    - description: Image that all brokers run, or ran before the current upgrade
       jsonPath: .status.image
       name: Image
       type: string
-    - description: How far brokers are with a new image
+    - description: Progress of the image upgrade
       jsonPath: .status.conditions[?(@.type=="Upgraded")].reason
       name: Upgrade
       type: string
@@ -53,68 +53,78 @@ spec:
         description: 'A Kafka cluster: brokers that Kafka clients reach at the Service <name>-bootstrap, port 9092.'
         properties:
           spec:
-            description: What the user wants of a Kafka cluster.
+            description: The desired state of a Kafka cluster.
             properties:
               authorization:
-                description: 'Who may do what. Left out: everybody may do everything.'
+                description: Enables authorization. If omitted, every client is allowed every operation.
                 properties:
                   superUsers:
-                    description: Users who may do everything, as `alice`, `CN=alice` or `system:serviceaccount:shop:admin`.
+                    description: |-
+                      Users who are allowed every operation, such as `alice`, `CN=alice` or
+                      `system:serviceaccount:shop:admin`.
                     items:
                       type: string
                     type: array
                   type:
                     default: simple
-                    description: How rights are decided.
+                    description: Authorization type.
                     enum:
                     - simple
                     type: string
                 type: object
                 x-kubernetes-map-type: atomic
               balance:
-                description: 'Whether leaders and replicas move where disks or traffic of brokers differ for long. Left out: they do.'
+                description: |-
+                  Moves leaders and replicas when disk usage or traffic stays uneven between brokers. Enabled by
+                  default.
                 properties:
                   afterSeconds:
                     default: 900
-                    description: For how many seconds a difference has to last before anything moves.
+                    description: How long an imbalance must last before partitions move, in seconds.
                     format: int32
                     maximum: 604800.0
                     minimum: 10.0
                     type: integer
                   diskFloorPercent:
                     default: 30
-                    description: Nothing moves off a broker for its disks while less than this percentage of them is used.
+                    description: Disk usage, in percent, below which no replica is moved off a broker to free space.
                     format: int32
                     maximum: 100.0
                     minimum: 0.0
                     type: integer
                   diskTolerancePercent:
                     default: 15
-                    description: 'By how many percentage points a broker''s disks may be fuller than the emptiest broker''s. 100: nothing moves for disks.'
+                    description: |-
+                      Tolerated disk usage above that of the emptiest broker, in percentage points. 100 disables balancing
+                      by disk usage.
                     format: int32
                     maximum: 100.0
                     minimum: 1.0
                     type: integer
                   enabled:
                     default: true
-                    description: 'false: nothing moves for load.'
+                    description: Whether partitions are moved to balance load.
                     type: boolean
                   movesAtATime:
                     default: 3
-                    description: Most partitions that move at a time.
+                    description: Maximum number of partitions that move concurrently.
                     format: int32
                     maximum: 32.0
                     minimum: 1.0
                     type: integer
                   trafficFloorBytesPerSecond:
                     default: 1048576
-                    description: Nothing moves for traffic while brokers differ by fewer bytes a second, from producers and to consumers together.
+                    description: |-
+                      Traffic difference between brokers below which nothing moves, in bytes per second, produced and
+                      consumed combined.
                     format: int64
                     minimum: 1.0
                     type: integer
                   trafficTolerancePercent:
                     default: 30
-                    description: 'By what percentage of a broker''s traffic that of the quietest broker may be lower. 100: nothing moves for traffic.'
+                    description: |-
+                      How far the quietest broker's traffic may be below another broker's, in percent of the latter. 100
+                      disables balancing by traffic.
                     format: int32
                     maximum: 100.0
                     minimum: 1.0
@@ -122,16 +132,16 @@ spec:
                 type: object
               brokers:
                 default: 1
-                description: How many brokers run, beside those of pools. They have the ids 0, 1, 2, …; scaling down takes the highest away.
+                description: Number of brokers, not counting pools. Their ids are 0, 1, 2, …; scaling down removes the highest ids.
                 format: int32
                 maximum: 1000.0
                 minimum: 0.0
                 type: integer
               config:
-                description: Broker settings under Kafka's own names, the defaults of topics among them.
+                description: Broker configuration, with Kafka's config keys. Includes the defaults for topics.
                 properties:
                   allow.everyone.if.no.acl.found:
-                    description: 'Where spec.authorization is set: let everybody do everything with a resource that no access control list names. Default: false.'
+                    description: 'If spec.authorization is set, allow all operations on resources that have no ACL. Default: false.'
                     enum:
                     - false
                     - 'false'
@@ -142,7 +152,7 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   auto.create.topics.enable:
-                    description: 'Make a topic when a client asks for one that is not there. Default: true.'
+                    description: 'Create a topic automatically when a client requests one that does not exist. Default: true.'
                     enum:
                     - false
                     - 'false'
@@ -153,7 +163,7 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   auto.leader.rebalance.enable:
-                    description: 'Give leadership back to the first replica of each partition, once it is in sync again. Default: true.'
+                    description: 'Return leadership to each partition''s preferred replica once it is in sync again. Default: true.'
                     enum:
                     - false
                     - 'false'
@@ -164,7 +174,7 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   background.threads:
-                    description: 'Threads for background work. Without effect: there are no such thread pools: connections are tasks on all CPUs. Default: 10.'
+                    description: 'Threads for background work. Ignored: Milena has no such thread pool; connections run as async tasks on all CPUs. Default: 10.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -203,25 +213,25 @@ spec:
                     - message: 'allowed: -131072 to 22'
                       rule: int(self) >= -131072 && int(self) <= 22
                   connection.failed.authentication.delay.ms:
-                    description: 'A login that has failed is answered after this long. Default: 100.'
+                    description: 'Delay before responding to a failed authentication. Default: 100.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   connections.max.idle.ms:
-                    description: 'A connection without a request for this long is closed. Default: 600000.'
+                    description: 'Idle connections are closed after this time. Default: 600000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                   connections.max.reauth.ms:
-                    description: 'After this long a client has to log in again, on the same connection; 0: when its token ends. A listener may have a time of its own. Default: 0.'
+                    description: 'Time after which a client must re-authenticate on its connection; 0 means when its token expires. A listener can override it. Default: 0.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   controlled.shutdown.enable:
-                    description: 'Move leadership away before a broker stops. Restricted: brokers always do; leave it out. Default: true.'
+                    description: 'Move leadership away before a broker stops. Restricted: controlled shutdown is always enabled; remove this config. Default: true.'
                     enum:
                     - true
                     - 'true'
@@ -230,7 +240,7 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   default.replication.factor:
-                    description: 'Replicas of topics that are made without a number of replicas. In a KafkaCluster of three brokers and more: 3. Default: 1.'
+                    description: 'Default replication factor of new topics. In a KafkaCluster with 3 or more brokers, the default is 3. Default: 1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -248,7 +258,7 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   errors.deadletterqueue.auto.create.topics.enable:
-                    description: 'Make a share group''s dead-letter topic where it is not there. Default: false.'
+                    description: 'Create a share group''s dead-letter topic if it does not exist. Default: false.'
                     enum:
                     - false
                     - 'false'
@@ -259,39 +269,39 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   errors.deadletterqueue.topic.name.prefix:
-                    description: 'What the names of dead-letter topics have to begin with; empty: anything. Default: dlq..'
+                    description: 'Required prefix of dead-letter topic names; empty allows any name. Default: dlq..'
                     maxLength: 32767
                     type: string
                   fetch.max.bytes:
-                    description: 'Most bytes that one fetch request is answered with. Default: 57671680.'
+                    description: 'Maximum size of a fetch response. Default: 57671680.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1024, at most 2147483647'
                       rule: int(self) >= 1024 && int(self) <= 2147483647
                   fetch.purgatory.purge.interval.requests:
-                    description: 'When waiting fetches are purged. Without effect: waiting requests need no purging. Default: 1000.'
+                    description: 'Purge interval of the fetch purgatory. Ignored: waiting requests need no purging. Default: 1000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2147483648, at most 2147483647'
                       rule: int(self) >= -2147483648 && int(self) <= 2147483647
                   follower.replication.throttled.rate:
-                    description: 'Most bytes a second that a broker takes as a follower that is not in sync, of replicas which topics name in follower.replication.throttled.replicas. Default: 9223372036854775807.'
+                    description: 'Maximum bytes per second that a broker receives for out-of-sync replicas listed in follower.replication.throttled.replicas. Default: 9223372036854775807.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   group.consumer.assignment.interval.ms:
-                    description: 'Partitions of a group of the consumer protocol are shared out again only so long after the last time. Default: 1000.'
+                    description: 'Minimum interval between assignments in a consumer protocol group. Default: 1000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   group.consumer.assignor.offload.enable:
-                    description: 'Whether partitions are shared out in a thread of its own. Without effect: assignors always run in a thread of their own. Default: true.'
+                    description: 'Whether the assignor runs in a background thread. Ignored: assignors always run in a background thread. Default: true.'
                     enum:
                     - false
                     - 'false'
@@ -302,47 +312,47 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   group.consumer.assignors:
-                    description: 'Assignors that members of the consumer protocol (KIP-848) may ask for; the first is taken where none does. Default: uniform,range.'
+                    description: 'Assignors that consumer protocol (KIP-848) members can request. The first is the default. Default: uniform,range.'
                     maxLength: 32767
                     pattern: ^((uniform|range)( *, *(uniform|range))*)?$
                     type: string
                   group.consumer.heartbeat.interval.ms:
-                    description: 'How often members of the consumer protocol are heard of. Default: 5000.'
+                    description: 'Heartbeat interval of consumer protocol members. Default: 5000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.consumer.max.assignment.interval.ms:
-                    description: 'Longest consumer.assignment.interval.ms that a group may have. Default: 15000.'
+                    description: 'Maximum consumer.assignment.interval.ms that a group can set. Default: 15000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   group.consumer.max.heartbeat.interval.ms:
-                    description: 'Longest consumer.heartbeat.interval.ms that a group may have. Default: 15000.'
+                    description: 'Maximum consumer.heartbeat.interval.ms that a group can set. Default: 15000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.consumer.max.session.timeout.ms:
-                    description: 'Longest consumer.session.timeout.ms that a group may have. Default: 60000.'
+                    description: 'Maximum consumer.session.timeout.ms that a group can set. Default: 60000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.consumer.max.size:
-                    description: 'Most members of a group of the consumer protocol. Default: 2147483647.'
+                    description: 'Maximum number of members in a consumer protocol group. Default: 2147483647.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.consumer.migration.policy:
-                    description: 'Whether groups at work go over to the consumer protocol with the first member that speaks it, and back with the last. Default: bidirectional.'
+                    description: 'Whether an active group upgrades to the consumer protocol when its first such member joins, and downgrades when the last one leaves. Default: bidirectional.'
                     enum:
                     - bidirectional
                     - upgrade
@@ -351,63 +361,63 @@ spec:
                     maxLength: 32767
                     type: string
                   group.consumer.min.assignment.interval.ms:
-                    description: 'Shortest consumer.assignment.interval.ms that a group may have. Default: 0.'
+                    description: 'Minimum consumer.assignment.interval.ms that a group can set. Default: 0.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   group.consumer.min.heartbeat.interval.ms:
-                    description: 'Shortest consumer.heartbeat.interval.ms that a group may have. Default: 5000.'
+                    description: 'Minimum consumer.heartbeat.interval.ms that a group can set. Default: 5000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.consumer.min.session.timeout.ms:
-                    description: 'Shortest consumer.session.timeout.ms that a group may have. Default: 45000.'
+                    description: 'Minimum consumer.session.timeout.ms that a group can set. Default: 45000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.consumer.regex.refresh.interval.ms:
-                    description: 'How often topics are looked through for regular expressions that members subscribe to, though there are no new ones. Default: 600000.'
+                    description: 'Interval at which regex subscriptions are re-evaluated even if there are no new topics. Default: 600000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 10000, at most 2147483647'
                       rule: int(self) >= 10000 && int(self) <= 2147483647
                   group.consumer.session.timeout.ms:
-                    description: 'A member of the consumer protocol that is not heard of for this long is given up. Default: 45000.'
+                    description: 'A consumer protocol member is removed if it sends no heartbeat for this long. Default: 45000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.coordinator.append.linger.ms:
-                    description: 'How long the coordinator collects records for one write. Without effect: a coordinator writes what has come together at once. Default: -1.'
+                    description: 'How long the coordinator accumulates records before a write. Ignored: coordinators write pending records immediately. Default: -1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -1, at most 2147483647'
                       rule: int(self) >= -1 && int(self) <= 2147483647
                   group.coordinator.background.threads:
-                    description: 'Threads for assignors and regular expressions. Without effect: there are no such thread pools: connections are tasks on all CPUs. Default: 2.'
+                    description: 'Threads for assignors and regular expressions. Ignored: Milena has no such thread pool; connections run as async tasks on all CPUs. Default: 2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.coordinator.cached.buffer.max.bytes:
-                    description: 'Largest buffer that the coordinator keeps. Without effect: buffers size themselves. Default: 1048588.'
+                    description: 'Largest buffer that the coordinator keeps. Ignored: buffers are sized automatically. Default: 1048588.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 524288, at most 2147483647'
                       rule: int(self) >= 524288 && int(self) <= 2147483647
                   group.coordinator.threads:
-                    description: 'Threads of the group coordinator. Without effect: there are no such thread pools: connections are tasks on all CPUs. Default: 4.'
+                    description: 'Threads of the group coordinator. Ignored: Milena has no such thread pool; connections run as async tasks on all CPUs. Default: 4.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -421,21 +431,21 @@ spec:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   group.max.session.timeout.ms:
-                    description: 'Longest session that a group member may ask for. Default: 1800000.'
+                    description: 'Maximum session timeout that a group member can request. Default: 1800000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   group.max.size:
-                    description: 'Most members of a group. Default: 2147483647.'
+                    description: 'Maximum number of members in a group. Default: 2147483647.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.min.session.timeout.ms:
-                    description: 'Shortest session that a group member may ask for. Default: 6000.'
+                    description: 'Minimum session timeout that a group member can request. Default: 6000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -449,7 +459,7 @@ spec:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   group.share.assignor.offload.enable:
-                    description: 'The default of share.assignor.offload.enable for groups that do not set it. Without effect: the coordinator chooses where an assignor runs. Default: true.'
+                    description: 'The default of share.assignor.offload.enable for groups that do not set it. Ignored: the coordinator chooses where an assignor runs. Default: true.'
                     enum:
                     - false
                     - 'false'
@@ -479,105 +489,105 @@ spec:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.share.initialize.retry.interval.ms:
-                    description: 'After this long a share group''s coordinator asks again for a partition''s state to be made. Default: 30000.'
+                    description: 'Interval at which the group coordinator retries initializing a share partition''s state. Default: 30000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.share.max.assignment.interval.ms:
-                    description: 'Greatest share.assignment.interval.ms that a group may have. Default: 15000.'
+                    description: 'Maximum share.assignment.interval.ms that a group can set. Default: 15000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   group.share.max.delivery.count.limit:
-                    description: 'Greatest share.delivery.count.limit that a group may have. Default: 10.'
+                    description: 'Maximum share.delivery.count.limit that a group can set. Default: 10.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 5 to 25'
                       rule: int(self) >= 5 && int(self) <= 25
                   group.share.max.heartbeat.interval.ms:
-                    description: 'Greatest share.heartbeat.interval.ms that a group may have. Default: 15000.'
+                    description: 'Maximum share.heartbeat.interval.ms that a group can set. Default: 15000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.share.max.partition.max.record.locks:
-                    description: 'Greatest share.partition.max.record.locks that a group may have. Default: 4000.'
+                    description: 'Maximum share.partition.max.record.locks that a group can set. Default: 4000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 2000 to 10000'
                       rule: int(self) >= 2000 && int(self) <= 10000
                   group.share.max.record.lock.duration.ms:
-                    description: 'Greatest share.record.lock.duration.ms that a group may have. Default: 60000.'
+                    description: 'Maximum share.record.lock.duration.ms that a group can set. Default: 60000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 30000 to 3600000'
                       rule: int(self) >= 30000 && int(self) <= 3600000
                   group.share.max.session.timeout.ms:
-                    description: 'Greatest share.session.timeout.ms that a group may have. Default: 60000.'
+                    description: 'Maximum share.session.timeout.ms that a group can set. Default: 60000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.share.max.share.sessions:
-                    description: 'Most share sessions that one broker keeps: one for each share consumer that fetches from it. Default: 2000.'
+                    description: 'Maximum number of share sessions per broker. Each share consumer that fetches from the broker uses one. Default: 2000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.share.max.size:
-                    description: 'Most members of a share group. Default: 200.'
+                    description: 'Maximum number of members in a share group. Default: 200.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 1 to 1000'
                       rule: int(self) >= 1 && int(self) <= 1000
                   group.share.min.assignment.interval.ms:
-                    description: 'Least share.assignment.interval.ms that a group may have. Default: 0.'
+                    description: 'Minimum share.assignment.interval.ms that a group can set. Default: 0.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   group.share.min.delivery.count.limit:
-                    description: 'Least share.delivery.count.limit that a group may have. Default: 2.'
+                    description: 'Minimum share.delivery.count.limit that a group can set. Default: 2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 2 to 5'
                       rule: int(self) >= 2 && int(self) <= 5
                   group.share.min.heartbeat.interval.ms:
-                    description: 'Least share.heartbeat.interval.ms that a group may have. Default: 5000.'
+                    description: 'Minimum share.heartbeat.interval.ms that a group can set. Default: 5000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.share.min.partition.max.record.locks:
-                    description: 'Least share.partition.max.record.locks that a group may have. Default: 100.'
+                    description: 'Minimum share.partition.max.record.locks that a group can set. Default: 100.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 100 to 2000'
                       rule: int(self) >= 100 && int(self) <= 2000
                   group.share.min.record.lock.duration.ms:
-                    description: 'Least share.record.lock.duration.ms that a group may have. Default: 15000.'
+                    description: 'Minimum share.record.lock.duration.ms that a group can set. Default: 15000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 1000 to 30000'
                       rule: int(self) >= 1000 && int(self) <= 30000
                   group.share.min.session.timeout.ms:
-                    description: 'Least share.session.timeout.ms that a group may have. Default: 45000.'
+                    description: 'Minimum share.session.timeout.ms that a group can set. Default: 45000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -619,7 +629,7 @@ spec:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   group.streams.assignor.offload.enable:
-                    description: 'The default of streams.assignor.offload.enable for groups that do not set it. Without effect: the coordinator chooses where an assignor runs. Default: true.'
+                    description: 'The default of streams.assignor.offload.enable for groups that do not set it. Ignored: the coordinator chooses where an assignor runs. Default: true.'
                     enum:
                     - false
                     - 'false'
@@ -630,7 +640,7 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   group.streams.assignors:
-                    description: 'Assignors that Streams groups may name; the first is taken where a group names none. Default: sticky.'
+                    description: 'Assignors that Streams groups can use. The first is the default. Default: sticky.'
                     maxLength: 32767
                     pattern: ^((sticky)( *, *(sticky))*)?$
                     type: string
@@ -649,70 +659,70 @@ spec:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   group.streams.max.assignment.interval.ms:
-                    description: 'Greatest streams.assignment.interval.ms that a group may have. Default: 15000.'
+                    description: 'Maximum streams.assignment.interval.ms that a group can set. Default: 15000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   group.streams.max.heartbeat.interval.ms:
-                    description: 'Greatest streams.heartbeat.interval.ms that a group may have. Default: 15000.'
+                    description: 'Maximum streams.heartbeat.interval.ms that a group can set. Default: 15000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.streams.max.session.timeout.ms:
-                    description: 'Greatest streams.session.timeout.ms that a group may have. Default: 60000.'
+                    description: 'Maximum streams.session.timeout.ms that a group can set. Default: 60000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.streams.max.size:
-                    description: 'Most members of a Streams group. Default: 2147483647.'
+                    description: 'Maximum number of members in a Streams group. Default: 2147483647.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.streams.max.standby.replicas:
-                    description: 'Greatest streams.num.standby.replicas that a group may have. Default: 2.'
+                    description: 'Maximum streams.num.standby.replicas that a group can set. Default: 2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   group.streams.max.warmup.replicas:
-                    description: 'Greatest streams.num.warmup.replicas that a group may have. Default: 20.'
+                    description: 'Maximum streams.num.warmup.replicas that a group can set. Default: 20.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   group.streams.min.assignment.interval.ms:
-                    description: 'Least streams.assignment.interval.ms that a group may have. Default: 0.'
+                    description: 'Minimum streams.assignment.interval.ms that a group can set. Default: 0.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   group.streams.min.heartbeat.interval.ms:
-                    description: 'Least streams.heartbeat.interval.ms that a group may have. Default: 5000.'
+                    description: 'Minimum streams.heartbeat.interval.ms that a group can set. Default: 5000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.streams.min.session.timeout.ms:
-                    description: 'Least streams.session.timeout.ms that a group may have. Default: 45000.'
+                    description: 'Minimum streams.session.timeout.ms that a group can set. Default: 45000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.streams.min.task.offset.interval.ms:
-                    description: 'Least streams.task.offset.interval.ms that a group may have. Default: 15000.'
+                    description: 'Minimum streams.task.offset.interval.ms that a group can set. Default: 15000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -751,35 +761,35 @@ spec:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.streams.topology.description.plugin.class:
-                    description: With Kafka's plugin named here, coordinators keep the descriptions of Streams topologies in memory.
+                    description: If set to Kafka's in-memory plugin, coordinators keep Streams topology descriptions in memory.
                     enum:
                     - ''
                     - org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin
                     maxLength: 32767
                     type: string
                   leader.imbalance.check.interval.seconds:
-                    description: 'How often auto.leader.rebalance.enable looks at leadership. Default: 300.'
+                    description: 'Interval between leadership checks for auto.leader.rebalance.enable. Default: 300.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
                       rule: int(self) >= 1
                   leader.replication.throttled.rate:
-                    description: 'Most bytes a second that a broker sends to followers that are not in sync, of replicas which topics name in leader.replication.throttled.replicas. Default: 9223372036854775807.'
+                    description: 'Maximum bytes per second that a broker sends to out-of-sync replicas listed in leader.replication.throttled.replicas. Default: 9223372036854775807.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   log.cleaner.backoff.ms:
-                    description: 'Pause of the cleaner when nothing needs compaction; it looks once a second at most. Default: 15000.'
+                    description: 'How long the cleaner sleeps when nothing needs compaction. It checks at most once per second. Default: 15000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   log.cleaner.dedupe.buffer.size:
-                    description: 'Memory of the cleaner''s threads for keys, 24 bytes each. A log with more new keys is compacted in several passes. Default: 134217728.'
+                    description: 'Total memory of the cleaner threads for deduplication, at 24 bytes per key. A log with more new keys is compacted in several passes. Default: 134217728.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -793,7 +803,7 @@ spec:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   log.cleaner.enable:
-                    description: 'Compact the topics whose cleanup.policy says so. Default: true.'
+                    description: 'Compact topics whose cleanup.policy includes compact. Default: true.'
                     enum:
                     - false
                     - 'false'
@@ -804,7 +814,7 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   log.cleaner.io.buffer.load.factor:
-                    description: 'How full the memory for keys may get. Default: 0.9.'
+                    description: 'Maximum load factor of the deduplication buffer. Default: 0.9.'
                     maxItems: 0
                     maxLength: 64
                     maxProperties: 0
@@ -817,14 +827,14 @@ spec:
                     pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([eE][+-]?[0-9]+)?$
                     x-kubernetes-preserve-unknown-fields: true
                   log.cleaner.io.buffer.size:
-                    description: 'Memory of the cleaner''s threads for reading and writing. Default: 524288.'
+                    description: 'Total memory of the cleaner threads for I/O buffers. Default: 524288.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   log.cleaner.io.max.bytes.per.second:
-                    description: 'Most bytes a second that the cleaner''s threads read and write, together and on average. Default: 1.7976931348623157E308.'
+                    description: 'Maximum average bytes per second that all cleaner threads read and write. Default: 1.7976931348623157E308.'
                     maxItems: 0
                     maxLength: 64
                     maxProperties: 0
@@ -864,7 +874,7 @@ spec:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   log.cleaner.threads:
-                    description: 'How many logs are compacted at a time. Default: 1.'
+                    description: 'Number of logs that are compacted concurrently. Default: 1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -876,7 +886,7 @@ spec:
                     pattern: ^((compact|delete)( *, *(compact|delete))*)?$
                     type: string
                   log.dir.reserved.bytes:
-                    description: 'Milena''s own: what is kept free in each log directory for committed offsets, checkpoints and compaction. Records of clients that would need it are refused (KAFKA_STORAGE_ERROR, which clients retry) until there is more room. -1 stands for 5 % of the file system, at most 1 GiB; on the file system of a Kubernetes node, for that beyond the 10 % or 15 % at which the kubelet evicts pods. Default: -1.'
+                    description: 'Milena-specific: space reserved in each log directory for committed offsets, checkpoints and compaction. Produce requests that would use it fail with the retriable KAFKA_STORAGE_ERROR until space is freed. -1 means 5% of the file system, at most 1 GiB. On a Kubernetes node''s file system, -1 adds that to the kubelet''s eviction threshold of 10% or 15%. Default: -1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -897,21 +907,21 @@ spec:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   log.flush.offset.checkpoint.interval.ms:
-                    description: 'How often the recovery points are written down. Default: 60000.'
+                    description: 'Interval between checkpoints of the recovery points. Default: 60000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   log.flush.scheduler.interval.ms:
-                    description: 'How often logs are looked at for flush.ms, which takes its default from here too. Default: 9223372036854775807.'
+                    description: 'Interval at which logs are checked against flush.ms. Also the fallback default of flush.ms. Default: 9223372036854775807.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   log.flush.start.offset.checkpoint.interval.ms:
-                    description: 'How often the log start offsets are written down. Without effect: log start offsets are written down together with the recovery points. Default: 60000.'
+                    description: 'Interval between checkpoints of the log start offsets. Ignored: log start offsets are checkpointed together with the recovery points. Default: 60000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1007,21 +1017,21 @@ spec:
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                   log.retention.check.interval.ms:
-                    description: 'How often old segments are looked for. Default: 300000.'
+                    description: 'Interval between checks for expired segments. Default: 300000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
                       rule: int(self) >= 1
                   log.retention.hours:
-                    description: 'The default of retention.ms, in hours, where neither minutes nor milliseconds are set. Default: 168.'
+                    description: 'The default of retention.ms, in hours, if neither log.retention.minutes nor log.retention.ms is set. Default: 168.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2147483648, at most 2147483647'
                       rule: int(self) >= -2147483648 && int(self) <= 2147483647
                   log.retention.minutes:
-                    description: The default of retention.ms, in minutes, where milliseconds are not set.
+                    description: The default of retention.ms, in minutes, if log.retention.ms is not set.
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1035,14 +1045,14 @@ spec:
                     - message: 'allowed: at least -1'
                       rule: int(self) >= -1
                   log.roll.hours:
-                    description: 'The default of segment.ms, in hours, where milliseconds are not set. Default: 168.'
+                    description: 'The default of segment.ms, in hours, if log.roll.ms is not set. Default: 168.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   log.roll.jitter.hours:
-                    description: 'The default of segment.jitter.ms, in hours, where milliseconds are not set. Default: 0.'
+                    description: 'The default of segment.jitter.ms, in hours, if log.roll.jitter.ms is not set. Default: 0.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1077,21 +1087,21 @@ spec:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   max.connection.creation.rate:
-                    description: 'Most new connections a second to one broker. Without effect: max.connections and max.connections.per.ip alone are looked at. Default: 2147483647.'
+                    description: 'Maximum new connections per second per broker. Ignored: only max.connections and max.connections.per.ip are enforced. Default: 2147483647.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   max.connections:
-                    description: 'Most connections to one broker. Default: 2147483647.'
+                    description: 'Maximum number of connections per broker. Default: 2147483647.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   max.connections.per.ip:
-                    description: 'Most connections to one broker from one address. Default: 2147483647.'
+                    description: 'Maximum number of connections per broker from one IP address. Default: 2147483647.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1105,14 +1115,14 @@ spec:
                     - message: 'allowed: 1 to 2147483639'
                       rule: int(self) >= 1 && int(self) <= 2147483639
                   max.incremental.fetch.session.cache.slots:
-                    description: 'Most fetch sessions that one broker keeps; consumers beyond it send full requests. Default: 1000.'
+                    description: 'Maximum number of fetch sessions per broker. Further consumers send full fetch requests. Default: 1000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   max.request.partition.size.limit:
-                    description: 'Most partitions in one answer to DescribeTopicPartitions. Without effect: an answer has room for every partition of the topics that it is about. Default: 2000.'
+                    description: 'Maximum number of partitions in a DescribeTopicPartitions response. Ignored: a response always includes all partitions of its topics. Default: 2000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1140,63 +1150,63 @@ spec:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   milena.deleted.topics.retention.ms:
-                    description: 'How long a topic that was deleted through Kubernetes or by a mirror can be brought back; 0: it goes at once. Its logs go earlier where a disk needs the room. What Kafka clients delete goes at once. Default: 86400000.'
+                    description: 'How long a topic that was deleted through Kubernetes or by a mirror can be restored; 0 deletes it immediately. Its logs are deleted earlier if a disk needs the space. Deletions by Kafka clients are always immediate. Default: 86400000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   milena.fetch.session.cache.partitions:
-                    description: 'Most partitions of all fetch sessions that one broker keeps, about 200 bytes each; consumers beyond it send full requests. Default: 1000000.'
+                    description: 'Maximum number of partitions in all fetch sessions of a broker, at about 200 bytes each. Further consumers send full fetch requests. Default: 1000000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   milena.fetch.tail.bytes:
-                    description: 'Memory for what was appended last. Without effect: consumers at the ends of logs read the page cache. Default: 4194304.'
+                    description: 'Cache size for recently appended records. Ignored: consumers at the log end read from the page cache. Default: 4194304.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   milena.log.writeback.inflight.bytes:
-                    description: 'Appended records go to the disk early and steadily, so many bytes at a time: the more, the faster, and the longer others wait for the disk; 0 leaves it to the kernel when they go. Default: 1048576.'
+                    description: 'Bytes in flight for the early, steady writeback of appended records. Higher values increase throughput but delay other disk I/O; 0 leaves writeback to the kernel. Default: 1048576.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   milena.login.max.connections:
-                    description: 'Most connections to one broker whose clients have not logged in yet. One more closes the oldest of them. Default: 1000.'
+                    description: 'Maximum number of unauthenticated connections per broker. At the limit, a new connection closes the oldest one. Default: 1000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   milena.login.timeout.ms:
-                    description: 'A connection is closed whose client has not logged in within this time. Default: 30000.'
+                    description: 'A connection is closed if its client does not authenticate within this time. Default: 30000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   milena.max.share.version:
-                    description: 'The highest level of share.version that is used: 0 switches share groups off, 1 their dead-letter topics. kafka-features.sh sets it. Default: 2.'
+                    description: 'Maximum level of share.version: 0 disables share groups, and 1 disables their dead-letter topics. kafka-features.sh sets it. Default: 2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 0 to 2'
                       rule: int(self) >= 0 && int(self) <= 2
                   milena.max.streams.version:
-                    description: 'The highest level of streams.version that is used: 0 switches Streams groups off. kafka-features.sh sets it. Default: 1.'
+                    description: 'Maximum level of streams.version: 0 disables Streams groups. kafka-features.sh sets it. Default: 1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 0 to 1'
                       rule: int(self) >= 0 && int(self) <= 1
                   milena.page.changes:
-                    description: 'Let people change something on the page, with the rights that they have: produce records, make and alter topics, reset groups. Without Kubernetes it is `true` while the page listens on loopback. Default: false.'
+                    description: 'Allow changes in the web console, subject to the user''s ACLs: producing records, creating and altering topics, and resetting group offsets. In standalone mode it is `true` if the console listens on loopback. Default: false.'
                     enum:
                     - false
                     - 'false'
@@ -1207,60 +1217,60 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   milena.page.hosts:
-                    description: Names by which browsers reach the page, with commas between them; addresses, localhost and the names of Services need not be among them.
+                    description: Comma-separated host names under which browsers reach the web console. IP addresses, localhost and Service names are always allowed.
                     maxLength: 32767
                     type: string
                   milena.queued.max.response.bytes:
-                    description: 'Most bytes of answers that wait in one broker''s memory for their clients; beyond it no answer is begun, and clients that read nothing are disconnected. Records of fetches wait on disk. Default: 67108864.'
+                    description: 'Maximum bytes of unsent responses in a broker''s memory. At the limit, no new response is started, and clients that read nothing are disconnected. Fetched records stay on disk and do not count. Default: 67108864.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
                       rule: int(self) >= 1
                   milena.queued.max.unsent.bytes:
-                    description: 'What the system takes of the answers of all connections before it can send them: a new connection gets no more of it than an equal part, and no less than 16 KiB (see milena.socket.unsent.bytes). Default: 67108864.'
+                    description: 'Total unsent response bytes that the kernel buffers for all connections. A new connection gets at most an equal share, and at least 16 KiB (see milena.socket.unsent.bytes). Default: 67108864.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
                       rule: int(self) >= 1
                   milena.reassignment.max.bytes.per.second:
-                    description: 'What one broker sends at most to replicas that copy a whole log, because partitions move or a broker began on an empty disk. What producers write meanwhile is sent on top, so that each catches up. Moves by hand may have a limit of their own (kafka-reassign-partitions.sh --throttle). Default: 52428800.'
+                    description: 'Maximum rate at which a broker sends to replicas that copy a whole log, for a reassignment or after a start on an empty disk. New writes are sent in addition, so every replica catches up. Manual reassignments can set their own limit (kafka-reassign-partitions.sh --throttle). Default: 52428800.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
                       rule: int(self) >= 1
                   milena.remote.delete.delay.ms:
-                    description: 'How long an object stays in the bucket after its manifest has ceased to name it. Default: 3600000.'
+                    description: 'How long an object stays in the bucket after it is removed from its manifest. Default: 3600000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   milena.remote.segment.ms:
-                    description: 'A segment of a tiered topic is closed so long after its first record, so that the bucket is never far behind. Default: 600000.'
+                    description: 'A tiered topic''s segment is rolled this long after its first record, which bounds how far the bucket lags. Default: 600000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
                       rule: int(self) >= 1
                   milena.replica.silence.max.ms:
-                    description: 'A follower of which its leader has heard nothing for this long, and that is behind for as long, leaves the ISR where min.insync.replicas others are left; otherwise replica.lag.time.max.ms counts. Default: 4000.'
+                    description: 'A follower that has been both unresponsive and behind for this long is removed from the ISR if min.insync.replicas others remain. Otherwise replica.lag.time.max.ms applies. Default: 4000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 500'
                       rule: int(self) >= 500
                   milena.request.progress.ms:
-                    description: 'A request that has begun to arrive is given up, and its connection closed, where less than 64 KiB of it (or its rest) come in so long: it holds memory that others wait for. Default: 30000.'
+                    description: 'A connection is closed if less than 64 KiB (or the remainder) of a partly received request arrives within this time, because the request holds memory that others need. Default: 30000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
                       rule: int(self) >= 1
                   milena.socket.unsent.bytes:
-                    description: 'Most bytes that the system takes of a connection''s answers before it can send them; 0: as many as it likes, which is some megabytes for each client that reads slowly. All connections together: milena.queued.max.unsent.bytes. Default: 262144.'
+                    description: 'Maximum unsent response bytes that the kernel buffers per connection. 0 uses the kernel''s default, which is several megabytes per slow client. milena.queued.max.unsent.bytes limits the total. Default: 262144.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1274,63 +1284,63 @@ spec:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   num.io.threads:
-                    description: 'Threads for requests. Without effect: there are no such thread pools: connections are tasks on all CPUs. Default: 8.'
+                    description: 'Threads for requests. Ignored: Milena has no such thread pool; connections run as async tasks on all CPUs. Default: 8.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   num.network.threads:
-                    description: 'Threads for connections. Without effect: there are no such thread pools: connections are tasks on all CPUs. Default: 3.'
+                    description: 'Threads for connections. Ignored: Milena has no such thread pool; connections run as async tasks on all CPUs. Default: 3.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   num.partitions:
-                    description: 'Partitions of topics that are made without a number of partitions. Default: 1.'
+                    description: 'Default partition count of new topics. Default: 1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   num.recovery.threads.per.data.dir:
-                    description: 'Threads that open logs at the start. Without effect: there are no such thread pools: connections are tasks on all CPUs. Default: 2.'
+                    description: 'Threads that open logs at startup. Ignored: Milena has no such thread pool; connections run as async tasks on all CPUs. Default: 2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   num.replica.fetchers:
-                    description: 'Fetchers of a follower for each leader. Without effect: each pair of brokers has one connection, on which records are sent as they come. Default: 1.'
+                    description: 'Number of replica fetchers per leader. Ignored: each pair of brokers has one connection, which streams records as they arrive. Default: 1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   offset.metadata.max.bytes:
-                    description: 'Longest text that a consumer may store with an offset. Default: 4096.'
+                    description: 'Maximum size of the metadata of a committed offset. Default: 4096.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   offsets.commit.timeout.ms:
-                    description: 'How long a commit of offsets waits to be replicated. Default: 5000.'
+                    description: 'How long an offset commit waits for replication. Default: 5000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   offsets.load.buffer.size:
-                    description: 'Bytes that are read at once when the offsets of groups are loaded. Without effect: buffers size themselves. Default: 5242880.'
+                    description: 'Read buffer size for loading group offsets. Ignored: buffers are sized automatically. Default: 5242880.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   offsets.retention.check.interval.ms:
-                    description: 'How often forgotten offsets are looked for. Default: 600000.'
+                    description: 'Interval between checks for expired offsets. Default: 600000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1344,56 +1354,56 @@ spec:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   offsets.topic.num.partitions:
-                    description: 'Partitions of __consumer_offsets when it is made; not to be changed later. Default: 50.'
+                    description: 'Partition count of __consumer_offsets at creation. Do not change it afterward. Default: 50.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   offsets.topic.replication.factor:
-                    description: 'Replicas of __consumer_offsets when it is made. Default: 3.'
+                    description: 'Replication factor of __consumer_offsets at creation. Default: 3.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 32767'
                       rule: int(self) >= 1 && int(self) <= 32767
                   offsets.topic.segment.bytes:
-                    description: 'segment.bytes of __consumer_offsets when it is made. Default: 104857600.'
+                    description: 'segment.bytes of __consumer_offsets at creation. Default: 104857600.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   producer.id.expiration.check.interval.ms:
-                    description: 'How often idempotent producers to forget are looked for. Default: 600000.'
+                    description: 'Interval between checks for expired producer ids. Default: 600000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   producer.id.expiration.ms:
-                    description: 'An idempotent producer that sent nothing for this long is forgotten. Default: 86400000.'
+                    description: 'A producer id expires after this long without a write. Default: 86400000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   producer.purgatory.purge.interval.requests:
-                    description: 'When waiting writes are purged. Without effect: waiting requests need no purging. Default: 1000.'
+                    description: 'Purge interval of the produce purgatory. Ignored: waiting requests need no purging. Default: 1000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2147483648, at most 2147483647'
                       rule: int(self) >= -2147483648 && int(self) <= 2147483647
                   queued.max.request.bytes:
-                    description: 'Most bytes of requests in hand in one broker; -1 is a quarter of the memory that it may use. Default: -1.'
+                    description: 'Maximum bytes of in-flight requests per broker; -1 means a quarter of the broker''s memory limit. Default: -1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -1'
                       rule: int(self) >= -1
                   queued.max.requests:
-                    description: 'Most requests that wait for a thread. Without effect: there are no such thread pools: connections are tasks on all CPUs. Default: 500.'
+                    description: 'Maximum number of requests that wait for a thread. Ignored: Milena has no such thread pool; connections run as async tasks on all CPUs. Default: 500.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1407,56 +1417,56 @@ spec:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   remote.list.offsets.request.timeout.ms:
-                    description: 'How long a search by time waits for the bucket. Default: 30000.'
+                    description: 'How long an offset lookup by timestamp waits for the bucket. Default: 30000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
                       rule: int(self) >= 1
                   remote.log.index.file.cache.total.size.bytes:
-                    description: 'Most bytes of indexes and records from the bucket that a broker keeps on its disk. Default: 1073741824.'
+                    description: 'Maximum size of a broker''s disk cache for indexes and records from the bucket. Default: 1073741824.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
                       rule: int(self) >= 1
                   remote.log.manager.copier.thread.pool.size:
-                    description: 'Most segments that a broker copies at a time. Default: 10.'
+                    description: 'Maximum number of concurrent segment uploads per broker. Default: 10.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   remote.log.manager.copy.max.bytes.per.second:
-                    description: 'Most bytes a second that a broker copies to the bucket. Default: 9223372036854775807.'
+                    description: 'Maximum bytes per second that a broker copies to the bucket. Default: 9223372036854775807.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
                       rule: int(self) >= 1
                   remote.log.manager.fetch.max.bytes.per.second:
-                    description: 'Most bytes a second that a broker reads from the bucket for consumers. Default: 9223372036854775807.'
+                    description: 'Maximum bytes per second that a broker reads from the bucket for consumers. Default: 9223372036854775807.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
                       rule: int(self) >= 1
                   remote.log.manager.task.interval.ms:
-                    description: 'How often segments to copy or delete are looked for. Default: 30000.'
+                    description: 'Interval between checks for segments to upload or delete. Default: 30000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
                       rule: int(self) >= 1
                   remote.log.reader.threads:
-                    description: 'Most reads from the bucket that a broker has under way. Default: 10.'
+                    description: 'Maximum number of concurrent bucket reads per broker. Default: 10.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   remote.log.storage.system.enable:
-                    description: 'Whether there is tiered storage. Without effect: spec.objectStorage, or --object-storage, switches it on. Default: false.'
+                    description: 'Whether tiered storage is enabled. Ignored: tiered storage is enabled by spec.objectStorage or --object-storage. Default: false.'
                     enum:
                     - false
                     - 'false'
@@ -1467,35 +1477,35 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   replica.alter.log.dirs.io.max.bytes.per.second:
-                    description: 'Most bytes a second that a broker copies from one of its log directories to another. Default: 9223372036854775807.'
+                    description: 'Maximum bytes per second that a broker copies from one of its log directories to another. Default: 9223372036854775807.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   replica.fetch.max.bytes:
-                    description: 'Most bytes of one partition that a follower fetches at once. Default: 1048576.'
+                    description: 'Maximum bytes per partition in a follower fetch. Default: 1048576.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   replica.fetch.min.bytes:
-                    description: 'Least bytes that a follower''s fetch waits for. Without effect: each pair of brokers has one connection, on which records are sent as they come. Default: 1.'
+                    description: 'Minimum bytes that a follower''s fetch waits for. Ignored: each pair of brokers has one connection, which streams records as they arrive. Default: 1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2147483648, at most 2147483647'
                       rule: int(self) >= -2147483648 && int(self) <= 2147483647
                   replica.fetch.response.max.bytes:
-                    description: 'Most bytes that a follower fetches at once. Default: 10485760.'
+                    description: 'Maximum total bytes in a follower fetch. Default: 10485760.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   replica.fetch.wait.max.ms:
-                    description: 'How long a follower''s fetch waits. Without effect: each pair of brokers has one connection, on which records are sent as they come. Default: 500.'
+                    description: 'How long a follower''s fetch waits. Ignored: each pair of brokers has one connection, which streams records as they arrive. Default: 500.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1506,25 +1516,25 @@ spec:
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                   replica.selector.class:
-                    description: 'Which replica consumers read from: the leader, or one in their own rack that is in sync. Where it is not set and the zones of clients are known, spec.zones.readNearby decides. Default: org.apache.kafka.common.replica.LeaderSelector.'
+                    description: 'Which replica consumers fetch from: the leader, or an in-sync replica in their own rack. If it is not set and client zones are known, spec.zones.readNearby decides. Default: org.apache.kafka.common.replica.LeaderSelector.'
                     enum:
                     - org.apache.kafka.common.replica.LeaderSelector
                     - org.apache.kafka.common.replica.RackAwareReplicaSelector
                     maxLength: 32767
                     type: string
                   request.timeout.ms:
-                    description: 'How long a broker waits for another. Without effect: each exchange between brokers has a time limit of its own. Default: 30000.'
+                    description: 'Timeout of inter-broker requests. Ignored: each inter-broker request has its own timeout. Default: 30000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2147483648, at most 2147483647'
                       rule: int(self) >= -2147483648 && int(self) <= 2147483647
                   sasl.kerberos.min.time.before.relogin:
-                    description: 'Pause between two logins by Kerberos. Without effect: there is no Kerberos. Default: 60000.'
+                    description: 'Minimum interval between Kerberos ticket refresh attempts. Ignored: Kerberos is not supported. Default: 60000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                   sasl.kerberos.ticket.renew.jitter:
-                    description: 'Random part of the time at which Kerberos tickets are renewed. Without effect: there is no Kerberos. Default: 0.05.'
+                    description: 'Random jitter added to the renewal time of Kerberos tickets. Ignored: Kerberos is not supported. Default: 0.05.'
                     maxItems: 0
                     maxLength: 64
                     maxProperties: 0
@@ -1537,7 +1547,7 @@ spec:
                     pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([eE][+-]?[0-9]+)?$
                     x-kubernetes-preserve-unknown-fields: true
                   sasl.kerberos.ticket.renew.window.factor:
-                    description: 'After which part of its life a Kerberos ticket is renewed. Without effect: there is no Kerberos. Default: 0.8.'
+                    description: 'Fraction of its lifetime after which a Kerberos ticket is renewed. Ignored: Kerberos is not supported. Default: 0.8.'
                     maxItems: 0
                     maxLength: 64
                     maxProperties: 0
@@ -1550,98 +1560,98 @@ spec:
                     pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([eE][+-]?[0-9]+)?$
                     x-kubernetes-preserve-unknown-fields: true
                   sasl.server.max.receive.size:
-                    description: 'Longest message of a login in bytes: a token may be long. Default: 524288.'
+                    description: 'Maximum size of a SASL message, in bytes. Tokens can be large. Default: 524288.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   security.inter.broker.protocol:
-                    description: 'How records go from broker to broker: in plain text, or encrypted. Left out: encrypted where a listener for clients is. Brokers prove their identity to each other with either.'
+                    description: Whether replication traffic is plaintext or encrypted. By default it is encrypted if any client listener is. Brokers authenticate each other in both cases.
                     enum:
                     - PLAINTEXT
                     - SSL
                     maxLength: 32767
                     type: string
                   share.coordinator.append.linger.ms:
-                    description: 'How long the coordinator collects records for one write. Without effect: a coordinator writes what has come together at once. Default: -1.'
+                    description: 'How long the coordinator accumulates records before a write. Ignored: coordinators write pending records immediately. Default: -1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -1, at most 2147483647'
                       rule: int(self) >= -1 && int(self) <= 2147483647
                   share.coordinator.cached.buffer.max.bytes:
-                    description: 'Largest buffer that the coordinator keeps. Without effect: buffers size themselves. Default: 1048588.'
+                    description: 'Largest buffer that the coordinator keeps. Ignored: buffers are sized automatically. Default: 1048588.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 524288, at most 2147483647'
                       rule: int(self) >= 524288 && int(self) <= 2147483647
                   share.coordinator.cold.partition.snapshot.interval.ms:
-                    description: 'How often the state of idle share partitions is written again, so that old records can go. Default: 300000.'
+                    description: 'Interval between snapshots of idle share partitions, which allow old records to be deleted. Default: 300000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   share.coordinator.load.buffer.size:
-                    description: 'Bytes that are read at once when share state is loaded. Without effect: buffers size themselves. Default: 5242880.'
+                    description: 'Read buffer size for loading share state. Ignored: buffers are sized automatically. Default: 5242880.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   share.coordinator.snapshot.update.records.per.snapshot:
-                    description: 'After so many changes a share partition''s whole state is written. Default: 500.'
+                    description: 'Number of updates between snapshots of a share partition''s state. Default: 500.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 0 to 500'
                       rule: int(self) >= 0 && int(self) <= 500
                   share.coordinator.state.topic.compression.codec:
-                    description: 'Codec of __share_group_state. Without effect: the records of coordinators are not compressed. Default: 0.'
+                    description: 'Codec of __share_group_state. Ignored: coordinator records are not compressed. Default: 0.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2147483648, at most 2147483647'
                       rule: int(self) >= -2147483648 && int(self) <= 2147483647
                   share.coordinator.state.topic.min.isr:
-                    description: 'min.insync.replicas of __share_group_state when it is made. Default: 2.'
+                    description: 'min.insync.replicas of __share_group_state at creation. Default: 2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 32767'
                       rule: int(self) >= 1 && int(self) <= 32767
                   share.coordinator.state.topic.num.partitions:
-                    description: 'Partitions of __share_group_state when it is made; not to be changed later. Default: 50.'
+                    description: 'Partition count of __share_group_state at creation. Do not change it afterward. Default: 50.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   share.coordinator.state.topic.prune.interval.ms:
-                    description: 'How often records of __share_group_state that nothing needs are deleted. Default: 300000.'
+                    description: 'Interval at which obsolete records of __share_group_state are deleted. Default: 300000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   share.coordinator.state.topic.replication.factor:
-                    description: 'Replicas of __share_group_state when it is made. Default: 3.'
+                    description: 'Replication factor of __share_group_state at creation. Default: 3.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 32767'
                       rule: int(self) >= 1 && int(self) <= 32767
                   share.coordinator.state.topic.segment.bytes:
-                    description: 'segment.bytes of __share_group_state when it is made. Default: 104857600.'
+                    description: 'segment.bytes of __share_group_state at creation. Default: 104857600.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   share.coordinator.threads:
-                    description: 'Threads of the share coordinator. Without effect: there are no such thread pools: connections are tasks on all CPUs. Default: 1.'
+                    description: 'Threads of the share coordinator. Ignored: Milena has no such thread pool; connections run as async tasks on all CPUs. Default: 1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1655,49 +1665,49 @@ spec:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   share.fetch.purgatory.purge.interval.requests:
-                    description: 'When waiting share fetches are purged. Without effect: waiting requests need no purging. Default: 1000.'
+                    description: 'Purge interval of the share fetch purgatory. Ignored: waiting requests need no purging. Default: 1000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2147483648, at most 2147483647'
                       rule: int(self) >= -2147483648 && int(self) <= 2147483647
                   socket.listen.backlog.size:
-                    description: 'Connections that the system holds before they are accepted. Without effect: the size that the operating system chooses is used. Default: 50.'
+                    description: 'Maximum number of pending connections on a listening socket. Ignored: the operating system''s default is used. Default: 50.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   socket.receive.buffer.bytes:
-                    description: 'The system''s receive buffer of a connection; -1 is what the system chooses, which grows with the connection. Connections to come have it. Default: -1.'
+                    description: 'Socket receive buffer (SO_RCVBUF) of new connections; -1 lets the kernel tune it. Default: -1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -1, at most 2147483647'
                       rule: int(self) >= -1 && int(self) <= 2147483647
                   socket.request.max.bytes:
-                    description: 'Largest request that is read. Default: 104857600.'
+                    description: 'Maximum size of a request. Default: 104857600.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   socket.send.buffer.bytes:
-                    description: 'The system''s send buffer of a connection; -1 is what the system chooses, which grows with the connection. Connections to come have it. Default: -1.'
+                    description: 'Socket send buffer (SO_SNDBUF) of new connections; -1 lets the kernel tune it. Default: -1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -1, at most 2147483647'
                       rule: int(self) >= -1 && int(self) <= 2147483647
                   transaction.max.timeout.ms:
-                    description: 'Longest time that a transaction may ask for. Default: 900000.'
+                    description: 'Maximum transaction timeout that a producer can request. Default: 900000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   transaction.partition.verification.enable:
-                    description: 'Check that a partition belongs to the transaction in which it is written to. Default: true.'
+                    description: 'Verify that a partition was added to a transaction before accepting its records. Default: true.'
                     enum:
                     - false
                     - 'false'
@@ -1708,35 +1718,35 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   transaction.state.log.min.isr:
-                    description: 'min.insync.replicas of __transaction_state when it is made. Default: 2.'
+                    description: 'min.insync.replicas of __transaction_state at creation. Default: 2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   transaction.state.log.num.partitions:
-                    description: 'Partitions of __transaction_state when it is made. Default: 50.'
+                    description: 'Partition count of __transaction_state at creation. Default: 50.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   transaction.state.log.replication.factor:
-                    description: 'Replicas of __transaction_state when it is made. Default: 3.'
+                    description: 'Replication factor of __transaction_state at creation. Default: 3.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 32767'
                       rule: int(self) >= 1 && int(self) <= 32767
                   transaction.state.log.segment.bytes:
-                    description: 'segment.bytes of __transaction_state when it is made. Default: 104857600.'
+                    description: 'segment.bytes of __transaction_state at creation. Default: 104857600.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   transaction.two.phase.commit.enable:
-                    description: 'Let producers leave it to a coordinator of their own when their transactions end: those have no time limit (KIP-939). Default: false.'
+                    description: 'Allow producers to take part in an external two-phase commit. Such transactions have no timeout (KIP-939). Default: false.'
                     enum:
                     - false
                     - 'false'
@@ -1747,7 +1757,7 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   transactional.id.expiration.ms:
-                    description: 'A transactional id without a transaction for this long is forgotten. Default: 604800000.'
+                    description: 'A transactional id expires after this long without a transaction. Default: 604800000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1765,7 +1775,7 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   unstable.api.versions.enable:
-                    description: 'Offer versions of requests that Apache Kafka may still change: InitProducerId 6, which two-phase commits need. Default: false.'
+                    description: 'Advertise API versions that Apache Kafka may still change: InitProducerId v6, which two-phase commit needs. Default: false.'
                     enum:
                     - false
                     - 'false'
@@ -1776,7 +1786,7 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   unstable.feature.versions.enable:
-                    description: 'Offer levels of features that Apache Kafka may still change. Without effect: no feature has such a level here. Default: false.'
+                    description: 'Advertise feature levels that Apache Kafka may still change. Ignored: Milena has no unstable feature levels. Default: false.'
                     enum:
                     - false
                     - 'false'
@@ -2308,24 +2318,24 @@ spec:
                       x-kubernetes-preserve-unknown-fields: true
                   type: object
                 description: |-
-                  Settings of single brokers, by broker id: they go before those in config. Those that brokers take while they run can
-                  be set here, and kafka-configs.sh keeps them here.
+                  Overrides of config for individual brokers, by broker id. Only dynamic configs are allowed.
+                  kafka-configs.sh stores its changes here.
                 maxProperties: 1000
                 type: object
                 x-kubernetes-validations:
-                - message: 'settings of one broker stand under its id: 0, 1, 2, …'
+                - message: 'each key must be a broker id: 0, 1, 2, …'
                   rule: self.all(id, id.matches('^(0|[1-9][0-9]*)$'))
               configByGroup:
                 additionalProperties:
                   properties:
                     consumer.assignment.interval.ms:
-                      description: 'The group''s partitions are shared out again only so long after the last time. Default: 1000.'
+                      description: 'Minimum interval between partition assignments. Default: 1000.'
                       maximum: 2147483647.0
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     consumer.assignor.offload.enable:
-                      description: 'Whether partitions are shared out in a thread of its own. Without effect: assignors always run in a thread of their own. Default: true.'
+                      description: 'Whether the assignor runs in a background thread. Ignored: assignors always run in a background thread. Default: true.'
                       enum:
                       - false
                       - 'false'
@@ -2336,19 +2346,19 @@ spec:
                       maxProperties: 0
                       x-kubernetes-preserve-unknown-fields: true
                     consumer.heartbeat.interval.ms:
-                      description: 'How often the group''s members are heard of. Default: 5000.'
+                      description: 'Heartbeat interval of the group''s members. Default: 5000.'
                       maximum: 2147483647.0
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     consumer.session.timeout.ms:
-                      description: 'A member of the group that is not heard of for this long is given up. Default: 45000.'
+                      description: 'A member is removed if it sends no heartbeat for this long. Default: 45000.'
                       maximum: 2147483647.0
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     errors.deadletterqueue.copy.record.enable:
-                      description: 'A dead letter has the key and value of its record, beside the headers that say where that is. Default: false.'
+                      description: 'Copy the original key and value into each dead-letter record, in addition to the headers that locate the original. Default: false.'
                       enum:
                       - false
                       - 'false'
@@ -2363,19 +2373,19 @@ spec:
                       maxLength: 32767
                       type: string
                     milena.restart.grace.ms:
-                      description: 'A consumer that leaves and one that comes within this time change places, and the others are not disturbed: for rolling restarts, with either protocol. 0: as in Kafka. Default: 0.'
+                      description: 'A consumer that joins within this time of another one leaving takes over its partitions without a rebalance of the others. Meant for rolling restarts, with either protocol. 0 behaves like Kafka. Default: 0.'
                       maximum: 1800000.0
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     share.assignment.interval.ms:
-                      description: 'Partitions are assigned again only so long after the last time. Default: 1000.'
+                      description: 'Minimum interval between partition assignments. Default: 1000.'
                       maximum: 2147483647.0
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     share.assignor.offload.enable:
-                      description: 'Whether the assignor runs in a thread of its own. Without effect: the coordinator chooses where an assignor runs. Default: true.'
+                      description: 'Whether the assignor runs in a background thread. Ignored: the coordinator chooses where an assignor runs. Default: true.'
                       enum:
                       - false
                       - 'false'
@@ -2391,13 +2401,13 @@ spec:
                       pattern: ^(earliest|latest|by_duration:[+]?[Pp][0-9DdTtHhMmSs.,]+)$
                       type: string
                     share.delivery.count.limit:
-                      description: 'How often a record is delivered before it is given up. Default: 5.'
+                      description: 'Maximum number of delivery attempts per record. Default: 5.'
                       maximum: 2147483647.0
                       minimum: 2.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     share.heartbeat.interval.ms:
-                      description: 'How often members are heard of. Default: 5000.'
+                      description: 'Heartbeat interval of the group''s members. Default: 5000.'
                       maximum: 2147483647.0
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
@@ -2410,7 +2420,7 @@ spec:
                       maxLength: 32767
                       type: string
                     share.partition.max.record.locks:
-                      description: 'Most records of one partition that are in flight. Default: 2000.'
+                      description: 'Maximum number of in-flight records per partition. Default: 2000.'
                       maximum: 2147483647.0
                       minimum: 100.0
                       pattern: ^[+]?[0-9]{1,19}$
@@ -2433,19 +2443,19 @@ spec:
                       maxProperties: 0
                       x-kubernetes-preserve-unknown-fields: true
                     share.session.timeout.ms:
-                      description: 'A member that is not heard of for this long is given up. Default: 45000.'
+                      description: 'A member is removed if it sends no heartbeat for this long. Default: 45000.'
                       maximum: 2147483647.0
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     streams.acceptable.recovery.lag:
-                      description: 'How many offsets a task''s state may be behind and count as caught up. Default: 10000.'
+                      description: 'Maximum lag, in offsets, at which a task''s state counts as caught up. Default: 10000.'
                       maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     streams.assignment.interval.ms:
-                      description: 'Tasks are assigned again only so long after the last time. Default: 1000.'
+                      description: 'Minimum interval between task assignments. Default: 1000.'
                       maximum: 2147483647.0
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
@@ -2457,7 +2467,7 @@ spec:
                       maxLength: 32767
                       type: string
                     streams.assignor.offload.enable:
-                      description: 'Whether the assignor runs in a thread of its own. Without effect: the coordinator chooses where an assignor runs. Default: true.'
+                      description: 'Whether the assignor runs in a background thread. Ignored: the coordinator chooses where an assignor runs. Default: true.'
                       enum:
                       - false
                       - 'false'
@@ -2468,7 +2478,7 @@ spec:
                       maxProperties: 0
                       x-kubernetes-preserve-unknown-fields: true
                     streams.heartbeat.interval.ms:
-                      description: 'How often members are heard of. Default: 5000.'
+                      description: 'Heartbeat interval of the group''s members. Default: 5000.'
                       maximum: 2147483647.0
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
@@ -2486,7 +2496,7 @@ spec:
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     streams.num.warmup.replicas:
-                      description: 'Most warm-up tasks at a time. Default: 2.'
+                      description: 'Maximum number of concurrent warm-up tasks. Default: 2.'
                       maximum: 2147483647.0
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
@@ -2496,7 +2506,7 @@ spec:
                       maxLength: 32767
                       type: string
                     streams.session.timeout.ms:
-                      description: 'A member that is not heard of for this long is given up. Default: 45000.'
+                      description: 'A member is removed if it sends no heartbeat for this long. Default: 45000.'
                       maximum: 2147483647.0
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
@@ -2508,35 +2518,41 @@ spec:
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                   type: object
-                description: 'Settings of single groups of consumers, by group id: they go before those in config. kafka-configs.sh keeps them here.'
+                description: Overrides of config for individual groups, by group id. kafka-configs.sh stores its changes here.
                 type: object
                 x-kubernetes-validations:
-                - message: settings of one group stand under its id, which is not empty
+                - message: each key must be a non-empty group id
                   rule: '!('''' in self)'
               copyOf:
-                description: 'As restoreFrom, for a cluster that is thrown away: its topics, and all that it wrote to its own bucket, go with it.'
+                description: |-
+                  Like restoreFrom, for a disposable cluster. Deleting it also deletes its topics and all that it wrote
+                  to its own bucket.
                 properties:
                   excludeTopics:
-                    description: Topics that are left out although they are among those.
+                    description: Topics to skip even if they match topics.
                     items:
                       pattern: ^[A-Za-z0-9._*-]+$
                       type: string
                     maxItems: 1000
                     type: array
                   moment:
-                    description: 'A time such as 2026-03-01T12:00:00Z; `milena backup list` shows which there are. Default: the latest restore point.'
+                    description: |-
+                      The restore point, such as 2026-03-01T12:00:00Z. `milena backup list` shows the available ones.
+                      Default: the latest.
                     maxLength: 64
                     pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(:[0-9]{2}([.][0-9]+)?)?(Z|[+-][0-9]{2}:[0-9]{2})$
                     type: string
                   topics:
-                    description: 'Names of topics, in which * stands for anything. Left out: all.'
+                    description: 'Topics to restore, with * as a wildcard. Default: all.'
                     items:
                       pattern: ^[A-Za-z0-9._*-]+$
                       type: string
                     maxItems: 1000
                     type: array
                   url:
-                    description: The objectStorage.url of that cluster. Endpoint and credentials are those of this cluster's objectStorage.
+                    description: |-
+                      The objectStorage.url of the source cluster. It is read with the endpoint and credentials of this
+                      cluster's objectStorage.
                     maxLength: 512
                     pattern: ^((s3|gs|az)://[A-Za-z0-9][A-Za-z0-9/_.=-]*|file:///.+)$
                     type: string
@@ -2544,54 +2560,58 @@ spec:
                 - url
                 type: object
               image:
-                description: 'Image of the brokers. Left out: the one that the operator was installed with.'
+                description: 'Broker image. Default: the image that the operator was installed with.'
                 maxLength: 1024
                 minLength: 1
                 type: string
               listeners:
-                description: 'Where and how clients connect. Left out: at port 9092, in plain text, from inside the Kubernetes cluster.'
+                description: |-
+                  Client listeners. Default: one plaintext listener on port 9092, reachable inside the Kubernetes
+                  cluster.
                 items:
-                  description: An address of every broker, under which clients connect in one way.
+                  description: An endpoint on every broker, with its own encryption and authentication.
                   properties:
                     authentication:
-                      description: 'How clients say who they are. Left out: they are anonymous.'
+                      description: How clients authenticate. If omitted, clients are anonymous.
                       properties:
                         allowPlainText:
                           description: |-
-                            plain, serviceaccount, oauth: whether passwords and tokens may be sent without `tls`, where everybody on their way can
-                            read them.
+                            plain, serviceaccount, oauth: allows passwords and tokens without `tls`. Anyone on the network path
+                            can then read them.
                           type: boolean
                         audience:
                           description: |-
-                            serviceaccount, oauth: the audience that a token must have. Left out: `milena`; a token of oauth that names none is taken
-                            then, too.
+                            serviceaccount, oauth: the required token audience. Default: `milena`; oauth then also accepts tokens
+                            without an audience.
                           maxLength: 1024
                           minLength: 1
                           type: string
                         jwksEndpointUri:
-                          description: 'oauth: where the issuer''s keys are, where it does not tell.'
+                          description: 'oauth: the JWKS URL, for issuers without discovery.'
                           maxLength: 1024
                           minLength: 1
                           type: string
                         maxSecondsWithoutReauthentication:
-                          description: After so many seconds a client has to log in again (connections.max.reauth.ms); with tokens it has to when they end.
+                          description: |-
+                            Seconds after which a client must re-authenticate (connections.max.reauth.ms). It also must when its
+                            token expires.
                           format: int32
                           minimum: 1.0
                           type: integer
                         principalMappingRules:
-                          description: 'tls: rules by which a certificate''s subject becomes the user''s name (ssl.principal.mapping.rules).'
+                          description: 'tls: rules that map a certificate''s subject to a user name (ssl.principal.mapping.rules).'
                           maxLength: 8192
                           minLength: 1
                           type: string
                         tlsTrustedCertificates:
                           description: |-
-                            oauth: certificates that the issuer's HTTPS endpoint is trusted by. Left out: those that every machine has. tls:
-                            authorities of clients, besides the cluster's own.
+                            oauth: certificates to trust for the issuer's HTTPS endpoint. Default: the standard root CAs. tls:
+                            client CAs to trust in addition to the cluster's own.
                           items:
                             description: A certificate in a Secret of the cluster's namespace.
                             properties:
                               certificate:
-                                description: Its key with the certificates, in PEM.
+                                description: The Secret key that contains the PEM certificates.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
@@ -2607,7 +2627,7 @@ spec:
                           maxItems: 16
                           type: array
                         type:
-                          description: The way.
+                          description: Authentication mechanism.
                           enum:
                           - serviceaccount
                           - oauth
@@ -2617,12 +2637,12 @@ spec:
                           - tls
                           type: string
                         userNameClaim:
-                          description: 'oauth: the claim with the user''s name. Left out: `sub`.'
+                          description: 'oauth: the claim that contains the user name. Default: `sub`.'
                           maxLength: 256
                           minLength: 1
                           type: string
                         validIssuerUri:
-                          description: 'oauth: who issues the tokens. The issuer''s keys are found from there (OpenID Connect Discovery).'
+                          description: 'oauth: the token issuer. Its keys are found through OpenID Connect Discovery.'
                           maxLength: 1024
                           minLength: 1
                           type: string
@@ -2630,13 +2650,13 @@ spec:
                       - type
                       type: object
                     configuration:
-                      description: Certificates and addresses of its own.
+                      description: Custom certificates and addresses.
                       properties:
                         bootstrap:
-                          description: Where clients begin.
+                          description: Options for the bootstrap address.
                           properties:
                             alternativeNames:
-                              description: Further names and addresses that the brokers' certificate is to have.
+                              description: Additional host names and IP addresses for the brokers' certificate.
                               items:
                                 type: string
                               maxItems: 100
@@ -2644,10 +2664,10 @@ spec:
                             annotations:
                               additionalProperties:
                                 type: string
-                              description: Annotations of the Service, by which load balancers are configured.
+                              description: Annotations of the Service, for example to configure a load balancer.
                               type: object
                             nodePort:
-                              description: 'nodeport: the node port of the first connection. Left out: Kubernetes chooses.'
+                              description: 'nodeport: the bootstrap node port. Default: assigned by Kubernetes.'
                               format: uint16
                               maximum: 65535.0
                               minimum: 1.0
@@ -2655,18 +2675,18 @@ spec:
                           type: object
                         brokerCertChainAndKey:
                           description: |-
-                            The brokers' certificate and key, for example of cert-manager. Left out: one of the cluster's own authority, whose
-                            certificate is in the ConfigMap `<cluster>-ca`.
+                            The brokers' certificate and key, for example from cert-manager. Default: a certificate from the
+                            cluster CA, whose own certificate is in the ConfigMap `<cluster>-ca`.
                           properties:
                             certificate:
                               default: tls.crt
-                              description: Its key with the certificate and those that lead to the authority, in PEM.
+                              description: The Secret key that contains the PEM certificate chain.
                               maxLength: 253
                               minLength: 1
                               type: string
                             key:
                               default: tls.key
-                              description: Its key with the private key, in PEM.
+                              description: The Secret key that contains the PEM private key.
                               maxLength: 253
                               minLength: 1
                               type: string
@@ -2679,28 +2699,28 @@ spec:
                           - secretName
                           type: object
                         brokers:
-                          description: Addresses of single brokers, where the operator cannot find them out.
+                          description: Addresses of individual brokers, if the operator cannot discover them.
                           items:
                             description: Where clients reach one broker.
                             properties:
                               advertisedHost:
-                                description: The host that clients are told.
+                                description: The host advertised to clients.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
                               advertisedPort:
-                                description: The port that clients are told.
+                                description: The port advertised to clients.
                                 format: uint16
                                 maximum: 65535.0
                                 minimum: 1.0
                                 type: integer
                               broker:
-                                description: Its id.
+                                description: Broker id.
                                 format: int32
                                 minimum: 0.0
                                 type: integer
                               nodePort:
-                                description: 'nodeport: its node port. Left out: Kubernetes chooses.'
+                                description: 'nodeport: the broker''s node port. Default: assigned by Kubernetes.'
                                 format: uint16
                                 maximum: 65535.0
                                 minimum: 1.0
@@ -2715,57 +2735,57 @@ spec:
                           x-kubernetes-list-type: map
                         externalTrafficPolicy:
                           description: |-
-                            nodeport, loadbalancer: with Local brokers see the addresses of clients. A listener of type loadbalancer then has a
-                            load balancer for each broker.
+                            nodeport, loadbalancer: Local preserves client addresses. A loadbalancer listener then has one load
+                            balancer per broker.
                           enum:
                           - Cluster
                           - Local
                           type: string
                         ipFamilies:
-                          description: 'Which families, the preferred one first: IPv4, IPv6.'
+                          description: 'IP families in order of preference: IPv4, IPv6.'
                           items:
                             pattern: ^IPv[46]$
                             type: string
                           maxItems: 2
                           type: array
                         ipFamilyPolicy:
-                          description: Whether its Services have addresses of both families.
+                          description: Whether the listener's Services are dual-stack.
                           enum:
                           - SingleStack
                           - PreferDualStack
                           - RequireDualStack
                           type: string
                         loadBalancerClass:
-                          description: 'loadbalancer: which controller makes the load balancer, for example service.k8s.aws/nlb.'
+                          description: 'loadbalancer: the load balancer class, for example service.k8s.aws/nlb.'
                           maxLength: 317
                           minLength: 1
                           type: string
                         loadBalancerSourceRanges:
-                          description: 'loadbalancer: addresses from which clients may come, as `203.0.113.0/24`.'
+                          description: 'loadbalancer: CIDRs that clients may connect from, such as `203.0.113.0/24`.'
                           items:
                             type: string
                           maxItems: 100
                           type: array
                       type: object
                     name:
-                      description: 'Its name: lower-case letters and digits.'
+                      description: 'Name of the listener: lowercase letters and digits.'
                       maxLength: 11
                       minLength: 1
                       pattern: ^[a-z0-9]+$
                       type: string
                     port:
-                      description: The port inside the cluster. Each listener has its own.
+                      description: Port inside the Kubernetes cluster. Must be unique among the listeners.
                       format: uint16
                       maximum: 65535.0
                       minimum: 1024.0
                       type: integer
                     tls:
                       default: false
-                      description: Whether connections are encrypted.
+                      description: Whether connections use TLS.
                       type: boolean
                     type:
                       default: internal
-                      description: From where clients reach it.
+                      description: How the listener is exposed.
                       enum:
                       - internal
                       - nodeport
@@ -2782,34 +2802,34 @@ spec:
                 - name
                 x-kubernetes-list-type: map
                 x-kubernetes-validations:
-                - message: each listener has a port of its own
+                - message: each listener must have a unique port
                   rule: self.all(one, self.exists_one(other, other.port == one.port))
-                - message: 'ports 9091 and 9404 are taken: brokers speak there with each other and with Kubernetes'
+                - message: ports 9091 and 9404 are reserved for inter-broker traffic, probes and metrics
                   rule: self.all(one, one.port != 9091 && one.port != 9404)
-                - message: 'authentication by plain, serviceaccount, oauth and tls needs tls: true: passwords and tokens would be sent readably. For the first three allowPlainText: true takes that into account'
+                - message: 'authentication by plain, serviceaccount, oauth and tls needs tls: true: passwords and tokens would be sent unencrypted. To accept that for the first three, set allowPlainText: true'
                   rule: self.all(one, !has(one.authentication) || one.authentication.type.startsWith('scram-') || (has(one.tls) && one.tls) || (one.authentication.type != 'tls' && has(one.authentication.allowPlainText) && one.authentication.allowPlainText))
-                - message: 'authentication by oauth needs validIssuerUri or jwksEndpointUri: whose tokens are to be taken'
+                - message: authentication by oauth needs validIssuerUri or jwksEndpointUri to identify the token issuer
                   rule: self.all(one, !has(one.authentication) || one.authentication.type != 'oauth' || has(one.authentication.validIssuerUri) || has(one.authentication.jwksEndpointUri))
-                - message: validIssuerUri begins with https://
+                - message: validIssuerUri must start with https://
                   rule: self.all(one, !has(one.authentication) || !has(one.authentication.validIssuerUri) || has(one.authentication.jwksEndpointUri) || one.authentication.validIssuerUri.startsWith('https://'))
                 - message: 'brokerCertChainAndKey needs tls: true'
                   rule: self.all(one, !has(one.configuration) || !has(one.configuration.brokerCertChainAndKey) || (has(one.tls) && one.tls))
-                - message: 'a listener cannot be named bootstrap: a Service has that name'
+                - message: 'a listener cannot be named bootstrap: the name is reserved for the bootstrap Service'
                   rule: self.all(one, one.name != 'bootstrap')
               namespaces:
-                description: 'Other namespaces that may have KafkaTopics and KafkaUsers of this cluster. Left out: none.'
+                description: 'Other namespaces that may contain KafkaTopics and KafkaUsers for this cluster. Default: none.'
                 properties:
                   rights:
                     default: Own
-                    description: Which rights and quotas those namespaces can give to their users.
+                    description: Which ACLs and quotas those namespaces can grant to their users.
                     enum:
                     - Own
                     - Any
                     type: string
                   selector:
                     description: |-
-                      Labels of those namespaces; {} is all. Where a namespace is no longer among them, its topics stay and its users lose their
-                      passwords and rights.
+                      Label selector for the namespaces; {} selects all. If a namespace stops matching, its topics are kept
+                      and its users lose their credentials and ACLs.
                     properties:
                       matchExpressions:
                         description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
@@ -2843,20 +2863,24 @@ spec:
                 type: object
                 x-kubernetes-map-type: atomic
               objectStorage:
-                description: The bucket for topics with remote.storage.enable, from which the cluster can be made anew. Brokers restart for a change.
+                description: |-
+                  The bucket for topics with remote.storage.enable. The cluster can be restored from it. A change
+                  restarts the brokers.
                 properties:
                   credentialsSecret:
-                    description: 'A Secret with keys such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Left out: brokers use their pod''s identity.'
+                    description: |-
+                      A Secret with keys such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. If omitted, brokers use their
+                      pod's identity.
                     maxLength: 253
                     minLength: 1
                     type: string
                   endpoint:
-                    description: 'The server, where it is not the cloud''s own: http://minio.storage:9000. For Azure: https://ACCOUNT.blob.core.windows.net.'
+                    description: 'Custom endpoint, such as http://minio.storage:9000. For Azure: https://ACCOUNT.blob.core.windows.net.'
                     maxLength: 512
                     pattern: ^https?://[^ @?]+$
                     type: string
                   region:
-                    description: 'The region of an S3 bucket. Left out: that of the pod''s identity, else us-east-1.'
+                    description: 'Region of an S3 bucket. Default: the region of the pod''s identity, or else us-east-1.'
                     maxLength: 64
                     pattern: ^[A-Za-z0-9_-]+$
                     type: string
@@ -2874,10 +2898,10 @@ spec:
                 - url
                 type: object
               pod:
-                description: Where the brokers' pods run and what they carry.
+                description: Scheduling and customization of the broker pods.
                 properties:
                   affinity:
-                    description: 'Affinity of the pods. Left out: brokers keep apart from each other by node where they can.'
+                    description: 'Affinity of the pods. Default: preferred anti-affinity between brokers, by node.'
                     properties:
                       nodeAffinity:
                         description: Describes node affinity scheduling rules for the pod.
@@ -3380,22 +3404,22 @@ spec:
                   annotations:
                     additionalProperties:
                       type: string
-                    description: Annotations to add to the pods. Those that the operator sets win.
+                    description: Annotations to add to the pods. The operator's own take precedence.
                     type: object
                   containerSecurityContext:
-                    description: The securityContext of the broker's container, laid over the operator's.
+                    description: The broker container's securityContext, merged over the operator's defaults.
                     type: object
                     x-kubernetes-map-type: atomic
                     x-kubernetes-preserve-unknown-fields: true
                   env:
-                    description: Further environment variables of the broker, as in a container's env.
+                    description: Additional environment variables of the broker, as in a container's env.
                     items:
                       type: object
                       x-kubernetes-map-type: atomic
                       x-kubernetes-preserve-unknown-fields: true
                     type: array
                   imagePullSecrets:
-                    description: Secrets with which the image is pulled.
+                    description: Secrets for pulling the image.
                     items:
                       description: LocalObjectReference contains enough information to let you locate the referenced object inside the same namespace.
                       properties:
@@ -3407,7 +3431,7 @@ spec:
                       type: object
                     type: array
                   initContainers:
-                    description: Containers that run before the broker; with restartPolicy Always, also beside it and after it.
+                    description: Init containers. With restartPolicy Always, they run as native sidecars.
                     items:
                       type: object
                       x-kubernetes-map-type: atomic
@@ -3416,7 +3440,7 @@ spec:
                   labels:
                     additionalProperties:
                       type: string
-                    description: Labels to add to the pods. Those that the operator sets win.
+                    description: Labels to add to the pods. The operator's own take precedence.
                     type: object
                   nodeSelector:
                     additionalProperties:
@@ -3429,12 +3453,14 @@ spec:
                     minLength: 1
                     type: string
                   securityContext:
-                    description: The pod's securityContext, laid over the operator's. `{}` leaves user and groups to the platform.
+                    description: |-
+                      The pod's securityContext, merged over the operator's defaults. `{}` lets the platform choose the
+                      user and groups.
                     type: object
                     x-kubernetes-map-type: atomic
                     x-kubernetes-preserve-unknown-fields: true
                   sidecars:
-                    description: Containers that run beside the broker.
+                    description: Sidecar containers.
                     items:
                       type: object
                       x-kubernetes-map-type: atomic
@@ -3464,7 +3490,7 @@ spec:
                       type: object
                     type: array
                   topologySpreadConstraints:
-                    description: 'How the pods spread over the cluster. Left out: evenly over zones where there are zones.'
+                    description: 'Topology spread constraints. Default: spread evenly across zones, if there are any.'
                     items:
                       description: TopologySpreadConstraint specifies how to spread matching pods among the given topology.
                       properties:
@@ -3546,14 +3572,14 @@ spec:
                       type: object
                     type: array
                   volumeMounts:
-                    description: Where the broker's container has them, as in a container's volumeMounts.
+                    description: Additional mounts of the broker container, as in a container's volumeMounts.
                     items:
                       type: object
                       x-kubernetes-map-type: atomic
                       x-kubernetes-preserve-unknown-fields: true
                     type: array
                   volumes:
-                    description: Further volumes, as in a pod's volumes.
+                    description: Additional volumes, as in a pod's volumes.
                     items:
                       type: object
                       x-kubernetes-map-type: atomic
@@ -3561,33 +3587,37 @@ spec:
                     type: array
                 type: object
               pools:
-                description: Further brokers, with machines or volumes of their own. A pool that is taken out goes once its partitions have left.
+                description: |-
+                  Additional groups of brokers with their own nodes or volumes. A removed pool is deleted after its
+                  partitions have moved off.
                 items:
-                  description: Brokers that are alike, in a StatefulSet of their own.
+                  description: A group of identically configured brokers with their own StatefulSet.
                   properties:
                     brokers:
-                      description: How many brokers it has. Scaling down takes the highest ids away, after their partitions have left.
+                      description: Number of brokers. Scaling down removes the highest ids after their partitions have moved off.
                       format: int32
                       maximum: 1000.0
                       minimum: 0.0
                       type: integer
                     firstId:
-                      description: 'The id of its first broker; the others follow. Leave room for the pools before it to grow: 100, 200, …'
+                      description: |-
+                        Id of the pool's first broker; ids are consecutive. Leave gaps so that other pools can grow: 100, 200,
+                        …
                       format: int32
                       maximum: 999.0
                       minimum: 0.0
                       type: integer
                     name:
-                      description: Its name. Its pods are named <cluster>-<pool>-<broker id>.
+                      description: Name of the pool. Its pods are named <cluster>-<pool>-<broker id>.
                       maxLength: 32
                       minLength: 1
                       pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
                       type: string
                     pod:
-                      description: Where its pods run and what they carry. Each field that is left out is as in spec.pod.
+                      description: Scheduling and customization of the pool's pods. Each omitted field defaults to its value in spec.pod.
                       properties:
                         affinity:
-                          description: 'Affinity of the pods. Left out: brokers keep apart from each other by node where they can.'
+                          description: 'Affinity of the pods. Default: preferred anti-affinity between brokers, by node.'
                           properties:
                             nodeAffinity:
                               description: Describes node affinity scheduling rules for the pod.
@@ -4090,22 +4120,22 @@ spec:
                         annotations:
                           additionalProperties:
                             type: string
-                          description: Annotations to add to the pods. Those that the operator sets win.
+                          description: Annotations to add to the pods. The operator's own take precedence.
                           type: object
                         containerSecurityContext:
-                          description: The securityContext of the broker's container, laid over the operator's.
+                          description: The broker container's securityContext, merged over the operator's defaults.
                           type: object
                           x-kubernetes-map-type: atomic
                           x-kubernetes-preserve-unknown-fields: true
                         env:
-                          description: Further environment variables of the broker, as in a container's env.
+                          description: Additional environment variables of the broker, as in a container's env.
                           items:
                             type: object
                             x-kubernetes-map-type: atomic
                             x-kubernetes-preserve-unknown-fields: true
                           type: array
                         imagePullSecrets:
-                          description: Secrets with which the image is pulled.
+                          description: Secrets for pulling the image.
                           items:
                             description: LocalObjectReference contains enough information to let you locate the referenced object inside the same namespace.
                             properties:
@@ -4117,7 +4147,7 @@ spec:
                             type: object
                           type: array
                         initContainers:
-                          description: Containers that run before the broker; with restartPolicy Always, also beside it and after it.
+                          description: Init containers. With restartPolicy Always, they run as native sidecars.
                           items:
                             type: object
                             x-kubernetes-map-type: atomic
@@ -4126,7 +4156,7 @@ spec:
                         labels:
                           additionalProperties:
                             type: string
-                          description: Labels to add to the pods. Those that the operator sets win.
+                          description: Labels to add to the pods. The operator's own take precedence.
                           type: object
                         nodeSelector:
                           additionalProperties:
@@ -4139,12 +4169,14 @@ spec:
                           minLength: 1
                           type: string
                         securityContext:
-                          description: The pod's securityContext, laid over the operator's. `{}` leaves user and groups to the platform.
+                          description: |-
+                            The pod's securityContext, merged over the operator's defaults. `{}` lets the platform choose the
+                            user and groups.
                           type: object
                           x-kubernetes-map-type: atomic
                           x-kubernetes-preserve-unknown-fields: true
                         sidecars:
-                          description: Containers that run beside the broker.
+                          description: Sidecar containers.
                           items:
                             type: object
                             x-kubernetes-map-type: atomic
@@ -4174,7 +4206,7 @@ spec:
                             type: object
                           type: array
                         topologySpreadConstraints:
-                          description: 'How the pods spread over the cluster. Left out: evenly over zones where there are zones.'
+                          description: 'Topology spread constraints. Default: spread evenly across zones, if there are any.'
                           items:
                             description: TopologySpreadConstraint specifies how to spread matching pods among the given topology.
                             properties:
@@ -4256,14 +4288,14 @@ spec:
                             type: object
                           type: array
                         volumeMounts:
-                          description: Where the broker's container has them, as in a container's volumeMounts.
+                          description: Additional mounts of the broker container, as in a container's volumeMounts.
                           items:
                             type: object
                             x-kubernetes-map-type: atomic
                             x-kubernetes-preserve-unknown-fields: true
                           type: array
                         volumes:
-                          description: Further volumes, as in a pod's volumes.
+                          description: Additional volumes, as in a pod's volumes.
                           items:
                             type: object
                             x-kubernetes-map-type: atomic
@@ -4271,7 +4303,7 @@ spec:
                           type: array
                       type: object
                     resources:
-                      description: 'CPU and memory of each. Left out: as spec.resources.'
+                      description: 'CPU and memory of each broker. Default: spec.resources.'
                       properties:
                         claims:
                           description: |-
@@ -4307,27 +4339,29 @@ spec:
                           type: object
                       type: object
                     storage:
-                      description: 'The volumes of each. Left out: as spec.storage.'
+                      description: 'The volumes of each broker. Default: spec.storage.'
                       properties:
                         deleteWithCluster:
                           default: false
-                          description: Whether the volumes go when the KafkaCluster is deleted. By default they stay, with all records.
+                          description: Whether the volumes are deleted with the KafkaCluster. By default they are kept, with all records.
                           type: boolean
                         size:
-                          description: Size of each volume, for example 10Gi. Volumes grow where the storage class allows it, and never shrink.
+                          description: |-
+                            Size of each volume, for example 10Gi. Volumes can grow if the storage class allows expansion. They
+                            never shrink.
                           x-kubernetes-int-or-string: true
                         storageClassName:
                           description: |-
-                            Storage class of the volumes. Left out: the default class of the Kubernetes cluster. Another one
-                            holds for new volumes, and for those that the annotation milena.dev/replace-brokers replaces.
+                            Storage class of the volumes. Default: the Kubernetes cluster's default class. A change applies to new
+                            volumes, including those replaced through the annotation milena.dev/replace-brokers.
                           maxLength: 253
                           minLength: 1
                           type: string
                         volumes:
                           default: 1
                           description: |-
-                            How many volumes each broker has, with a log directory on each (Kafka's log.dirs). More can be added, for which
-                            the brokers restart one by one; none can be taken away.
+                            Number of volumes per broker, each with one log directory (Kafka's log.dirs). Adding volumes causes a
+                            rolling restart. Volumes cannot be removed.
                           format: int32
                           maximum: 16.0
                           minimum: 1.0
@@ -4346,94 +4380,96 @@ spec:
                 - name
                 x-kubernetes-list-type: map
                 x-kubernetes-validations:
-                - message: 'broker ids end at 999: firstId and brokers of a pool are 1000 at most together'
+                - message: 'broker ids end at 999: firstId + brokers of a pool must not exceed 1000'
                   rule: self.all(one, one.firstId + one.brokers <= 1000)
-                - message: 'two pools have the same broker id: each takes as many ids from its firstId on as it has brokers'
+                - message: 'the broker ids of two pools overlap: a pool uses the ids firstId to firstId + brokers - 1'
                   rule: self.all(one, self.all(other, one.name == other.name || one.brokers == 0 || other.brokers == 0 || one.firstId + one.brokers <= other.firstId || other.firstId + other.brokers <= one.firstId))
               quotas:
-                description: How much clients may use who have no quotas of their own.
+                description: Default quotas, for clients that have no quota of their own.
                 properties:
                   clients:
                     additionalProperties:
-                      description: How much may be used. What is left out is not limited.
+                      description: Client quotas. An omitted quota is unlimited.
                       properties:
                         consumerByteRate:
-                          description: Bytes a second that may be read from each broker.
+                          description: Maximum bytes per second fetched from each broker.
                           format: int64
                           minimum: 1.0
                           type: integer
                         controllerMutationRate:
-                          description: Partitions a second that may be made or deleted.
+                          description: Maximum partitions created or deleted per second.
                           format: double
                           minimum: 0.0
                           type: number
                         producerByteRate:
-                          description: Bytes a second that may be written to each broker.
+                          description: Maximum bytes per second produced to each broker.
                           format: int64
                           minimum: 1.0
                           type: integer
                         requestPercentage:
-                          description: Share of a broker's time, in percent of one thread.
+                          description: Maximum request handling time on a broker, in percent of one thread.
                           format: double
                           minimum: 0.0
                           type: number
                       type: object
-                    description: For clients, by client id; `<default>` for those that are not named.
+                    description: Quotas by client id. `<default>` applies to unlisted client ids.
                     type: object
                   clientsOfUsers:
                     additionalProperties:
-                      description: How much may be used. What is left out is not limited.
+                      description: Client quotas. An omitted quota is unlimited.
                       properties:
                         consumerByteRate:
-                          description: Bytes a second that may be read from each broker.
+                          description: Maximum bytes per second fetched from each broker.
                           format: int64
                           minimum: 1.0
                           type: integer
                         controllerMutationRate:
-                          description: Partitions a second that may be made or deleted.
+                          description: Maximum partitions created or deleted per second.
                           format: double
                           minimum: 0.0
                           type: number
                         producerByteRate:
-                          description: Bytes a second that may be written to each broker.
+                          description: Maximum bytes per second produced to each broker.
                           format: int64
                           minimum: 1.0
                           type: integer
                         requestPercentage:
-                          description: Share of a broker's time, in percent of one thread.
+                          description: Maximum request handling time on a broker, in percent of one thread.
                           format: double
                           minimum: 0.0
                           type: number
                       type: object
-                    description: For clients of each user without quotas of their own, by client id; `<default>` for those that are not named.
+                    description: |-
+                      Quotas by client id for each user without their own quotas. `<default>` applies to unlisted client
+                      ids.
                     type: object
                   users:
-                    description: For each user without quotas of their own.
+                    description: Default quotas for each user.
                     properties:
                       consumerByteRate:
-                        description: Bytes a second that may be read from each broker.
+                        description: Maximum bytes per second fetched from each broker.
                         format: int64
                         minimum: 1.0
                         type: integer
                       controllerMutationRate:
-                        description: Partitions a second that may be made or deleted.
+                        description: Maximum partitions created or deleted per second.
                         format: double
                         minimum: 0.0
                         type: number
                       producerByteRate:
-                        description: Bytes a second that may be written to each broker.
+                        description: Maximum bytes per second produced to each broker.
                         format: int64
                         minimum: 1.0
                         type: integer
                       requestPercentage:
-                        description: Share of a broker's time, in percent of one thread.
+                        description: Maximum request handling time on a broker, in percent of one thread.
                         format: double
                         minimum: 0.0
                         type: number
                     type: object
                 type: object
               resources:
-                description: 'CPU and memory of each broker''s container. Left out: it requests 100m and 128Mi, and has no limits.'
+                description: 'CPU and memory of each broker container. Default: requests of 100m and 128Mi, no limits.'
                 properties:
                   claims:
                     description: |-
@@ -4469,29 +4505,35 @@ spec:
                     type: object
                 type: object
               restoreFrom:
-                description: A new cluster begins with the topics, settings, rights, offsets and records in another cluster's bucket.
+                description: |-
+                  Initializes a new cluster with the topics, configs, ACLs, offsets and records in another cluster's
+                  bucket.
                 properties:
                   excludeTopics:
-                    description: Topics that are left out although they are among those.
+                    description: Topics to skip even if they match topics.
                     items:
                       pattern: ^[A-Za-z0-9._*-]+$
                       type: string
                     maxItems: 1000
                     type: array
                   moment:
-                    description: 'A time such as 2026-03-01T12:00:00Z; `milena backup list` shows which there are. Default: the latest restore point.'
+                    description: |-
+                      The restore point, such as 2026-03-01T12:00:00Z. `milena backup list` shows the available ones.
+                      Default: the latest.
                     maxLength: 64
                     pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(:[0-9]{2}([.][0-9]+)?)?(Z|[+-][0-9]{2}:[0-9]{2})$
                     type: string
                   topics:
-                    description: 'Names of topics, in which * stands for anything. Left out: all.'
+                    description: 'Topics to restore, with * as a wildcard. Default: all.'
                     items:
                       pattern: ^[A-Za-z0-9._*-]+$
                       type: string
                     maxItems: 1000
                     type: array
                   url:
-                    description: The objectStorage.url of that cluster. Endpoint and credentials are those of this cluster's objectStorage.
+                    description: |-
+                      The objectStorage.url of the source cluster. It is read with the endpoint and credentials of this
+                      cluster's objectStorage.
                     maxLength: 512
                     pattern: ^((s3|gs|az)://[A-Za-z0-9][A-Za-z0-9/_.=-]*|file:///.+)$
                     type: string
@@ -4499,16 +4541,20 @@ spec:
                 - url
                 type: object
               schemaRegistry:
-                description: With {} brokers serve a schema registry at the Service <name>-bootstrap. A change restarts them one by one.
+                description: |-
+                  Set to {} to serve a schema registry at the Service <name>-bootstrap. A change causes a rolling
+                  restart.
                 properties:
                   listener:
-                    description: 'The listener whose encryption and login alone the registry takes. Left out: those of any listener.'
+                    description: |-
+                      The only listener whose TLS and authentication settings the registry accepts. Default: those of any
+                      listener.
                     maxLength: 11
                     minLength: 1
                     type: string
                   port:
                     default: 8081
-                    description: Its port.
+                    description: Port of the registry.
                     format: uint16
                     maximum: 65535.0
                     minimum: 1024.0
@@ -4520,26 +4566,28 @@ spec:
                 properties:
                   deleteWithCluster:
                     default: false
-                    description: Whether the volumes go when the KafkaCluster is deleted. By default they stay, with all records.
+                    description: Whether the volumes are deleted with the KafkaCluster. By default they are kept, with all records.
                     type: boolean
                   size:
-                    description: Size of each volume, for example 10Gi. Volumes grow where the storage class allows it, and never shrink.
+                    description: |-
+                      Size of each volume, for example 10Gi. Volumes can grow if the storage class allows expansion. They
+                      never shrink.
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: must be a size above 0, for example 10Gi
                       rule: isQuantity(string(self)) && quantity(string(self)).isGreaterThan(quantity('0'))
                   storageClassName:
                     description: |-
-                      Storage class of the volumes. Left out: the default class of the Kubernetes cluster. Another one
-                      holds for new volumes, and for those that the annotation milena.dev/replace-brokers replaces.
+                      Storage class of the volumes. Default: the Kubernetes cluster's default class. A change applies to new
+                      volumes, including those replaced through the annotation milena.dev/replace-brokers.
                     maxLength: 253
                     minLength: 1
                     type: string
                   volumes:
                     default: 1
                     description: |-
-                      How many volumes each broker has, with a log directory on each (Kafka's log.dirs). More can be added, for which
-                      the brokers restart one by one; none can be taken away.
+                      Number of volumes per broker, each with one log directory (Kafka's log.dirs). Adding volumes causes a
+                      rolling restart. Volumes cannot be removed.
                     format: int32
                     maximum: 16.0
                     minimum: 1.0
@@ -4548,43 +4596,43 @@ spec:
                 - size
                 type: object
               upgrade:
-                description: 'When brokers take a new image. Left out: at once.'
+                description: 'When brokers are upgraded to a new image. Default: immediately.'
                 properties:
                   maxClusters:
                     default: 1
-                    description: How many of the operator's clusters may take a new image at a time, this one included.
+                    description: Maximum number of the operator's clusters that upgrade concurrently, including this one.
                     format: uint32
                     minimum: 1.0
                     type: integer
                   syncTimeoutSeconds:
                     default: 600
-                    description: The first broker goes back to the former image where it is not in sync after so many seconds.
+                    description: The first broker is rolled back to the previous image if it is not in sync within this many seconds.
                     format: uint32
                     minimum: 1.0
                     type: integer
                   timeZone:
-                    description: 'The time zone of those hours, for example Europe/Berlin. Left out: UTC.'
+                    description: 'Time zone of the windows, for example Europe/Berlin. Default: UTC.'
                     maxLength: 64
                     minLength: 1
                     type: string
                   windows:
-                    description: 'The hours in which brokers restart for a new image. Left out: any.'
+                    description: 'Maintenance windows in which brokers may restart for a new image. Default: any time.'
                     items:
-                      description: Hours of some days of the week.
+                      description: A weekly maintenance window.
                       properties:
                         days:
-                          description: 'The days on which it begins: Mon, Tuesday, … Left out: every day.'
+                          description: 'Days on which the window starts: Mon, Tuesday, … Default: every day.'
                           items:
                             pattern: ^(?i)(mon(day)?|tue(sday)?|wed(nesday)?|thu(rsday)?|fri(day)?|sat(urday)?|sun(day)?)$
                             type: string
                           maxItems: 7
                           type: array
                         from:
-                          description: When it begins, for example "22:00".
+                          description: Start time, for example "22:00".
                           pattern: ^([01]?[0-9]|2[0-3]):[0-5][0-9]$
                           type: string
                         to:
-                          description: When it ends; on the next day where that is not later than `from`.
+                          description: End time. If it is not later than `from`, the window ends on the next day.
                           pattern: ^(([01]?[0-9]|2[0-3]):[0-5][0-9]|24:00)$
                           type: string
                       required:
@@ -4596,15 +4644,17 @@ spec:
                 type: object
                 x-kubernetes-map-type: atomic
               zones:
-                description: 'How traffic is kept within zones. Left out: consumers read in their own zone, which nodes'' pod ranges say.'
+                description: |-
+                  Reduces cross-zone traffic. Default: consumers fetch in their own zone, which is derived from the
+                  nodes' pod CIDRs.
                 properties:
                   fromNodes:
                     default: true
-                    description: Addresses and pod ranges of nodes say which zone a client is in.
+                    description: Whether a client's zone is derived from the addresses and pod CIDRs of nodes.
                     type: boolean
                   leadNearProducers:
                     default: false
-                    description: A partition is led in the zone that most of its records come from.
+                    description: Whether a partition's leader moves to the zone that produces most of its records.
                     type: boolean
                   ranges:
                     additionalProperties:
@@ -4614,24 +4664,26 @@ spec:
                         type: string
                       maxItems: 1024
                       type: array
-                    description: 'Addresses of clients by zone, as in eu-west-1a: [10.0.0.0/19]. They go before those of nodes.'
+                    description: 'Client CIDRs by zone, as in eu-west-1a: [10.0.0.0/19]. They take precedence over those of nodes.'
                     maxProperties: 64
                     type: object
                   readNearby:
                     default: true
-                    description: 'Consumers read from a replica in their own zone. false: replica.selector.class alone says where they read.'
+                    description: |-
+                      Whether consumers fetch from a replica in their own zone. If false, only replica.selector.class
+                      decides.
                     type: boolean
                 type: object
                 x-kubernetes-map-type: atomic
               zookeeper:
                 description: |-
-                  Old tools that look for Kafka in ZooKeeper (`--zookeeper`) are answered at the Service <name>-zookeeper. Left out: they
-                  are not. Switching it on or off restarts the brokers one by one.
+                  Serves legacy tools that use `--zookeeper` at the Service <name>-zookeeper. Disabled if omitted.
+                  Enabling or disabling it causes a rolling restart.
                 properties:
                   allowAnonymous:
                     description: |-
-                      Whether these tools, which cannot log in, are answered although a listener asks its clients for a login. Left out: they
-                      are not.
+                      Serves these tools, which cannot authenticate, even if a listener requires authentication. Default:
+                      false.
                     type: boolean
                   port:
                     default: 2181
@@ -4646,26 +4698,26 @@ spec:
             - storage
             type: object
             x-kubernetes-validations:
-            - message: 'a pool begins below spec.brokers, which takes the ids from 0 on: give it a higher firstId, or set spec.brokers to 0'
+            - message: 'the broker ids of a pool overlap those of spec.brokers, which start at 0: increase its firstId, or set spec.brokers to 0'
               rule: '!has(self.pools) || self.pools.all(one, one.brokers == 0 || one.firstId >= self.brokers)'
-            - message: 'spec.zookeeper and spec.authorization exclude each other: tools that ask ZooKeeper do not say who they are; use tools with --bootstrap-server'
+            - message: 'spec.zookeeper and spec.authorization exclude each other: ZooKeeper-based tools cannot authenticate; use tools with --bootstrap-server'
               rule: '!has(self.zookeeper) || !has(self.authorization)'
-            - message: beside spec.zookeeper no listener can be named zookeeper or have port 2181
+            - message: with spec.zookeeper, no listener can be named zookeeper or have port 2181
               rule: '!has(self.zookeeper) || !has(self.listeners) || self.listeners.all(one, one.name != ''zookeeper'' && one.port != 2181)'
             - message: 'spec.schemaRegistry needs a port of its own: not that of a listener, nor 2181, 9091, 9092 or 9404'
               rule: '!has(self.schemaRegistry) || !(self.schemaRegistry.port in [2181, 9091, 9092, 9404]) && (!has(self.listeners) || self.listeners.all(one, one.port != self.schemaRegistry.port))'
             - message: spec.schemaRegistry.listener must be the name of one of spec.listeners
               rule: '!has(self.schemaRegistry) || !has(self.schemaRegistry.listener) || has(self.listeners) && self.listeners.exists(one, one.name == self.schemaRegistry.listener)'
-            - message: 'spec.restoreFrom and spec.copyOf exclude each other: the first is for a cluster that stays'
+            - message: 'spec.restoreFrom and spec.copyOf exclude each other: use restoreFrom for a permanent cluster and copyOf for a disposable one'
               rule: '!has(self.restoreFrom) || !has(self.copyOf)'
             - message: 'spec.restoreFrom needs spec.objectStorage with another url: a restored cluster writes to a prefix of its own'
               rule: '!has(self.restoreFrom) || has(self.objectStorage) && self.objectStorage.url != self.restoreFrom.url'
             - message: 'spec.copyOf needs spec.objectStorage with another url: a copy writes to a prefix of its own'
               rule: '!has(self.copyOf) || has(self.objectStorage) && self.objectStorage.url != self.copyOf.url'
-            - message: 'spec.copyOf needs storage.deleteWithCluster: true: its volumes are of no use once its objects are gone'
+            - message: 'spec.copyOf needs storage.deleteWithCluster: true: the volumes of a copy are unusable after its data in the bucket is deleted'
               rule: '!has(self.copyOf) || self.storage.deleteWithCluster'
           status:
-            description: What the operator sees of a cluster.
+            description: The observed state of a cluster.
             properties:
               brokers:
                 default: 0
@@ -4674,7 +4726,7 @@ spec:
                 type: integer
               bytesToMove:
                 default: 0
-                description: Bytes that replicas which are being added still lack, as leaders tell it; written every few seconds.
+                description: Bytes that new replicas still have to copy, as reported by leaders. Updated every few seconds.
                 format: int64
                 type: integer
               carriedOut:
@@ -4683,14 +4735,14 @@ spec:
                     type: string
                   type: array
                 description: |-
-                  Requests that were carried out, by the annotation that asked for them. One that stands there still, or again, asks for
-                  nothing new; with `#` and anything behind it, it does.
+                  Completed requests, by the annotation that made them. A completed request is ignored if it stays in the
+                  annotation or is re-applied. To repeat it, append `#` and any text.
                 type: object
               clusterId:
                 description: The cluster id as Kafka clients see it.
                 type: string
               conditions:
-                description: Conditions; the one of type Ready says whether the cluster serves, and if not what to do.
+                description: Conditions. Ready reports whether the cluster is serving clients and, if not, what to do.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -4726,18 +4778,18 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               image:
-                description: The image that all brokers run, or ran before an upgrade began; the condition Upgraded tells of that.
+                description: The image that all brokers run, or ran before the current upgrade. See the Upgraded condition.
                 type: string
               listeners:
                 description: Where clients connect.
                 items:
-                  description: One address of the cluster.
+                  description: The address of one listener.
                   properties:
                     bootstrapServers:
-                      description: What clients take as bootstrap.servers.
+                      description: The value for the clients' bootstrap.servers.
                       type: string
                     certificates:
-                      description: Certificates that clients trust the brokers by, in PEM, where connections are encrypted.
+                      description: PEM certificates for clients to trust, if the listener uses TLS.
                       items:
                         type: string
                       type: array
@@ -4745,7 +4797,9 @@ spec:
                       description: Name of the listener.
                       type: string
                     tokenEndpoint:
-                      description: What clients of librdkafka take as sasl.oauthbearer.token.endpoint.url, where they log in with a token.
+                      description: |-
+                        The value for librdkafka's sasl.oauthbearer.token.endpoint.url, if the listener uses token
+                        authentication.
                       type: string
                   required:
                   - bootstrapServers
@@ -4754,7 +4808,7 @@ spec:
                 type: array
               missingTopics:
                 description: |-
-                  Topics whose KafkaTopic was found missing without its deletion having been seen. Their data is kept for
+                  Topics whose KafkaTopic disappeared without the operator observing a deletion. Their data is kept for
                   a day.
                 items:
                   description: |-
@@ -4764,11 +4818,11 @@ spec:
                     to the annotation `milena.dev/drop-topics` of the KafkaCluster.
                   properties:
                     keepUntil:
-                      description: When its data goes if no KafkaTopic adopts it.
+                      description: When its data is deleted unless a KafkaTopic adopts it.
                       format: date-time
                       type: string
                     partitions:
-                      description: How many of its partitions are known.
+                      description: Number of known partitions.
                       format: int32
                       type: integer
                     since:
@@ -4786,7 +4840,7 @@ spec:
                   type: object
                 type: array
               observedGeneration:
-                description: The generation of the spec that this status speaks of.
+                description: The spec generation that this status describes.
                 format: int64
                 type: integer
               offlinePartitions:
@@ -4796,12 +4850,12 @@ spec:
                 type: integer
               partitions:
                 default: 0
-                description: Partitions of those topics.
+                description: Number of partitions.
                 format: int32
                 type: integer
               partitionsMoved:
                 default: 0
-                description: Partitions that have moved since moves began; 0 once nothing is left to move.
+                description: Partitions moved in the current series of reassignments. Resets to 0 when nothing is left to move.
                 format: int32
                 type: integer
               readyBrokers:
@@ -4811,28 +4865,28 @@ spec:
                 type: integer
               reassigningPartitions:
                 default: 0
-                description: Partitions that move between brokers.
+                description: Partitions that are being reassigned.
                 format: int32
                 type: integer
               replacing:
                 description: The broker whose disks are being replaced.
                 properties:
                   broker:
-                    description: Its id.
+                    description: Broker id.
                     format: int32
                     type: integer
                   claims:
                     default: []
-                    description: Uids of the PersistentVolumeClaims that go.
+                    description: UIDs of the PersistentVolumeClaims to delete.
                     items:
                       type: string
                     type: array
                   generation:
                     default: ''
-                    description: Generation of its data directory before; empty where that was not known.
+                    description: Generation of the broker's previous data directory. Empty if unknown.
                     type: string
                   lostNode:
-                    description: The node that is gone with those volumes; left out where the annotation asks for it.
+                    description: The node that was lost with those volumes. Absent if the annotation requested the replacement.
                     type: string
                 required:
                 - broker
@@ -4840,36 +4894,36 @@ spec:
               replicasToMove:
                 default: 0
                 description: |-
-                  Replicas that are still to move, beyond those partitions: off brokers that are to have none, and to brokers that
-                  have joined. A few move at a time.
+                  Replicas that are queued to move off drained brokers or onto new brokers, not counting
+                  reassigningPartitions. A few move at a time.
                 format: int32
                 type: integer
               schemaRegistryUrl:
-                description: What clients take as schema.registry.url, where spec.schemaRegistry is set.
+                description: The value for the clients' schema.registry.url, if spec.schemaRegistry is set.
                 type: string
               selector:
                 description: Label selector of the brokers' pods, for the scale subresource.
                 type: string
               settledBrokers:
                 description: |-
-                  Brokers that have had their share of partitions. One that is not among them joins: it takes its
-                  share by itself, and then belongs here.
+                  Brokers that have received their share of partitions. A new broker automatically receives its share
+                  and is then added here.
                 items:
                   format: int32
                   type: integer
                 type: array
               topics:
                 default: 0
-                description: Topics of this cluster.
+                description: Number of topics.
                 format: int32
                 type: integer
               underReplicatedPartitions:
                 default: 0
-                description: Partitions of which some replica is not in sync. They serve, but the loss of another broker may cost more.
+                description: Partitions with an out-of-sync replica. They are available, but tolerate fewer broker failures.
                 format: int32
                 type: integer
               version:
-                description: Version of Milena that every broker runs; left out while it differs between them.
+                description: Version of Milena that every broker runs. Absent while brokers run different versions.
                 type: string
             type: object
         required:
@@ -4879,7 +4933,7 @@ spec:
         x-kubernetes-validations:
         - message: 'the name of a KafkaCluster has at most 48 characters: lower-case letters, digits and "-", beginning with a letter'
           rule: size(self.metadata.name) <= 48 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
-        - message: 'the name of a KafkaCluster must not end with -bootstrap: Services are named so'
+        - message: 'the name of a KafkaCluster must not end with -bootstrap: that suffix is reserved for Services'
           rule: '!self.metadata.name.endsWith(''-bootstrap'')'
     served: true
     storage: true

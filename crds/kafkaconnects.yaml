@@ -16,19 +16,19 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Its KafkaCluster
+    - description: Name of the KafkaCluster
       jsonPath: .spec.cluster
       name: Cluster
       type: string
-    - description: Workers that serve
+    - description: Ready workers
       jsonPath: .status.readyReplicas
       name: Workers
       type: integer
-    - description: Whether all workers serve as the spec says
+    - description: Whether all workers are ready and match the spec
       jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
-    - description: Why, in one word
+    - description: Reason of the Ready condition
       jsonPath: .status.conditions[?(@.type=="Ready")].reason
       name: Reason
       type: string
@@ -41,25 +41,25 @@ spec:
         description: Workers of Apache Kafka Connect, which run the KafkaConnectors that name them.
         properties:
           spec:
-            description: What the user wants of a group of workers.
+            description: The desired state of a Kafka Connect cluster.
             properties:
               acls:
                 description: |-
-                  What the KafkaUser <name>-connect may do beyond what workers need for themselves, as in a KafkaUser. Left out: read,
-                  write and make all topics, and use all groups.
+                  ACLs of the KafkaUser <name>-connect in addition to those that the workers themselves need. Default:
+                  read, write and create all topics, and use all groups.
                 items:
-                  description: One rule of a user's rights.
+                  description: One ACL rule.
                   properties:
                     host:
                       default: '*'
-                      description: From which address; `*` for any.
+                      description: The client address that the rule applies to, or `*` for any.
                       maxLength: 253
                       minLength: 1
                       type: string
                     operations:
-                      description: What.
+                      description: The operations that the rule applies to.
                       items:
-                        description: What can be done with a resource, in Kafka's words.
+                        description: A Kafka ACL operation.
                         enum:
                         - All
                         - Read
@@ -77,22 +77,22 @@ spec:
                       minItems: 1
                       type: array
                     resource:
-                      description: On what.
+                      description: The resource that the rule applies to.
                       properties:
                         name:
-                          description: Its name; `*` for all. A cluster has none.
+                          description: Resource name, or `*` for all. Not used for type cluster.
                           maxLength: 1024
                           minLength: 1
                           type: string
                         patternType:
                           default: literal
-                          description: Whether names that begin so are meant, too.
+                          description: Whether the name is matched literally or as a prefix.
                           enum:
                           - literal
                           - prefix
                           type: string
                         type:
-                          description: Its kind.
+                          description: Resource type.
                           enum:
                           - topic
                           - group
@@ -104,7 +104,7 @@ spec:
                       type: object
                     type:
                       default: allow
-                      description: Whether it allows or denies. What one rule denies no other allows.
+                      description: Whether the rule allows or denies. Deny takes precedence over allow.
                       enum:
                       - allow
                       - deny
@@ -115,7 +115,7 @@ spec:
                   type: object
                 type: array
               bootstrapServers:
-                description: 'Instead of cluster: host:port of brokers of any Kafka. config then says how workers encrypt and log in.'
+                description: 'Alternative to cluster: host:port list of any Kafka cluster. Set TLS and authentication in config.'
                 maxLength: 4096
                 minLength: 1
                 type: string
@@ -128,16 +128,18 @@ spec:
                 additionalProperties:
                   x-kubernetes-preserve-unknown-fields: true
                 description: |-
-                  Worker settings under Kafka Connect's own names. ${secrets:NAME:KEY} stands for a key of a Secret in this namespace.
-                  Workers restart one by one for a change.
+                  Worker configuration, with Kafka Connect's config keys. ${secrets:NAME:KEY} refers to a key of a
+                  Secret in this namespace. A change causes a rolling restart.
                 type: object
               configStorageTopic:
-                description: 'The topic with the connectors'' settings. Left out: <groupId>-configs.'
+                description: 'The topic that stores connector configs. Default: <groupId>-configs.'
                 maxLength: 249
                 minLength: 1
                 type: string
               groupId:
-                description: 'The workers'' group. Left out: <name>-connect, behind "<namespace>." where the cluster is in another namespace.'
+                description: |-
+                  The workers' group id. Default: <name>-connect, prefixed with "<namespace>." if the cluster is in
+                  another namespace.
                 maxLength: 240
                 minLength: 1
                 type: string
@@ -147,36 +149,40 @@ spec:
                 minLength: 1
                 type: string
               jvmOptions:
-                description: Options of the JVM, for example -Xmx2g. The heap is otherwise 70% of the memory limit, or 1 GB without a limit.
+                description: JVM options, for example -Xmx2g. The default heap is 70% of the memory limit, or 1 GB without a limit.
                 items:
                   type: string
                 type: array
               listener:
-                description: 'The listener of the KafkaCluster at which workers connect. Left out: one inside Kubernetes, with a login if there is one.'
+                description: |-
+                  The KafkaCluster listener that workers connect to. Default: an internal listener, preferably one with
+                  authentication.
                 maxLength: 11
                 minLength: 1
                 type: string
               loggers:
                 additionalProperties:
                   type: string
-                description: 'Log levels by logger, for example io.debezium: DEBUG. That of root is INFO unless it is set here.'
+                description: 'Log levels by logger, for example io.debezium: DEBUG. The root logger defaults to INFO.'
                 type: object
               networkPolicyPeers:
-                description: Pods that may reach the workers' REST interface beside the operator, as in `from` of a NetworkPolicy.
+                description: |-
+                  Peers that may reach the workers' REST API in addition to the operator, as in a NetworkPolicy's
+                  `from`.
                 items:
                   type: object
                   x-kubernetes-map-type: atomic
                   x-kubernetes-preserve-unknown-fields: true
                 type: array
               offsetStorageTopic:
-                description: 'The topic with the offsets of source connectors. Left out: <groupId>-offsets.'
+                description: 'The topic with the offsets of source connectors. Default: <groupId>-offsets.'
                 maxLength: 249
                 minLength: 1
                 type: string
               plugins:
                 description: Connectors, converters and transformations from other images.
                 items:
-                  description: Classes that are loaded together, and apart from those of other plugins.
+                  description: A Kafka Connect plugin. Its classes are loaded together, isolated from other plugins.
                   properties:
                     artifacts:
                       description: The images with its jars.
@@ -184,12 +190,14 @@ spec:
                         description: An image with jars.
                         properties:
                           path:
-                            description: 'The folder in the image that has the jars. Left out: the whole image, which only the type image can take.'
+                            description: |-
+                              The directory in the image that contains the jars. Default: the whole image, which only type image
+                              supports.
                             maxLength: 1024
                             minLength: 1
                             type: string
                           pullPolicy:
-                            description: When the image is pulled.
+                            description: Image pull policy.
                             enum:
                             - Always
                             - IfNotPresent
@@ -214,7 +222,7 @@ spec:
                       minItems: 1
                       type: array
                     name:
-                      description: Its name.
+                      description: Name of the plugin.
                       maxLength: 63
                       minLength: 1
                       pattern: ^[a-zA-Z0-9][-a-zA-Z0-9_.]*$
@@ -229,10 +237,10 @@ spec:
                 - name
                 x-kubernetes-list-type: map
                 x-kubernetes-validations:
-                - message: 'an artifact of type copy needs a path: the folder of the image that has the jars'
+                - message: 'an artifact of type copy needs a path: the directory in the image that contains the jars'
                   rule: self.all(plugin, plugin.artifacts.all(one, one.type != 'copy' || has(one.path)))
               pod:
-                description: Where the workers' pods run and what they carry.
+                description: Scheduling and customization of the worker pods.
                 properties:
                   affinity:
                     description: Affinity of the pods.
@@ -245,7 +253,7 @@ spec:
                     description: Annotations to add to the pods.
                     type: object
                   containerSecurityContext:
-                    description: The securityContext of the worker's container, laid over the operator's.
+                    description: The worker container's securityContext, merged over the operator's defaults.
                     type: object
                     x-kubernetes-map-type: atomic
                     x-kubernetes-preserve-unknown-fields: true
@@ -257,21 +265,21 @@ spec:
                       x-kubernetes-preserve-unknown-fields: true
                     type: array
                   imagePullPolicy:
-                    description: When the workers' image is pulled.
+                    description: Pull policy of the worker image.
                     enum:
                     - Always
                     - IfNotPresent
                     - Never
                     type: string
                   imagePullSecrets:
-                    description: 'Secrets with which images are pulled, each as {name: …}.'
+                    description: 'Secrets for pulling images, each as {name: …}.'
                     items:
                       type: object
                       x-kubernetes-map-type: atomic
                       x-kubernetes-preserve-unknown-fields: true
                     type: array
                   initContainers:
-                    description: Containers that run before the worker.
+                    description: Init containers.
                     items:
                       type: object
                       x-kubernetes-map-type: atomic
@@ -280,7 +288,7 @@ spec:
                   labels:
                     additionalProperties:
                       type: string
-                    description: Labels to add to the pods. Those that the operator sets win.
+                    description: Labels to add to the pods. The operator's own take precedence.
                     type: object
                   nodeSelector:
                     additionalProperties:
@@ -291,15 +299,17 @@ spec:
                     description: Priority class of the pods.
                     type: string
                   securityContext:
-                    description: The pod's securityContext, laid over the operator's. `{}` leaves user and groups to the platform.
+                    description: |-
+                      The pod's securityContext, merged over the operator's defaults. `{}` lets the platform choose the
+                      user and groups.
                     type: object
                     x-kubernetes-map-type: atomic
                     x-kubernetes-preserve-unknown-fields: true
                   serviceAccountName:
-                    description: 'The pods'' ServiceAccount. Left out: <name>-connect, which the operator makes.'
+                    description: 'The pods'' ServiceAccount. Default: <name>-connect, which the operator creates.'
                     type: string
                   sidecars:
-                    description: Containers that run beside the worker.
+                    description: Sidecar containers.
                     items:
                       type: object
                       x-kubernetes-map-type: atomic
@@ -313,21 +323,21 @@ spec:
                       x-kubernetes-preserve-unknown-fields: true
                     type: array
                   topologySpreadConstraints:
-                    description: How the pods spread over the cluster.
+                    description: Topology spread constraints.
                     items:
                       type: object
                       x-kubernetes-map-type: atomic
                       x-kubernetes-preserve-unknown-fields: true
                     type: array
                   volumeMounts:
-                    description: Where the worker's container has them, as in a container's volumeMounts.
+                    description: Additional mounts of the worker container, as in a container's volumeMounts.
                     items:
                       type: object
                       x-kubernetes-map-type: atomic
                       x-kubernetes-preserve-unknown-fields: true
                     type: array
                   volumes:
-                    description: Further volumes, as in a pod's volumes.
+                    description: Additional volumes, as in a pod's volumes.
                     items:
                       type: object
                       x-kubernetes-map-type: atomic
@@ -336,23 +346,27 @@ spec:
                 type: object
               replicas:
                 default: 1
-                description: How many workers run.
+                description: Number of workers.
                 format: int32
                 maximum: 1000.0
                 minimum: 0.0
                 type: integer
               resources:
-                description: 'CPU and memory of each worker, as in a container''s resources. Left out: it requests 100m and 512Mi, and has no limits.'
+                description: |-
+                  CPU and memory of each worker, as in a container's resources. Default: requests of 100m and 512Mi, no
+                  limits.
                 type: object
                 x-kubernetes-map-type: atomic
                 x-kubernetes-preserve-unknown-fields: true
               statusStorageTopic:
-                description: 'The topic with the states of connectors and tasks. Left out: <groupId>-status.'
+                description: 'The topic with the states of connectors and tasks. Default: <groupId>-status.'
                 maxLength: 249
                 minLength: 1
                 type: string
               user:
-                description: 'The KafkaUser in this namespace as which workers log in. Left out: the operator makes <name>-connect where one is needed.'
+                description: |-
+                  The KafkaUser in this namespace that workers authenticate as. Default: <name>-connect, which the
+                  operator creates if needed.
                 maxLength: 253
                 minLength: 1
                 type: string
@@ -360,17 +374,17 @@ spec:
             - image
             type: object
             x-kubernetes-validations:
-            - message: give either spec.cluster, the name of a KafkaCluster, or spec.bootstrapServers for another Kafka
+            - message: set either spec.cluster, the name of a KafkaCluster, or spec.bootstrapServers for another Kafka
               rule: has(self.cluster) != has(self.bootstrapServers)
-            - message: 'spec.listener, spec.user and spec.acls need spec.cluster: for another Kafka the login stands in spec.config'
+            - message: 'spec.listener, spec.user and spec.acls need spec.cluster: for another Kafka cluster, configure authentication in spec.config'
               rule: has(self.cluster) || !has(self.listener) && !has(self.user) && !has(self.acls)
-            - message: 'spec.user and spec.acls exclude each other: that KafkaUser has its own rights'
+            - message: 'spec.user and spec.acls exclude each other: set the ACLs in that KafkaUser'
               rule: '!has(self.user) || !has(self.acls)'
           status:
-            description: What the operator sees of the workers.
+            description: The observed state of the workers.
             properties:
               conditions:
-                description: Conditions; the one of type Ready says whether all workers serve as the spec says, and if not what to do.
+                description: Conditions. Ready reports whether all workers are ready and match the spec and, if not, what to do.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -406,9 +420,9 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               connectorPlugins:
-                description: The connector classes that workers have.
+                description: Connector classes available on the workers.
                 items:
-                  description: A class that a KafkaConnector can name.
+                  description: A connector class that a KafkaConnector can use.
                   properties:
                     class:
                       default: ''
@@ -419,17 +433,17 @@ spec:
                       description: source or sink.
                       type: string
                     version:
-                      description: Its version.
+                      description: Version of the class.
                       type: string
                   type: object
                 type: array
               observedGeneration:
-                description: The generation of the spec that this status speaks of.
+                description: The spec generation that this status describes.
                 format: int64
                 type: integer
               readyReplicas:
                 default: 0
-                description: Workers that serve.
+                description: Ready workers.
                 format: int32
                 type: integer
               replicas:
@@ -443,7 +457,7 @@ spec:
                 type: string
               url:
                 default: ''
-                description: The workers' REST interface.
+                description: URL of the workers' REST API.
                 type: string
             type: object
         required:

@@ -16,15 +16,15 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Its KafkaCluster
+    - description: Name of the KafkaCluster
       jsonPath: .spec.cluster
       name: Cluster
       type: string
-    - description: Which cluster takes records
+    - description: Which cluster accepts writes
       jsonPath: .status.serving
       name: Serving
       type: string
-    - description: Whether it does what its spec says
+    - description: Whether the mirror matches its spec
       jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
@@ -32,19 +32,19 @@ spec:
       jsonPath: .status.recordsBehind
       name: Records-Behind
       type: integer
-    - description: Of the topic that is furthest behind
+    - description: Lag of the topic that is furthest behind
       jsonPath: .status.secondsBehind
       name: Seconds-Behind
       type: integer
-    - description: Why, in one word
+    - description: Reason of the Ready condition
       jsonPath: .status.conditions[?(@.type=="Ready")].reason
       name: Reason
       type: string
-    - description: How many topics it has
+    - description: Number of mirrored topics
       jsonPath: .status.topicCount
       name: Topics
       type: integer
-    - description: The first of status.topics
+    - description: Topic with the highest lag
       jsonPath: .status.topics[0].name
       name: Furthest-Behind
       priority: 1
@@ -55,13 +55,13 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Keeps topics and groups of another Kafka cluster in step with their offsets, and moves them here.
+        description: Mirrors topics and groups from another Kafka cluster, preserving offsets, and cuts them over to this cluster.
         properties:
           spec:
-            description: What the user wants of a mirror.
+            description: The desired state of a mirror.
             properties:
               bytesPerSecond:
-                description: 'Most bytes a second that all brokers together fetch from the source. Left out: no limit.'
+                description: 'Maximum bytes per second that all brokers combined fetch from the source. Default: no limit.'
                 format: int64
                 minimum: 1.0
                 type: integer
@@ -73,16 +73,18 @@ spec:
               groups:
                 default:
                 - '*'
-                description: Groups whose offsets follow, and whose requests go to the source while it serves. Patterns as for topics.
+                description: |-
+                  Groups whose offsets are mirrored and whose requests are proxied to the source until the cutover.
+                  Patterns as for topics.
                 items:
                   type: string
                 type: array
               keepSourceInStep:
-                description: Whether what is written here after the cut is written to the source, too, so that it can serve again.
+                description: Whether writes after the cutover are copied back to the source, which makes a failback possible.
                 type: boolean
               serving:
                 default: Source
-                description: Which cluster takes records. A change to Here is the cut.
+                description: Which cluster accepts writes. Changing it to Here starts the cutover.
                 enum:
                 - Source
                 - Here
@@ -95,22 +97,22 @@ spec:
                   type: string
                 type: array
               source:
-                description: How the other cluster is reached.
+                description: Connection to the source cluster.
                 properties:
                   bootstrapServers:
-                    description: host:port of some of its brokers, with commas between them.
+                    description: Comma-separated host:port list of source brokers.
                     maxLength: 4096
                     minLength: 1
                     type: string
                   config:
                     additionalProperties:
                       x-kubernetes-preserve-unknown-fields: true
-                    description: 'Settings of Kafka''s clients under their own names: security.protocol, sasl.mechanism and others.'
+                    description: Kafka client configuration, such as security.protocol and sasl.mechanism.
                     type: object
                   secrets:
                     description: |-
-                      Secrets in this namespace; a later one goes before an earlier one. Keys that are read: ca.crt; tls.crt and tls.key,
-                      or user.crt and user.key; username and password; sasl.jaas.config; client.properties.
+                      Secrets in this namespace; later ones override earlier ones. Supported keys: ca.crt; tls.crt and
+                      tls.key, or user.crt and user.key; username and password; sasl.jaas.config; client.properties.
                     items:
                       type: string
                     type: array
@@ -120,14 +122,16 @@ spec:
               topics:
                 default:
                 - '*'
-                description: Names of topics. `*` stands for any text, and a leading `!` leaves out. Kafka's internal topics are never mirrored.
+                description: |-
+                  Topics to mirror. `*` is a wildcard, and a leading `!` excludes. Kafka's internal topics are never
+                  mirrored.
                 items:
                   type: string
                 type: array
               transactionalIds:
                 default:
                 - '*'
-                description: Transactional ids whose requests go to the source while it serves. Patterns as for topics.
+                description: Transactional ids whose requests are proxied to the source until the cutover. Patterns as for topics.
                 items:
                   type: string
                 type: array
@@ -136,10 +140,10 @@ spec:
             - source
             type: object
           status:
-            description: What the operator sees of a mirror.
+            description: The observed state of a mirror.
             properties:
               conditions:
-                description: Conditions; the one of type Ready says whether the mirror does what its spec says, and if not what to do.
+                description: Conditions. Ready reports whether the mirror matches its spec and, if not, what to do.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -175,12 +179,16 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               mayBeMissing:
-                description: 'After a cut without the source: what only the source may have, of the 200 topics that were furthest behind.'
+                description: |-
+                  After a cutover without the source: records that may exist only there, for the 200 topics that had the
+                  highest lag.
                 items:
-                  description: Records of one topic that a cut without the source may have left there.
+                  description: Records of one topic that may be missing after a cutover without the source.
                   properties:
                     fromOffsets:
-                      description: 'The first offset that may be missing, by partition: 0:120,1:98. Left out where the status has no room for it.'
+                      description: |-
+                        The first offset that may be missing, by partition: 0:120,1:98. Omitted if the status would be too
+                        large.
                       type: string
                     records:
                       default: 0
@@ -188,22 +196,22 @@ spec:
                       format: int64
                       type: integer
                     since:
-                      description: Whatever the source took after this time may be missing. Left out where no broker could say.
+                      description: Records that the source accepted after this time may be missing. Absent if no broker knew the time.
                       format: date-time
                       type: string
                     topic:
                       default: ''
-                      description: Kafka's name of the topic.
+                      description: Kafka topic name.
                       type: string
                   type: object
                 type: array
               observedGeneration:
-                description: The generation of the spec that this status speaks of.
+                description: The spec generation that this status describes.
                 format: int64
                 type: integer
               phase:
                 default: Following
-                description: How far a cut, or the way back, has come.
+                description: Progress of the cutover or failback.
                 enum:
                 - Following
                 - Draining
@@ -218,29 +226,29 @@ spec:
                 type: integer
               secondsBehind:
                 default: 0
-                description: How long ago the topic that is furthest behind had all that the source had.
+                description: Seconds since the topic with the highest lag was last caught up.
                 format: int64
                 type: integer
               serving:
                 default: Source
-                description: Which cluster takes records now.
+                description: Which cluster currently accepts writes.
                 enum:
                 - Source
                 - Here
                 type: string
               topicCount:
                 default: 0
-                description: How many topics the mirror has.
+                description: Number of mirrored topics.
                 format: int32
                 type: integer
               topics:
-                description: The 200 topics that are furthest behind, in that order.
+                description: The 200 topics with the highest lag, highest first.
                 items:
-                  description: How far one topic is behind.
+                  description: The lag of one mirrored topic.
                   properties:
                     name:
                       default: ''
-                      description: Kafka's name of the topic.
+                      description: Kafka topic name.
                       type: string
                     recordsBehind:
                       default: 0
@@ -249,7 +257,7 @@ spec:
                       type: integer
                     secondsBehind:
                       default: 0
-                      description: How long ago it had all that the source had.
+                      description: Seconds since the topic was last caught up.
                       format: int64
                       type: integer
                   type: object

@@ -16,19 +16,19 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Its KafkaConnect
+    - description: Name of the KafkaConnect
       jsonPath: .spec.connect
       name: Connect
       type: string
-    - description: Whether it and its tasks are as the spec says
+    - description: Whether the connector and its tasks match the spec
       jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
-    - description: How it fares, in one word
+    - description: Reason of the Ready condition
       jsonPath: .status.conditions[?(@.type=="Ready")].reason
       name: Reason
       type: string
-    - description: Tasks that run
+    - description: Running tasks
       jsonPath: .status.runningTasks
       name: Tasks
       type: integer
@@ -36,11 +36,11 @@ spec:
       jsonPath: .status.lag
       name: Lag
       type: integer
-    - description: Restarts since it last ran well
+    - description: Restarts since it was last healthy
       jsonPath: .status.restarts
       name: Restarts
       type: integer
-    - description: Its class
+    - description: Connector class
       jsonPath: .spec.class
       name: Class
       priority: 1
@@ -54,17 +54,19 @@ spec:
         description: A connector of Apache Kafka Connect, with the name of this object, on the workers of a KafkaConnect.
         properties:
           spec:
-            description: What the user wants of a connector.
+            description: The desired state of a connector.
             properties:
               autoRestart:
-                description: 'Whether what has failed is restarted. Left out: it is, with growing pauses and without end.'
+                description: |-
+                  Automatic restart of a failed connector or task. Default: enabled, with increasing backoff and no
+                  limit.
                 properties:
                   enabled:
                     default: true
-                    description: With false it stays as it is.
+                    description: Whether failed connectors and tasks are restarted.
                     type: boolean
                   maxRestarts:
-                    description: 'After so many restarts in a row it stays as it is. Left out: no limit.'
+                    description: 'Maximum number of consecutive restarts. Default: no limit.'
                     format: int32
                     minimum: 0.0
                     type: integer
@@ -77,7 +79,7 @@ spec:
               config:
                 additionalProperties:
                   x-kubernetes-preserve-unknown-fields: true
-                description: The connector's settings. ${secrets:NAME:KEY} stands for a key of a Secret in this namespace.
+                description: Connector configuration. ${secrets:NAME:KEY} refers to a key of a Secret in this namespace.
                 type: object
               connect:
                 description: Name of the KafkaConnect, in this namespace.
@@ -86,19 +88,19 @@ spec:
                 type: string
               state:
                 default: running
-                description: Whether it runs. Paused tasks keep their connections; a stopped connector has no tasks.
+                description: Desired run state. Paused tasks keep their connections; a stopped connector has no tasks.
                 enum:
                 - running
                 - paused
                 - stopped
                 type: string
               tasksMax:
-                description: 'Most tasks that it may have. Left out: one.'
+                description: 'Maximum number of tasks. Default: 1.'
                 format: int32
                 minimum: 1.0
                 type: integer
               version:
-                description: The version of the class, where workers have several (Kafka 4.1 and newer).
+                description: Version of the class, if workers have several (Kafka 4.1 and newer).
                 maxLength: 253
                 minLength: 1
                 type: string
@@ -107,7 +109,7 @@ spec:
             - connect
             type: object
           status:
-            description: What the operator sees of a connector.
+            description: The observed state of a connector.
             properties:
               carriedOut:
                 additionalProperties:
@@ -115,11 +117,11 @@ spec:
                     type: string
                   type: array
                 description: |-
-                  Requests that were carried out, by the annotation that asked for them. One that stands there still, or again, asks for
-                  nothing new; with `#` and anything behind it, it does.
+                  Completed requests, by the annotation that made them. A completed request is ignored if it stays in the
+                  annotation or is re-applied. To repeat it, append `#` and any text.
                 type: object
               conditions:
-                description: Conditions; the one of type Ready says whether connector and tasks are as the spec says, and if not why.
+                description: Conditions. Ready reports whether the connector and its tasks match the spec and, if not, why.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -155,23 +157,23 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               lag:
-                description: 'Of a sink on a KafkaCluster: records behind its committed offsets.'
+                description: 'For a sink on a KafkaCluster: consumer lag in records, based on committed offsets.'
                 format: int64
                 type: integer
               lastRestart:
-                description: When it did so last.
+                description: Time of the last automatic restart.
                 format: date-time
                 type: string
               nextRestart:
-                description: When it does so next.
+                description: Time of the next automatic restart.
                 format: date-time
                 type: string
               observedGeneration:
-                description: The generation of the spec that this status speaks of.
+                description: The spec generation that this status describes.
                 format: int64
                 type: integer
               offsets:
-                description: Its committed offsets, each with partition and offset as the connector defines them; up to 32 KB of them.
+                description: Committed offsets, each with partition and offset in the connector's own format. Limited to 32 KB.
                 items:
                   type: object
                   x-kubernetes-map-type: atomic
@@ -179,33 +181,33 @@ spec:
                 type: array
               restarts:
                 default: 0
-                description: How often the operator has restarted it since it last ran well, or since its spec changed.
+                description: Automatic restarts since the connector was last healthy or its spec changed.
                 format: int32
                 type: integer
               runningTasks:
                 default: 0
-                description: Tasks that run.
+                description: Number of running tasks.
                 format: int32
                 type: integer
               state:
-                description: 'The state of the connector itself, as Kafka Connect says it: RUNNING, PAUSED, STOPPED, FAILED, UNASSIGNED, RESTARTING.'
+                description: 'The state of the connector itself, as Kafka Connect reports it: RUNNING, PAUSED, STOPPED, FAILED, UNASSIGNED, RESTARTING.'
                 type: string
               tasks:
                 description: Its first 200 tasks.
                 items:
-                  description: How one task fares.
+                  description: The status of one task.
                   properties:
                     error:
                       description: Why it has failed. The pod's log has the stack trace.
                       type: string
                     id:
                       default: 0
-                      description: Its number.
+                      description: Task id.
                       format: int32
                       type: integer
                     state:
                       default: ''
-                      description: Its state, as Kafka Connect says it.
+                      description: State of the task, as Kafka Connect reports it.
                       type: string
                     worker:
                       default: ''

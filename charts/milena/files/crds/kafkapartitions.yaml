@@ -14,7 +14,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Its KafkaCluster
+    - description: Name of the KafkaCluster
       jsonPath: .spec.cluster
       name: Cluster
       type: string
@@ -24,7 +24,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: State of partitions, written by the operator and by partition leaders alone. To see a topic, look at its KafkaTopic.
+        description: State of partitions, written only by the operator and partition leaders. To inspect a topic, use its KafkaTopic.
         properties:
           spec:
             description: The state of partitions, and the ids of topics that were deleted.
@@ -34,8 +34,8 @@ spec:
                   format: int64
                   type: integer
                 description: |-
-                  By broker id: the broker epoch in which the broker was last made leader of the partitions here. A broker with
-                  another epoch has restarted since, and leads again only in a new leader epoch.
+                  By broker id: the broker epoch in which the broker was last elected for partitions in this object. A
+                  broker with a different epoch has restarted since, and can lead again only in a new leader epoch.
                 type: object
                 x-kubernetes-map-type: atomic
               cluster:
@@ -52,8 +52,8 @@ spec:
                 additionalProperties:
                   type: string
                 description: |-
-                  Partitions whose state may be older than what brokers have acted on, and why that is believed. They have no leader
-                  until the newest state that a replica remembers is put back.
+                  Partitions whose state may be older than one that brokers have acted on, with the reason. They have no
+                  leader until the newest state that a replica remembers is restored.
                 type: object
                 x-kubernetes-map-type: atomic
               partitions:
@@ -74,13 +74,13 @@ spec:
               restorable:
                 additionalProperties:
                   type: string
-                description: 'Deleted topics that can be brought back, by id: what the KafkaTopic said and the states of its partitions, in one text.'
+                description: Soft-deleted topics by id. Each value contains the KafkaTopic's spec and the states of its partitions.
                 type: object
                 x-kubernetes-map-type: atomic
               restored:
                 description: |-
-                  The restored backup, as the annotation of the KafkaCluster declares it, that is taken note of here: what is not
-                  held since is the newest.
+                  The etcd restore, as declared in the KafkaCluster's annotation, that this object has processed.
+                  Partitions that are not held are up to date.
                 type: string
             required:
             - cluster

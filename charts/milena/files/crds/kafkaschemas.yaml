@@ -16,19 +16,19 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Its KafkaCluster
+    - description: Name of the KafkaCluster
       jsonPath: .spec.cluster
       name: Cluster
       type: string
-    - description: Its subject
+    - description: Registry subject
       jsonPath: .status.subject
       name: Subject
       type: string
-    - description: The version that was registered last
+    - description: Last registered version
       jsonPath: .status.version
       name: Version
       type: integer
-    - description: The id that records carry
+    - description: Schema id
       jsonPath: .status.id
       name: Id
       type: integer
@@ -36,7 +36,7 @@ spec:
       jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
-    - description: Why, in one word
+    - description: Reason of the Ready condition
       jsonPath: .status.conditions[?(@.type=="Ready")].reason
       name: Reason
       type: string
@@ -46,10 +46,10 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'A schema in the registry of a KafkaCluster. Each change becomes a version of its subject, unless it would break readers. The versions stay when the object is deleted: records refer to them.'
+        description: A schema in the registry of a KafkaCluster. Each change registers a new version of the subject, unless it is incompatible. Deleting the object keeps the versions, because records refer to them.
         properties:
           spec:
-            description: What the user wants registered.
+            description: The schema to register.
             properties:
               cluster:
                 description: Name of the KafkaCluster; NAMESPACE/NAME for one in another namespace whose spec.namespaces allows this one.
@@ -57,7 +57,7 @@ spec:
                 minLength: 1
                 type: string
               compatibility:
-                description: Which changes a subject takes.
+                description: The compatibility level of a subject.
                 enum:
                 - NONE
                 - BACKWARD
@@ -68,7 +68,9 @@ spec:
                 - FULL_TRANSITIVE
                 type: string
               normalize:
-                description: Whether the schema is registered in its normal form, as by serialisers with normalize.schemas=true.
+                description: |-
+                  Whether the schema is normalized before it is registered, as serializers do with
+                  normalize.schemas=true.
                 type: boolean
               part:
                 description: A part of a record.
@@ -79,20 +81,24 @@ spec:
               references:
                 description: Schemas of other subjects that this one uses.
                 items:
-                  description: A schema that another one uses.
+                  description: A reference to another schema.
                   properties:
                     name:
-                      description: 'What the schema calls it: Avro''s full name of the type, the $ref of JSON Schema, the file that Protobuf imports.'
+                      description: |-
+                        Name of the reference: the full type name in Avro, the $ref in JSON Schema, or the imported file in
+                        Protobuf.
                       maxLength: 1024
                       minLength: 1
                       type: string
                     subject:
-                      description: Its subject.
+                      description: Subject of the referenced schema.
                       maxLength: 1024
                       minLength: 1
                       type: string
                     version:
-                      description: 'Its version. Left out: the latest, so that a new version there makes one here.'
+                      description: |-
+                        Version of the referenced schema. Default: the latest, so each new version of it also creates a new
+                        version of this schema.
                       format: int32
                       minimum: 1.0
                       type: integer
@@ -111,19 +117,19 @@ spec:
                 minLength: 1
                 type: string
               subject:
-                description: 'The subject, where no topic gives it. Left out, with topic: the name of this object.'
+                description: The subject, as an alternative to topic. If both are omitted, the name of this object.
                 maxLength: 1024
                 minLength: 1
                 type: string
               topic:
-                description: 'Kafka''s name of the topic whose records have this schema: the subject is TOPIC-value, or TOPIC-key.'
+                description: Kafka name of the topic whose records use this schema. The subject is then TOPIC-value or TOPIC-key.
                 maxLength: 249
                 minLength: 1
                 pattern: ^[a-zA-Z0-9._-]+$
                 type: string
               type:
                 default: AVRO
-                description: The language of the schema.
+                description: The schema format.
                 enum:
                 - AVRO
                 - JSON
@@ -134,15 +140,15 @@ spec:
             - schema
             type: object
             x-kubernetes-validations:
-            - message: 'spec.subject and spec.topic exclude each other: a topic gives the subject TOPIC-value or TOPIC-key'
+            - message: 'spec.subject and spec.topic exclude each other: spec.topic implies the subject TOPIC-value or TOPIC-key'
               rule: '!has(self.subject) || !has(self.topic)'
             - message: spec.part needs spec.topic
               rule: '!has(self.part) || has(self.topic)'
           status:
-            description: What the registry has of a KafkaSchema.
+            description: The observed state of a KafkaSchema in the registry.
             properties:
               compatibility:
-                description: Which changes a subject takes.
+                description: The compatibility level of a subject.
                 enum:
                 - NONE
                 - BACKWARD
@@ -153,7 +159,7 @@ spec:
                 - FULL_TRANSITIVE
                 type: string
               conditions:
-                description: Conditions; the one of type Ready says whether the registry has the schema, and if not why it was refused.
+                description: Conditions. Ready reports whether the schema is registered and, if not, why it was rejected.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -189,18 +195,18 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               id:
-                description: Its id, which records carry.
+                description: The schema id of that version, which records carry.
                 format: int32
                 type: integer
               observedGeneration:
-                description: The generation of the spec that this status speaks of.
+                description: The spec generation that this status describes.
                 format: int64
                 type: integer
               subject:
                 description: The subject.
                 type: string
               version:
-                description: The version that was registered last; it stays where a change is refused.
+                description: The last registered version. Unchanged if an update is rejected.
                 format: int32
                 type: integer
             type: object

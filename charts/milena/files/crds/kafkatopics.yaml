@@ -16,11 +16,11 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Its KafkaCluster
+    - description: Name of the KafkaCluster
       jsonPath: .spec.cluster
       name: Cluster
       type: string
-    - description: Partitions wanted
+    - description: Desired number of partitions
       jsonPath: .spec.partitions
       name: Partitions
       type: integer
@@ -36,21 +36,21 @@ spec:
       jsonPath: .status.offlinePartitions
       name: Offline
       type: integer
-    - description: Partitions of which some replica is not in sync
+    - description: Partitions with an out-of-sync replica
       jsonPath: .status.underReplicatedPartitions
       name: Under-Replicated
       type: integer
-    - description: Why, in one word
+    - description: Reason of the Ready condition
       jsonPath: .status.conditions[?(@.type=="Ready")].reason
       name: Reason
       priority: 1
       type: string
-    - description: What the object says and the topic cannot follow
+    - description: Why the spec cannot be applied
       jsonPath: .status.conditions[?(@.type=="SpecApplied")].reason
       name: Differs
       priority: 1
       type: string
-    - description: Whether no partition is made or moved
+    - description: Whether partition creation and reassignment are paused
       jsonPath: .status.conditions[?(@.type=="Paused")].status
       name: Paused
       priority: 1
@@ -64,39 +64,39 @@ spec:
         description: A topic of a KafkaCluster. Topics that Kafka clients create appear here too.
         properties:
           spec:
-            description: What the user wants of a topic.
+            description: The desired state of a topic.
             properties:
               cluster:
                 description: |-
                   Name of the KafkaCluster; NAMESPACE/NAME for one in another namespace whose spec.namespaces allows this one.
-                  A topic that has partitions stays in its cluster.
+                  It cannot be changed after the partitions are created.
                 maxLength: 253
                 minLength: 1
                 type: string
               config:
-                description: Topic settings under Kafka's own names. A setting that is taken out goes back to the cluster's default.
+                description: Topic configuration, with Kafka's config keys. A removed key reverts to the cluster's default.
                 properties:
                   cleanup.policy:
-                    description: 'What happens to old records: `delete` drops segments beyond the retention, `compact` keeps the last record of each key, both together do both, an empty list keeps everything. Default: delete.'
+                    description: 'Cleanup policy for old records: `delete` removes segments past the retention, and `compact` keeps the latest record per key. Both can be combined. An empty list keeps everything. Default: delete.'
                     maxLength: 32767
                     pattern: ^((compact|delete)( *, *(compact|delete))*)?$
                     type: string
                   compression.gzip.level:
-                    description: 'Level of gzip where compression.type is gzip; -1 is gzip''s own default. Default: -1.'
+                    description: 'Compression level if compression.type is gzip; -1 is gzip''s default. Default: -1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: -1 to 9, not 0'
                       rule: int(self) >= -1 && int(self) <= 9 && int(self) != 0
                   compression.lz4.level:
-                    description: 'Level of lz4 where compression.type is lz4. Default: 9.'
+                    description: 'Compression level if compression.type is lz4. Default: 9.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 1 to 17'
                       rule: int(self) >= 1 && int(self) <= 17
                   compression.type:
-                    description: 'How records are compressed on disk. `producer` keeps what the producer sent, which costs least. Default: producer.'
+                    description: 'Compression codec on disk. `producer` keeps the producer''s codec, which is cheapest. Default: producer.'
                     enum:
                     - uncompressed
                     - zstd
@@ -107,14 +107,14 @@ spec:
                     maxLength: 32767
                     type: string
                   compression.zstd.level:
-                    description: 'Level of zstd where compression.type is zstd. Default: 3.'
+                    description: 'Compression level if compression.type is zstd. Default: 3.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: -131072 to 22'
                       rule: int(self) >= -131072 && int(self) <= 22
                   confluent.key.schema.validation:
-                    description: 'Refuse records whose key does not carry the id of a schema that its subject has in the cluster''s registry. Default: false.'
+                    description: 'Reject records whose key lacks the id of a schema registered under its subject in the cluster''s registry. Default: false.'
                     enum:
                     - false
                     - 'false'
@@ -133,7 +133,7 @@ spec:
                     maxLength: 32767
                     type: string
                   confluent.value.schema.validation:
-                    description: 'Refuse records whose value does not carry the id of a schema that its subject has in the cluster''s registry. Default: false.'
+                    description: 'Reject records whose value lacks the id of a schema registered under its subject in the cluster''s registry. Default: false.'
                     enum:
                     - false
                     - 'false'
@@ -152,7 +152,7 @@ spec:
                     maxLength: 32767
                     type: string
                   delete.retention.ms:
-                    description: 'How long a compacted topic keeps the marker of a deleted key. A consumer that reads from the start within this time sees every deletion. Default: 86400000.'
+                    description: 'How long a compacted topic keeps tombstones. A consumer that reads the whole log within this time sees every deletion. Default: 86400000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -170,7 +170,7 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   file.delete.delay.ms:
-                    description: 'How long the file of a dropped segment stays on disk. Default: 60000.'
+                    description: 'Delay before the file of a deleted segment is removed from disk. Default: 60000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -184,87 +184,87 @@ spec:
                     - message: 'allowed: at least 1'
                       rule: int(self) >= 1
                   flush.ms:
-                    description: 'Sync to disk what is unsynced for this long. Default: 9223372036854775807.'
+                    description: 'Sync records to disk after at most this time. Default: 9223372036854775807.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   follower.replication.throttled.replicas:
-                    description: Replicas whose fetching is throttled, as partition:broker; * is all.
+                    description: Replicas that are throttled on the follower side, as partition:broker, or * for all.
                     maxLength: 32767
                     pattern: ^([*]|[0-9]+:[0-9]+( *, *[0-9]+:[0-9]+)*)?$
                     type: string
                   index.interval.bytes:
-                    description: 'An index entry follows after this many bytes of records: fewer make reads start closer to their offset, and indexes larger. Default: 4096.'
+                    description: 'Bytes of records between index entries. Lower values let reads start closer to their offset but make indexes larger. Default: 4096.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   leader.replication.throttled.replicas:
-                    description: Replicas whose sending is throttled, as partition:broker; * is all.
+                    description: Replicas that are throttled on the leader side, as partition:broker, or * for all.
                     maxLength: 32767
                     pattern: ^([*]|[0-9]+:[0-9]+( *, *[0-9]+:[0-9]+)*)?$
                     type: string
                   local.retention.bytes:
-                    description: 'Size that a tiered topic keeps on the broker; -2 stands for retention.bytes. Default: -2.'
+                    description: 'Size of a tiered partition that is kept on the broker''s disk; -2 means retention.bytes. Default: -2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2'
                       rule: int(self) >= -2
                   local.retention.ms:
-                    description: 'Time that a tiered topic keeps on the broker; -2 stands for retention.ms. Default: -2.'
+                    description: 'How long a tiered topic''s records are kept on the broker''s disk; -2 means retention.ms. Default: -2.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -2'
                       rule: int(self) >= -2
                   max.compaction.lag.ms:
-                    description: 'A record is compacted at the latest after this time. Default: 9223372036854775807.'
+                    description: 'Maximum time that a record stays uncompacted. Default: 9223372036854775807.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
                       rule: int(self) >= 1
                   max.decompressed.message.bytes:
-                    description: 'Largest record that is taken in a compressed batch, in bytes after decompression. Default: 2147483639.'
+                    description: 'Maximum size of a record in a compressed batch, after decompression. Default: 2147483639.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: 1 to 2147483639'
                       rule: int(self) >= 1 && int(self) <= 2147483639
                   max.message.bytes:
-                    description: 'Largest batch of records that is taken, after compression, with its header. Default: 1048588.'
+                    description: 'Maximum size of a record batch, after compression and including its header. Default: 1048588.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   message.timestamp.after.max.ms:
-                    description: 'How far the time of a record may be ahead of the broker''s clock, where the producer gives the time. Default: 3600000.'
+                    description: 'How far a producer''s record timestamp may be ahead of the broker''s clock. Default: 3600000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   message.timestamp.before.max.ms:
-                    description: 'How far the time of a record may be behind the broker''s clock, where the producer gives the time. Default: 9223372036854775807.'
+                    description: 'How far a producer''s record timestamp may be behind the broker''s clock. Default: 9223372036854775807.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   message.timestamp.type:
-                    description: 'Whose time a record carries: the producer''s (`CreateTime`) or the broker''s at the append (`LogAppendTime`). Default: CreateTime.'
+                    description: 'Whether record timestamps are set by the producer (`CreateTime`) or by the broker on append (`LogAppendTime`). Default: CreateTime.'
                     enum:
                     - CreateTime
                     - LogAppendTime
                     maxLength: 32767
                     type: string
                   min.cleanable.dirty.ratio:
-                    description: 'Share of a log that is not compacted yet from which on compaction is worth while. Default: 0.5.'
+                    description: 'Minimum uncompacted fraction of a log at which it is compacted. Default: 0.5.'
                     maxItems: 0
                     maxLength: 64
                     maxProperties: 0
@@ -277,21 +277,21 @@ spec:
                     pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([eE][+-]?[0-9]+)?$
                     x-kubernetes-preserve-unknown-fields: true
                   min.compaction.lag.ms:
-                    description: 'A record stays as it is for at least this time before it is compacted. Default: 0.'
+                    description: 'Minimum time that a record stays uncompacted. Default: 0.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   min.insync.replicas:
-                    description: 'How many replicas must have a record before a producer with acks=all hears that it is safe. With fewer in sync such writes are refused. Default: 1.'
+                    description: 'Minimum number of replicas that must have a record before an acks=all write is acknowledged. With fewer in-sync replicas, such writes are rejected. Default: 1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   preallocate:
-                    description: 'Take all of a segment''s space on disk with its first records, rather than bit by bit as it grows. What is not used is given back when the segment is complete. Default: false.'
+                    description: 'Allocate a segment''s full size on disk at its first write. Unused space is released when the segment is rolled. Default: false.'
                     enum:
                     - false
                     - 'false'
@@ -302,21 +302,21 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   remote.copy.lag.bytes:
-                    description: 'A closed segment goes to the bucket once so many bytes follow it, or by remote.copy.lag.ms; -1 stands for local.retention.bytes. Default: -1.'
+                    description: 'A closed segment is uploaded once this many bytes follow it, or when remote.copy.lag.ms is reached; -1 means local.retention.bytes. Default: -1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -1'
                       rule: int(self) >= -1
                   remote.copy.lag.ms:
-                    description: 'A closed segment goes to the bucket once its last record is so old, or by remote.copy.lag.bytes; -1 stands for local.retention.ms. Default: 0.'
+                    description: 'A closed segment is uploaded once its last record is this old, or when remote.copy.lag.bytes is reached; -1 means local.retention.ms. Default: 0.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -1'
                       rule: int(self) >= -1
                   remote.log.copy.disable:
-                    description: 'Copy nothing more to the bucket; what is there is still read. Default: false.'
+                    description: 'Stop uploading to the bucket. Uploaded records remain readable. Default: false.'
                     enum:
                     - false
                     - 'false'
@@ -327,7 +327,7 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   remote.log.delete.on.disable:
-                    description: 'Delete what the bucket has of the topic when remote.storage.enable is switched off, which is refused otherwise. A compacted topic keeps its records in the bucket. Default: false.'
+                    description: 'Delete the topic''s data in the bucket when remote.storage.enable is turned off, which is otherwise rejected. A compacted topic keeps its records in the bucket. Default: false.'
                     enum:
                     - false
                     - 'false'
@@ -349,46 +349,46 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   retention.bytes:
-                    description: 'How large a partition grows before its oldest segments are dropped; -1 is without limit. Default: -1.'
+                    description: 'Maximum size of a partition before its oldest segments are deleted; -1 means no limit. Default: -1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                   retention.ms:
-                    description: 'How long records are kept; -1 is for ever. Default: 604800000.'
+                    description: 'How long records are kept; -1 means forever. Default: 604800000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least -1'
                       rule: int(self) >= -1
                   segment.bytes:
-                    description: 'Size of a segment''s file. Retention drops whole segments, so smaller ones follow it more closely. Default: 1073741824.'
+                    description: 'Size of a segment file. Retention deletes whole segments, so smaller segments make it more precise. Default: 1073741824.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1048576, at most 2147483647'
                       rule: int(self) >= 1048576 && int(self) <= 2147483647
                   segment.index.bytes:
-                    description: 'Largest index of a segment; a full index begins a new segment. Default: 10485760.'
+                    description: 'Maximum size of a segment''s index. A full index rolls the segment. Default: 10485760.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 4, at most 2147483647'
                       rule: int(self) >= 4 && int(self) <= 2147483647
                   segment.jitter.ms:
-                    description: 'Up to this much is taken off segment.ms at random, so that segments of many partitions do not end together. Default: 0.'
+                    description: 'Maximum random jitter subtracted from segment.ms, so that many partitions do not roll at once. Default: 0.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   segment.ms:
-                    description: 'After this time a new segment begins even if the last is not full. Default: 604800000.'
+                    description: 'A segment is rolled after this time even if it is not full. Default: 604800000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
                       rule: int(self) >= 1
                   unclean.leader.election.enable:
-                    description: 'Let a replica lead that may lack acknowledged records, when no other is left. Each such election is reported. Default: false.'
+                    description: 'As a last resort, elect a replica that may lack acknowledged records. Each such election is reported. Default: false.'
                     enum:
                     - false
                     - 'false'
@@ -401,23 +401,23 @@ spec:
                 type: object
               partitions:
                 default: 1
-                description: How many partitions the topic has. More are made; none is taken away.
+                description: Number of partitions. It can be increased but not decreased.
                 format: int32
                 maximum: 10000.0
                 minimum: 1.0
                 type: integer
               replicas:
                 description: |-
-                  How many brokers hold a copy of each partition. Where it changes, replicas are added or removed. Left out: the
-                  cluster's default.replication.factor when the topic is made, and then what the topic has.
+                  Replication factor. Changing it adds or removes replicas. If omitted, a new topic gets the cluster's
+                  default.replication.factor, and an existing topic keeps its replicas.
                 format: int32
                 maximum: 64.0
                 minimum: 1.0
                 type: integer
               topicName:
                 description: |-
-                  Kafka's name of the topic, where it is not the name of this object (`Orders.v1`). A topic that has
-                  partitions keeps its name.
+                  Kafka topic name, if it differs from the name of this object (`Orders.v1`). It cannot be changed after
+                  the partitions are created.
                 maxLength: 249
                 type: string
                 x-kubernetes-validations:
@@ -429,7 +429,7 @@ spec:
             - cluster
             type: object
           status:
-            description: What the operator sees of a topic.
+            description: The observed state of a topic.
             properties:
               carriedOut:
                 additionalProperties:
@@ -437,14 +437,14 @@ spec:
                     type: string
                   type: array
                 description: |-
-                  Requests that were carried out, by the annotation that asked for them. One that stands there still, or again, asks for
-                  nothing new; with `#` and anything behind it, it does.
+                  Completed requests, by the annotation that made them. A completed request is ignored if it stays in the
+                  annotation or is re-applied. To repeat it, append `#` and any text.
                 type: object
               cluster:
                 description: The KafkaCluster that has the topic's partitions.
                 type: string
               conditions:
-                description: Conditions; the one of type Ready says whether every partition has a leader, and if not what to do.
+                description: Conditions. Ready reports whether every partition has a leader and, if not, what to do.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -480,7 +480,7 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               observedGeneration:
-                description: The generation of the spec that this status speaks of.
+                description: The spec generation that this status describes.
                 format: int64
                 type: integer
               offlinePartitions:
@@ -495,7 +495,7 @@ spec:
                 type: integer
               reassigningPartitions:
                 default: 0
-                description: Partitions that move to other brokers, or to more or fewer of them.
+                description: Partitions that are being reassigned, including changes of the replication factor.
                 format: int32
                 type: integer
               replicas:
@@ -504,14 +504,14 @@ spec:
                 format: int32
                 type: integer
               topicId:
-                description: The topic's id. A topic made anew under an old name has another one.
+                description: The topic id. A topic that is re-created under the same name gets a new id.
                 type: string
               topicName:
-                description: Kafka's name of the topic.
+                description: Kafka topic name.
                 type: string
               underReplicatedPartitions:
                 default: 0
-                description: Partitions of which some replica is not in sync.
+                description: Partitions with an out-of-sync replica.
                 format: int32
                 type: integer
             type: object
@@ -520,7 +520,7 @@ spec:
         title: KafkaTopic
         type: object
         x-kubernetes-validations:
-        - message: 'Topic name is invalid: the length of metadata.name is longer than the max allowed length 249; give a shorter name or spec.topicName'
+        - message: 'Topic name is invalid: the length of metadata.name is longer than the max allowed length 249; use a shorter name or set spec.topicName'
           rule: has(self.spec.topicName) || size(self.metadata.name) <= 249
     selectableFields:
     - jsonPath: .spec.cluster

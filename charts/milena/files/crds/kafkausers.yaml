@@ -16,15 +16,15 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Its KafkaCluster
+    - description: Name of the KafkaCluster
       jsonPath: .spec.cluster
       name: Cluster
       type: string
-    - description: How the user logs in
+    - description: Authentication type
       jsonPath: .spec.authentication.type
       name: Authentication
       type: string
-    - description: Whether the user can log in
+    - description: Whether the user can authenticate
       jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
@@ -34,21 +34,21 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'A user of a KafkaCluster: how they log in, what they may do, how much they may use. What kafka-acls.sh and kafka-configs.sh set for users appears here too.'
+        description: A user of a KafkaCluster, with credentials, ACLs and quotas. Changes made with kafka-acls.sh and kafka-configs.sh appear here too.
         properties:
           spec:
-            description: What a user of a KafkaCluster logs in with and may do.
+            description: The desired credentials, ACLs and quotas of a user.
             properties:
               authentication:
                 description: |-
-                  What the operator is to make for the user to log in with. Left out: nothing, for ServiceAccounts and others that have
-                  something.
+                  The credentials that the operator creates. Omit it for ServiceAccounts and other users that already
+                  have credentials.
                 properties:
                   password:
-                    description: 'A password that is there already. Left out: the operator makes one.'
+                    description: An existing password. If omitted, the operator generates one.
                     properties:
                       valueFrom:
-                        description: Where it is.
+                        description: Source of the password.
                         properties:
                           secretKeyRef:
                             description: A Secret of the same namespace.
@@ -74,7 +74,9 @@ spec:
                     - valueFrom
                     type: object
                   type:
-                    description: The way. The operator puts a password or a certificate into a Secret of the object's name.
+                    description: |-
+                      Authentication type. The operator stores the password or certificate in a Secret named after this
+                      object.
                     enum:
                     - scram-sha-512
                     - scram-sha-256
@@ -85,24 +87,24 @@ spec:
                 - type
                 type: object
               authorization:
-                description: What the user may do, and may not.
+                description: The user's ACLs.
                 properties:
                   acls:
                     default: []
-                    description: The lists.
+                    description: ACL rules.
                     items:
-                      description: One rule of a user's rights.
+                      description: One ACL rule.
                       properties:
                         host:
                           default: '*'
-                          description: From which address; `*` for any.
+                          description: The client address that the rule applies to, or `*` for any.
                           maxLength: 253
                           minLength: 1
                           type: string
                         operations:
-                          description: What.
+                          description: The operations that the rule applies to.
                           items:
-                            description: What can be done with a resource, in Kafka's words.
+                            description: A Kafka ACL operation.
                             enum:
                             - All
                             - Read
@@ -120,22 +122,22 @@ spec:
                           minItems: 1
                           type: array
                         resource:
-                          description: On what.
+                          description: The resource that the rule applies to.
                           properties:
                             name:
-                              description: Its name; `*` for all. A cluster has none.
+                              description: Resource name, or `*` for all. Not used for type cluster.
                               maxLength: 1024
                               minLength: 1
                               type: string
                             patternType:
                               default: literal
-                              description: Whether names that begin so are meant, too.
+                              description: Whether the name is matched literally or as a prefix.
                               enum:
                               - literal
                               - prefix
                               type: string
                             type:
-                              description: Its kind.
+                              description: Resource type.
                               enum:
                               - topic
                               - group
@@ -147,7 +149,7 @@ spec:
                           type: object
                         type:
                           default: allow
-                          description: Whether it allows or denies. What one rule denies no other allows.
+                          description: Whether the rule allows or denies. Deny takes precedence over allow.
                           enum:
                           - allow
                           - deny
@@ -158,11 +160,11 @@ spec:
                       type: object
                     type: array
                     x-kubernetes-validations:
-                    - message: 'a rule about topics, groups or transactional ids needs resource.name: a name, or * for all'
+                    - message: 'an ACL for topics, groups or transactional ids needs resource.name: a name, or * for all'
                       rule: self.all(one, one.resource.type == 'cluster' || has(one.resource.name))
                   type:
                     default: simple
-                    description: Kafka's access control lists.
+                    description: Authorization type.
                     enum:
                     - simple
                     type: string
@@ -170,85 +172,86 @@ spec:
               cluster:
                 description: |-
                   Name of the KafkaCluster; NAMESPACE/NAME for one in another namespace whose spec.namespaces allows this one.
-                  A user who is there stays in that cluster: for another one make a new KafkaUser.
+                  It cannot be changed for an existing user; create a new KafkaUser instead.
                 maxLength: 253
                 minLength: 1
                 type: string
               quotas:
-                description: How much the user may use.
+                description: The user's quotas.
                 properties:
                   consumerByteRate:
-                    description: Bytes a second that may be read from each broker.
+                    description: Maximum bytes per second fetched from each broker.
                     format: int64
                     minimum: 1.0
                     type: integer
                   controllerMutationRate:
-                    description: Partitions a second that may be made or deleted.
+                    description: Maximum partitions created or deleted per second.
                     format: double
                     minimum: 0.0
                     type: number
                   producerByteRate:
-                    description: Bytes a second that may be written to each broker.
+                    description: Maximum bytes per second produced to each broker.
                     format: int64
                     minimum: 1.0
                     type: integer
                   requestPercentage:
-                    description: Share of a broker's time, in percent of one thread.
+                    description: Maximum request handling time on a broker, in percent of one thread.
                     format: double
                     minimum: 0.0
                     type: number
                 type: object
               quotasByClient:
                 additionalProperties:
-                  description: How much may be used. What is left out is not limited.
+                  description: Client quotas. An omitted quota is unlimited.
                   properties:
                     consumerByteRate:
-                      description: Bytes a second that may be read from each broker.
+                      description: Maximum bytes per second fetched from each broker.
                       format: int64
                       minimum: 1.0
                       type: integer
                     controllerMutationRate:
-                      description: Partitions a second that may be made or deleted.
+                      description: Maximum partitions created or deleted per second.
                       format: double
                       minimum: 0.0
                       type: number
                     producerByteRate:
-                      description: Bytes a second that may be written to each broker.
+                      description: Maximum bytes per second produced to each broker.
                       format: int64
                       minimum: 1.0
                       type: integer
                     requestPercentage:
-                      description: Share of a broker's time, in percent of one thread.
+                      description: Maximum request handling time on a broker, in percent of one thread.
                       format: double
                       minimum: 0.0
                       type: number
                   type: object
-                description: How much the user may use by single clients, by client id; `<default>` for those that are not named.
+                description: The user's quotas by client id. `<default>` applies to unlisted client ids.
                 type: object
               userName:
                 description: |-
-                  Kafka's name of the user, where it is not the name of this object: `system:serviceaccount:shop:orders`, `CN=alice`, or
-                  `*` for everybody. A user who is there keeps that name: for another one make a new KafkaUser.
+                  Kafka user name, if it differs from the name of this object: `system:serviceaccount:shop:orders`,
+                  `CN=alice`, or `*` for all users. It cannot be changed for an existing user; create a new KafkaUser
+                  instead.
                 maxLength: 1024
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - message: 'userName is the name alone, without User: before it'
+                - message: 'userName must not have the User: prefix'
                   rule: '!self.startsWith(''User:'')'
             required:
             - cluster
             type: object
             x-kubernetes-validations:
-            - message: 'authentication.password is for users with a password: type scram-sha-512 or scram-sha-256'
+            - message: authentication.password requires type scram-sha-512 or scram-sha-256
               rule: '!has(self.authentication) || !has(self.authentication.password) || self.authentication.type.startsWith(''scram-'')'
           status:
-            description: What the operator sees of a user.
+            description: The observed state of a user.
             properties:
               cluster:
-                description: The KafkaCluster that the user belongs to, since they could log in there.
+                description: The KafkaCluster that the user belongs to. Set once the user can authenticate there.
                 type: string
               conditions:
-                description: Conditions; the one of type Ready says whether the user can log in, and if not what to do.
+                description: Conditions. Ready reports whether the user can authenticate and, if not, what to do.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -284,14 +287,14 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               observedGeneration:
-                description: The generation of the spec that this status speaks of.
+                description: The spec generation that this status describes.
                 format: int64
                 type: integer
               secret:
-                description: The Secret with what the user logs in with.
+                description: The Secret with the user's credentials.
                 type: string
               username:
-                description: Kafka's name of the user.
+                description: Kafka user name.
                 type: string
             type: object
         required:

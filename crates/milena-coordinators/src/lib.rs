@@ -2,9 +2,9 @@
 //!
 //! Each coordinator implements [`Machine`] and owns one partition of an internal topic:
 //!
-//! - [`groups`]: `__consumer_offsets`
-//! - [`transactions`]: `__transaction_state`
-//! - [`share_state`]: `__share_group_state`
+//! - [`groups`] uses `__consumer_offsets`
+//! - [`transactions`] uses `__transaction_state`
+//! - [`share_state`] uses `__share_group_state`
 //!
 //! [`share_partition`] is the delivery state that a partition leader keeps for a share group.
 //!

@@ -385,7 +385,7 @@ async fn await_mirrored(
     in_flight: InFlightGuard,
     batches: Vec<InFlightBatch>,
     deadline: Instant,
-    _in_flight: Arc<()>,
+    _connection_guard: Arc<()>,
 ) -> Vec<(usize, Result<(Arc<Partition>, Produced), PartitionError>)> {
     let answer = pending.answer().await;
     let mirror = in_flight.0.clone();

@@ -36,7 +36,7 @@ pub struct Broker {
 impl Cluster {
     /// Returns the ids of brokers that are down: those that are fenced or hold replicas of `topics`, but are
     /// not in `running`.
-    pub async fn brokers_away(&self, topics: &[Topic], running: &[Broker]) -> Vec<i32> {
+    pub async fn down_brokers(&self, topics: &[Topic], running: &[Broker]) -> Vec<i32> {
         let request = DescribeClusterRequest::default().with_include_fenced_brokers(true);
         // Kafka before 4.0 cannot list fenced brokers, so only the replica assignments reveal them.
         let known =

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Cluster, Resource, Result};
 
 /// The read-only broker config that lists the connections.
-const CONNECTIONS_SETTING: &str = "milena.connections";
+const CONNECTIONS_CONFIG: &str = "milena.connections";
 
 /// A client connection to a broker.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -34,7 +34,7 @@ impl Cluster {
     /// Fails if a broker does not respond, or the user may not describe broker configs.
     pub async fn connected_clients(&self) -> Result<Option<Vec<ConnectedClient>>> {
         let brokers: Vec<i32> = self.brokers().await?.iter().map(|broker| broker.id).collect();
-        let ask = |id| self.json_lists(id, vec![Resource::Broker(id)], CONNECTIONS_SETTING);
+        let ask = |id| self.json_lists(id, vec![Resource::Broker(id)], CONNECTIONS_CONFIG);
         let mut lists: Vec<Vec<ConnectedClient>> = Vec::new();
         for answer in join_all(brokers.into_iter().map(ask)).await {
             lists.extend(answer?.into_values());

@@ -14,10 +14,10 @@ use kafka_protocol::{
 };
 use tokio::time::sleep;
 
-use crate::{Config, Endpoint, Error, Result, connection::Connection, schemas::Registry, tls::Encryption};
+use crate::{Config, Endpoint, Error, Result, connection::Connection, schemas::Registry, tls::TlsClient};
 
 /// Backoff between retries of a request.
-const REQUEST_RETRY_WAITS: ExponentialBuilder = ExponentialBuilder::new()
+const REQUEST_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(50))
     .with_max_delay(Duration::from_secs(1))
     .without_max_times();
@@ -30,14 +30,14 @@ pub struct Cluster(Arc<ClusterState>);
 
 struct ClusterState {
     config: Config,
-    encryption: Option<Encryption>,
-    known: Mutex<KnownBrokers>,
+    encryption: Option<TlsClient>,
+    known: Mutex<BrokerCache>,
     registry: tokio::sync::Mutex<Option<Registry>>,
 }
 
 /// The cached broker metadata and the connection pool.
 #[derive(Default)]
-struct KnownBrokers {
+struct BrokerCache {
     /// The broker that receives requests that any broker can handle.
     entrance: Option<Endpoint>,
     brokers: BTreeMap<i32, Endpoint>,
@@ -64,10 +64,10 @@ impl Cluster {
     /// # Errors
     /// Returns the error of the first address if none responds.
     pub async fn connect(config: Config) -> Result<Cluster> {
-        let encryption = config.tls.as_ref().map(Encryption::new).transpose()?;
+        let encryption = config.tls.as_ref().map(TlsClient::new).transpose()?;
         let (known, registry) = Default::default();
         let cluster = Cluster(Arc::new(ClusterState { config, encryption, known, registry }));
-        cluster.entrance().await?;
+        cluster.any_broker().await?;
         Ok(cluster)
     }
 
@@ -77,7 +77,7 @@ impl Cluster {
         &self.0.config
     }
 
-    pub(crate) fn encryption(&self) -> Option<Encryption> {
+    pub(crate) fn encryption(&self) -> Option<TlsClient> {
         self.0.encryption.clone()
     }
 
@@ -86,14 +86,14 @@ impl Cluster {
         &self.0.registry
     }
 
-    /// Returns the address of the broker that [`Cluster::entrance`] last connected to.
-    pub(crate) fn entrance_endpoint(&self) -> Option<Endpoint> {
-        self.known(|known| known.entrance.clone())
+    /// Returns the address of the broker that [`Cluster::any_broker`] last connected to.
+    pub(crate) fn any_broker_endpoint(&self) -> Option<Endpoint> {
+        self.with_brokers(|known| known.entrance.clone())
     }
 
     /// Sends a request to any broker, and returns the response.
     pub async fn ask_any<R: Request>(&self, request: &R, newest: i16) -> Result<R::Response> {
-        self.entrance().await?.ask(request, newest).await
+        self.any_broker().await?.ask(request, newest).await
     }
 
     /// Sends a request to `broker`, and returns the response.
@@ -108,17 +108,17 @@ impl Cluster {
 
     /// Returns a connection to the advertised controller. In KRaft mode, that can be any broker.
     pub async fn controller(&self) -> Result<Connection> {
-        let controller = self.known(|known| known.controller);
+        let controller = self.with_brokers(|known| known.controller);
         let controller = match controller {
             Some(controller) => Some(controller),
             None => {
                 self.metadata(&Topics::None).await?;
-                self.known(|known| known.controller)
+                self.with_brokers(|known| known.controller)
             }
         };
         match controller {
             Some(controller) => self.broker(controller).await,
-            None => self.entrance().await,
+            None => self.any_broker().await,
         }
     }
 
@@ -129,7 +129,7 @@ impl Cluster {
         newest: i16,
     ) -> Result<Vec<(i32, Result<R::Response>)>> {
         self.metadata(&Topics::None).await?;
-        let brokers: Vec<i32> = self.known(|known| known.brokers.keys().copied().collect());
+        let brokers: Vec<i32> = self.with_brokers(|known| known.brokers.keys().copied().collect());
         let ask = |broker| async move { (broker, self.ask(broker, request, newest).await) };
         Ok(join_all(brokers.into_iter().map(ask)).await)
     }
@@ -155,7 +155,7 @@ impl Cluster {
             Some((id, Endpoint { broker: Some(id), host: broker.host.to_string(), port }))
         };
         let brokers: BTreeMap<_, _> = response.brokers.iter().filter_map(endpoint).collect();
-        self.known(|known| {
+        self.with_brokers(|known| {
             known.controller = Some(response.controller_id.0).filter(|id| brokers.contains_key(id));
             known.brokers = brokers;
         });
@@ -163,14 +163,14 @@ impl Cluster {
     }
 
     /// Opens an unshared connection to `broker`, so that slow responses do not block other requests.
-    pub async fn apart(&self, broker: i32) -> Result<Connection> {
+    pub async fn dedicated_connection(&self, broker: i32) -> Result<Connection> {
         let endpoint = self.endpoint(broker).await?;
         Connection::open(&self.0.config, self.0.encryption.as_ref(), &endpoint).await
     }
 
     /// Retries `attempt` until it succeeds, fails with a non-retriable error, or [`Config::patience`]
     /// elapses.
-    pub(crate) async fn persist<T, F: Future<Output = Result<T>>>(
+    pub(crate) async fn retry<T, F: Future<Output = Result<T>>>(
         &self,
         mut attempt: impl FnMut() -> F,
     ) -> Result<T> {
@@ -189,7 +189,7 @@ impl Cluster {
 
     /// Starts a backoff for a retry loop.
     pub(crate) fn backoff(&self) -> Backoff<'_> {
-        Backoff { cluster: self, begin: Instant::now(), waits: REQUEST_RETRY_WAITS.build() }
+        Backoff { cluster: self, begin: Instant::now(), waits: REQUEST_BACKOFF.build() }
     }
 
     /// Returns the shared connection to `broker`.
@@ -199,25 +199,26 @@ impl Cluster {
     }
 
     async fn endpoint(&self, broker: i32) -> Result<Endpoint> {
-        if let Some(endpoint) = self.known(|known| known.brokers.get(&broker).cloned()) {
+        if let Some(endpoint) = self.with_brokers(|known| known.brokers.get(&broker).cloned()) {
             return Ok(endpoint);
         }
         self.metadata(&Topics::None).await?;
-        let endpoint = self.known(|known| known.brokers.get(&broker).cloned());
+        let endpoint = self.with_brokers(|known| known.brokers.get(&broker).cloned());
         endpoint.ok_or_else(|| Error::Missing(format!("broker {broker} among the live brokers")))
     }
 
     /// Returns a connection to any broker. Tries the last one used, then the bootstrap servers, then all
     /// known brokers.
-    pub async fn entrance(&self) -> Result<Connection> {
-        let (entrance, brokers) =
-            self.known(|known| (known.entrance.clone(), known.brokers.values().cloned().collect::<Vec<_>>()));
+    pub async fn any_broker(&self) -> Result<Connection> {
+        let (entrance, brokers) = self.with_brokers(|known| {
+            (known.entrance.clone(), known.brokers.values().cloned().collect::<Vec<_>>())
+        });
         let mut first = None;
         let bootstrap = self.0.config.bootstrap.iter().cloned();
         for endpoint in entrance.into_iter().chain(bootstrap).chain(brokers) {
             match self.connection(&endpoint).await {
                 Ok(connection) => {
-                    self.known(|known| known.entrance = Some(endpoint));
+                    self.with_brokers(|known| known.entrance = Some(endpoint));
                     return Ok(connection);
                 }
                 Err(error) => first = first.or(Some(error)),
@@ -226,10 +227,10 @@ impl Cluster {
         Err(first.unwrap_or_else(|| Error::Setting("bootstrap.servers is empty".to_owned())))
     }
 
-    /// Closes the connection that [`Cluster::entrance`] returns, so that the next call selects a broker
+    /// Closes the connection that [`Cluster::any_broker`] returns, so that the next call selects a broker
     /// again. Call this if that broker stops responding.
-    pub fn leave_entrance(&self) {
-        let slot = self.known(|known| {
+    pub fn disconnect_any_broker(&self) {
+        let slot = self.with_brokers(|known| {
             let entrance = known.entrance.take()?;
             known.connections.remove(&Endpoint { broker: None, ..entrance })
         });
@@ -241,7 +242,7 @@ impl Cluster {
     async fn connection(&self, endpoint: &Endpoint) -> Result<Connection> {
         // Pool by address alone, because a bootstrap address is usually also a broker's advertised address.
         let place = Endpoint { broker: None, ..endpoint.clone() };
-        let slot = self.known(|known| Arc::clone(known.connections.entry(place).or_default()));
+        let slot = self.with_brokers(|known| Arc::clone(known.connections.entry(place).or_default()));
         let mut slot = slot.lock().await;
         if let Some(connection) = slot.as_ref().filter(|connection| !connection.is_closed()) {
             return Ok(connection.clone());
@@ -251,7 +252,7 @@ impl Cluster {
         Ok(connection)
     }
 
-    fn known<T>(&self, look: impl FnOnce(&mut KnownBrokers) -> T) -> T {
+    fn with_brokers<T>(&self, look: impl FnOnce(&mut BrokerCache) -> T) -> T {
         look(&mut self.0.known.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
@@ -273,7 +274,7 @@ impl Backoff<'_> {
             return Err(error);
         }
         // The controller may have changed.
-        self.cluster.known(|known| known.controller = None);
+        self.cluster.with_brokers(|known| known.controller = None);
         sleep(self.waits.next().unwrap_or_default()).await;
         Ok(())
     }

@@ -10,7 +10,7 @@ use std::{fmt, sync::Arc, time::Duration};
 pub use issuer::Issuer;
 pub use jaas::options as jaas_options;
 pub use properties::Properties;
-pub(crate) use registry::{RegistrySettings, RegistryUrl};
+pub(crate) use registry::{RegistryConfig, RegistryUrl};
 
 use crate::{Dial, Endpoint, Error, Result, Tcp};
 
@@ -201,7 +201,7 @@ impl Tls {
             let text = "ssl.key.password: encrypted private keys are not supported; decrypt the key with `openssl pkey -in FILE`";
             return Err(Error::Setting(text.to_owned()));
         }
-        if properties.is_off("enable.ssl.certificate.verification") {
+        if properties.is_false("enable.ssl.certificate.verification") {
             let text = "enable.ssl.certificate.verification: certificate verification cannot be disabled; \
                         set ssl.truststore.location to the CA certificate or to the broker's own certificate";
             return Err(Error::Setting(text.to_owned()));

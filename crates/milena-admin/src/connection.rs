@@ -21,7 +21,7 @@ use kafka_protocol::{
 };
 use tokio::{sync::oneshot, time::timeout};
 
-use crate::{Config, Endpoint, Error, Kafka, Result, pipe::Pipe, sasl::Proof, tls::Encryption};
+use crate::{Config, Endpoint, Error, KafkaError, Result, pipe::Pipe, sasl::SaslExchange, tls::TlsClient};
 
 /// A broker connection that supports concurrent requests.
 #[derive(Clone)]
@@ -53,10 +53,10 @@ impl<R: Request> Pending<R> {
     /// Fails if the connection closes, the response times out, or it cannot be decoded.
     pub async fn answer(self) -> Result<R::Response> {
         let patience = self.connection.0.patience;
-        self.answer_within(patience).await
+        self.response_within(patience).await
     }
 
-    async fn answer_within(self, patience: Duration) -> Result<R::Response> {
+    async fn response_within(self, patience: Duration) -> Result<R::Response> {
         let inner = &self.connection.0;
         let header_version = R::Response::header_version(self.version);
         inner.decode(inner.receive(self.answered, header_version, patience).await?, self.version)
@@ -73,7 +73,7 @@ impl Connection {
     /// Fails if the broker is unreachable, does not speak the Kafka protocol, or rejects the credentials.
     pub async fn open(
         config: &Config,
-        encryption: Option<&Encryption>,
+        encryption: Option<&TlsClient>,
         endpoint: &Endpoint,
     ) -> Result<Connection> {
         let unreachable = |reason: String| Error::Unreachable { address: endpoint.to_string(), reason };
@@ -84,7 +84,7 @@ impl Connection {
 
     async fn establish(
         config: &Config,
-        encryption: Option<&Encryption>,
+        encryption: Option<&TlsClient>,
         endpoint: &Endpoint,
     ) -> Result<Connection> {
         let address = endpoint.to_string();
@@ -105,13 +105,13 @@ impl Connection {
             versions: Versions::new(),
             login_ends: OnceLock::new(),
         };
-        inner.versions = inner.ask_versions().await.map_err(|error| match error {
+        inner.versions = inner.fetch_api_versions().await.map_err(|error| match error {
             Error::Lost { reason, .. } => unreachable(reason),
             other => other,
         })?;
         if let Some(sasl) = &config.sasl {
             let refused = |reason| Error::Login { address: address.clone(), reason };
-            inner.log_in(sasl.mechanism(), Proof::new(sasl).await.map_err(refused)?).await?;
+            inner.authenticate(sasl.mechanism(), SaslExchange::new(sasl).await.map_err(refused)?).await?;
         }
         Ok(Connection(Arc::new(inner)))
     }
@@ -152,7 +152,7 @@ impl Connection {
         newest: i16,
         patience: Duration,
     ) -> Result<R::Response> {
-        self.send(request, newest).await?.answer_within(patience).await
+        self.send(request, newest).await?.response_within(patience).await
     }
 
     /// Queues a request after all earlier ones, without waiting for the response.
@@ -173,7 +173,9 @@ impl Connection {
         let inner = &self.0;
         let (_, frame) = inner.next_frame(request, inner.version::<R>(newest)?)?;
         let queued = timeout(inner.patience, inner.pipe.send_one_way(frame)).await;
-        queued.map_err(|_| inner.give_up(inner.patience))?.map_err(|reason| inner.lost(reason))
+        queued
+            .map_err(|_| inner.close_on_timeout(inner.patience))?
+            .map_err(|reason| inner.connection_lost(reason))
     }
 }
 
@@ -218,19 +220,21 @@ impl Inner {
     async fn send<R: Request>(&self, request: &R, version: i16) -> Result<oneshot::Receiver<Bytes>> {
         let (correlation_id, frame) = self.next_frame(request, version)?;
         let queued = timeout(self.patience, self.pipe.send(correlation_id, frame)).await;
-        queued.map_err(|_| self.give_up(self.patience))?.map_err(|reason| self.lost(reason))
+        queued
+            .map_err(|_| self.close_on_timeout(self.patience))?
+            .map_err(|reason| self.connection_lost(reason))
     }
 
-    fn lost(&self, reason: String) -> Error {
+    fn connection_lost(&self, reason: String) -> Error {
         Error::Lost { address: self.address.clone(), reason }
     }
 
     /// Closes the connection after a timeout. Responses arrive in order, so a missing one would block all
     /// later ones.
-    fn give_up(&self, patience: Duration) -> Error {
+    fn close_on_timeout(&self, patience: Duration) -> Error {
         let reason = format!("timed out after {patience:?}");
         self.pipe.close(&reason);
-        self.lost(reason)
+        self.connection_lost(reason)
     }
 
     async fn receive(
@@ -239,8 +243,8 @@ impl Inner {
         header_version: i16,
         patience: Duration,
     ) -> Result<Bytes> {
-        let answer = timeout(patience, answered).await.map_err(|_| self.give_up(patience))?;
-        let mut answer = answer.map_err(|_| self.lost(self.pipe.why()))?;
+        let answer = timeout(patience, answered).await.map_err(|_| self.close_on_timeout(patience))?;
+        let mut answer = answer.map_err(|_| self.connection_lost(self.pipe.close_reason()))?;
         ResponseHeader::decode(&mut answer, header_version).map_err(|error| Error::Malformed {
             what: format!("the response from {}", self.address),
             reason: error.to_string(),
@@ -271,7 +275,7 @@ impl Inner {
     }
 
     /// Requests the API versions that the broker supports.
-    async fn ask_versions(&self) -> Result<Versions> {
+    async fn fetch_api_versions(&self) -> Result<Versions> {
         /// The version that Kafka supports since 2.4. An older broker responds with version 0.
         const API_VERSIONS_VERSION: i16 = 3;
         let request = ApiVersionsRequest::default()
@@ -291,11 +295,11 @@ impl Inner {
     }
 
     /// Runs the SASL handshake and authentication.
-    async fn log_in(&self, mechanism: &'static str, mut proof: Proof) -> Result<()> {
+    async fn authenticate(&self, mechanism: &'static str, mut proof: SaslExchange) -> Result<()> {
         let refused = |reason| Error::Login { address: self.address.clone(), reason };
         let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism));
         let response = self.ask(&request, self.version::<SaslHandshakeRequest>(1)?).await?;
-        if let Some(error) = Kafka::new(response.error_code, None) {
+        if let Some(error) = KafkaError::new(response.error_code, None) {
             let has: Vec<&str> = response.mechanisms.iter().map(|name| name.as_str()).collect();
             return Err(refused(format!("{error}; supported mechanisms: {}", has.join(", "))));
         }
@@ -304,7 +308,7 @@ impl Inner {
         while let Some(message) = proof.next(&answer).map_err(refused)? {
             let request = SaslAuthenticateRequest::default().with_auth_bytes(message);
             let response = self.ask(&request, version).await?;
-            if let Some(error) = Kafka::new(response.error_code, response.error_message.as_deref()) {
+            if let Some(error) = KafkaError::new(response.error_code, response.error_message.as_deref()) {
                 return Err(refused(error.to_string()));
             }
             if let Ok(lifetime_ms @ 1..) = u64::try_from(response.session_lifetime_ms) {

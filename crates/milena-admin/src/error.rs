@@ -40,7 +40,7 @@ pub enum Error {
         /// The affected resource, such as `topic sample`.
         what: String,
         /// The error in the response.
-        error: Kafka,
+        error: KafkaError,
     },
     /// The resource does not exist.
     #[error("there is no {0}")]
@@ -79,7 +79,7 @@ pub enum Error {
 impl Error {
     /// Turns a nonzero Kafka error code into [`Error::Refused`] for the resource that `what` describes.
     pub(crate) fn check(code: i16, message: Option<&str>, what: impl FnOnce() -> String) -> Result<()> {
-        match Kafka::new(code, message) {
+        match KafkaError::new(code, message) {
             None => Ok(()),
             Some(error) => Err(Error::Refused { what: what(), error }),
         }
@@ -97,7 +97,7 @@ impl Error {
 
     /// Returns a `LEADER_NOT_AVAILABLE` error for `what`.
     pub(crate) fn leaderless(what: &str) -> Error {
-        let error = Kafka { code: ResponseError::LeaderNotAvailable.code(), message: None };
+        let error = KafkaError { code: ResponseError::LeaderNotAvailable.code(), message: None };
         Error::Refused { what: what.to_owned(), error }
     }
 
@@ -107,13 +107,13 @@ impl Error {
     }
 
     /// Returns true if retrying an idempotent request may succeed, possibly on another broker.
-    pub(crate) fn may_pass(&self) -> bool {
+    pub(crate) fn is_transient(&self) -> bool {
         self.is_retriable() || matches!(self, Error::Unreachable { .. } | Error::Lost { .. })
     }
 
     /// Returns the Kafka protocol error, if this is one.
     #[must_use]
-    pub fn kafka(&self) -> Option<&Kafka> {
+    pub fn kafka(&self) -> Option<&KafkaError> {
         match self {
             Error::Refused { error, .. } => Some(error),
             _ => None,
@@ -123,7 +123,7 @@ impl Error {
 
 /// A Kafka protocol error.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Kafka {
+pub struct KafkaError {
     /// The error code.
     pub code: i16,
     /// The broker's error message.
@@ -159,12 +159,12 @@ const ERROR_MEANINGS: &[(ResponseError, &str)] = &[
     (ResponseError::OffsetOutOfRange, "the partition has no such offset"),
 ];
 
-impl Kafka {
+impl KafkaError {
     /// Returns the error for `code`, or `None` if the code is 0.
     #[must_use]
-    pub fn new(code: i16, message: Option<&str>) -> Option<Kafka> {
+    pub fn new(code: i16, message: Option<&str>) -> Option<KafkaError> {
         let message = message.filter(|text| !text.is_empty()).map(ToOwned::to_owned);
-        (code != 0).then_some(Kafka { code, message })
+        (code != 0).then_some(KafkaError { code, message })
     }
 
     /// Returns true if Kafka clients retry this error.
@@ -197,7 +197,7 @@ impl Kafka {
     }
 }
 
-impl fmt::Display for Kafka {
+impl fmt::Display for KafkaError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let meaning =
             ERROR_MEANINGS.iter().find(|(error, _)| error.code() == self.code).map(|(_, text)| *text);
@@ -214,15 +214,15 @@ mod tests {
 
     #[test]
     fn display_includes_description_and_protocol_name() {
-        assert!(Kafka::new(0, Some("all is well")).is_none());
-        let told = |code, message| Kafka::new(code, message).unwrap().to_string();
+        assert!(KafkaError::new(0, Some("all is well")).is_none());
+        let told = |code, message| KafkaError::new(code, message).unwrap().to_string();
         assert_eq!(told(3, None), "there is no such topic or partition (UNKNOWN_TOPIC_OR_PARTITION)");
         assert_eq!(
             told(40, Some("retention.ms is no number.")),
             "retention.ms is no number (INVALID_CONFIG)"
         );
         assert_eq!(told(9999, None), "error 9999");
-        assert!(Kafka::new(6, None).unwrap().is_retriable());
-        assert!(!Kafka::new(29, None).unwrap().is_retriable());
+        assert!(KafkaError::new(6, None).unwrap().is_retriable());
+        assert!(!KafkaError::new(29, None).unwrap().is_retriable());
     }
 }

@@ -9,12 +9,12 @@ mod streams;
 mod waiting;
 mod watch;
 
-pub use details::{GroupDetails, Member, Owned};
-pub use progress::{Begun, Progress};
+pub use details::{AssignedPartitions, GroupDetails, Member};
+pub use progress::{CommitCoverage, Progress};
 pub use reset::{Change, Destination};
 pub use share::{DeadLetter, DeadLetters, InFlight};
 pub use streams::{StreamsDetails, StreamsTask};
-pub use waiting::{RecordPreview, Standing, Waiting};
+pub use waiting::{LagSummary, PendingRecord, RecordPreview};
 pub use watch::GroupWatch;
 
 use std::collections::BTreeMap;
@@ -61,7 +61,7 @@ impl Cluster {
     /// # Errors
     /// Fails if any broker does not respond, because its groups would be missing.
     pub async fn groups(&self) -> Result<Vec<Group>> {
-        self.persist(|| async {
+        self.retry(|| async {
             let mut groups = Vec::new();
             for (broker, response) in self.ask_all(&ListGroupsRequest::default(), i16::MAX).await? {
                 let response = response?;
@@ -89,7 +89,7 @@ impl Cluster {
         for (coordinator, names) in self.coordinators(names).await? {
             let groups = names.iter().map(|name| StrBytes::from_string(name.clone()).into()).collect();
             let request = DeleteGroupsRequest::default().with_groups_names(groups);
-            let response = self.persist(async || self.ask(coordinator, &request, i16::MAX).await).await?;
+            let response = self.retry(async || self.ask(coordinator, &request, i16::MAX).await).await?;
             for result in response.results {
                 let name = result.group_id.to_string();
                 let outcome = Error::check(result.error_code, None, || format!("group {name}"));
@@ -108,9 +108,9 @@ impl Cluster {
     /// lookups.
     async fn coordinators(&self, names: &[String]) -> Result<BTreeMap<i32, Vec<String>>> {
         let text = |name: &String| StrBytes::from_string(name.clone());
-        self.persist(async || {
+        self.retry(async || {
             let mut coordinators: BTreeMap<i32, Vec<String>> = BTreeMap::new();
-            let connection = self.entrance().await?;
+            let connection = self.any_broker().await?;
             if connection.version::<FindCoordinatorRequest>(i16::MAX)? >= 4 {
                 let keys = names.iter().map(text).collect();
                 let request = FindCoordinatorRequest::default().with_coordinator_keys(keys);

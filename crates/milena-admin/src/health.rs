@@ -32,13 +32,13 @@ pub struct Health {
     /// The total number of partitions.
     pub partitions: usize,
     /// The unhealthy partitions, most severe first.
-    pub ailing: Vec<Ailing>,
+    pub ailing: Vec<UnhealthyPartition>,
 }
 
 /// An unhealthy partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Ailing {
+pub struct UnhealthyPartition {
     /// The topic name.
     pub topic: String,
     /// The partition's metadata.
@@ -71,7 +71,7 @@ impl Cluster {
     /// Fails if no broker responds.
     pub async fn health(&self) -> Result<Health> {
         let (topics, brokers) = (self.topics().await?, self.brokers().await?);
-        let missing = self.brokers_away(&topics, &brokers).await;
+        let missing = self.down_brokers(&topics, &brokers).await;
         let brokers: BTreeSet<i32> = brokers.into_iter().map(|broker| broker.id).collect();
         let remote = join_all(brokers.iter().map(|broker| self.remote_failures(*broker, &topics))).await;
         let remote: HashMap<(String, i32), String> = remote.into_iter().flatten().collect();
@@ -102,7 +102,7 @@ impl Cluster {
                 let adding = moving.get(&(topic.name.clone(), partition.partition));
                 let mut reasons = reasons(partition, &brokers, adding.map_or(&[], Vec::as_slice));
                 reasons.extend(remote_failure.cloned());
-                ailing.push(Ailing {
+                ailing.push(UnhealthyPartition {
                     topic: topic.name.clone(),
                     partition: partition.clone(),
                     condition,

@@ -23,63 +23,72 @@
 //!   must stay stable.
 //! - Errors and `Debug` output never contain passwords, tokens or private keys.
 
+mod acls;
 mod brokers;
 mod clients;
 mod cluster;
 mod conditions;
 mod config;
 mod connection;
+mod deprecated;
 mod dial;
 mod error;
 mod groups;
 mod health;
 mod log_dirs;
 mod mirrors;
-mod moves;
 mod offsets;
 mod pipe;
 mod quotas;
 mod reader;
+mod reassignments;
 mod record;
-mod rights;
+mod resource_configs;
 mod sasl;
 mod scan;
 pub mod schemas;
-mod settings;
 mod tls;
 mod topics;
 mod traffic;
 mod transactions;
-pub mod typed;
 pub mod units;
+pub mod user_input;
 mod users;
 mod writer;
 
+pub use acls::{Acl, AclFilter, Operation, Pattern, ResourceKind};
 pub use brokers::{Broker, Overview};
 pub use clients::ConnectedClient;
 pub use cluster::{Cluster, Topics};
 pub use conditions::{BrokerCondition, CONDITIONS_TAG};
 pub use config::{Config, Issuer, Properties, Sasl, Tls, jaas_options};
 pub use connection::{Connection, Pending};
-pub use dial::{Dial, Endpoint, Stream, Tcp, host_and_port};
-pub use error::{Error, Kafka, Result};
-pub use groups::{
-    Begun, Change, DeadLetter, DeadLetters, Destination, Group, GroupDetails, GroupWatch, InFlight, Member,
-    Owned, Progress, RecordPreview, Standing, StreamsDetails, StreamsTask, Waiting,
+#[allow(deprecated, reason = "the former names stay available")]
+pub use deprecated::{
+    Ailing, Begun, Kafka, MayBeMissing, MirrorOrder, Move, Owned, Place, QuotaOwner, Right, RightFilter,
+    Standing, Waiting,
 };
-pub use health::{Ailing, Condition, Health, REMOTE_FAILURE_TAG};
+pub use dial::{Dial, Endpoint, Stream, Tcp, host_and_port};
+pub use error::{Error, KafkaError, Result};
+pub use groups::{
+    AssignedPartitions, Change, CommitCoverage, DeadLetter, DeadLetters, Destination, Group, GroupDetails,
+    GroupWatch, InFlight, LagSummary, Member, PendingRecord, Progress, RecordPreview, StreamsDetails,
+    StreamsTask,
+};
+pub use health::{Condition, Health, REMOTE_FAILURE_TAG, UnhealthyPartition};
 pub use log_dirs::{LogDir, Replica};
-pub use mirrors::{MayBeMissing, Mirror, MirrorCondition, MirrorOrder, MirroredTopic};
-pub use moves::Move;
-pub use offsets::{Offsets, Place};
-pub use quotas::{QuotaOwner, Quotas, parse_limit};
+pub use mirrors::{Mirror, MirrorCondition, MirrorSwitch, MirroredTopic, PossiblyMissingRecords};
+pub use offsets::{OffsetSpec, Offsets};
+pub use quotas::{QuotaEntity, Quotas, parse_limit};
 pub use reader::{InOrder, Query, Reader, Start};
+pub use reassignments::Reassignment;
 pub use record::{Header, Record};
-pub use rights::{Operation, Pattern, ResourceKind, Right, RightFilter};
+pub use resource_configs::{Resource, Setting, Source};
 pub use scan::Span;
-pub use settings::{Resource, Setting, Source};
 pub use topics::{DeletedTopic, NewTopic, Partition, Topic};
 pub use traffic::{TrafficBy, TrafficCounts, TrafficRow, ZoneBytes};
 pub use transactions::Transaction;
+#[doc(hidden)]
+pub use user_input as typed;
 pub use users::{Credential, ScramMechanism, User};
 pub use writer::{NewRecord, Options, Writer, Written};

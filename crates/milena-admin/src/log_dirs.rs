@@ -3,7 +3,7 @@
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use serde::Serialize;
 
-use crate::{Cluster, Error, Kafka, Result};
+use crate::{Cluster, Error, KafkaError, Result};
 
 /// A log directory of a broker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -90,7 +90,7 @@ impl LogDir {
         LogDir {
             broker,
             path: dir.log_dir.to_string(),
-            error: Kafka::new(dir.error_code, None).map(|error| error.to_string()),
+            error: KafkaError::new(dir.error_code, None).map(|error| error.to_string()),
             total: known(dir.total_bytes),
             free: known(dir.usable_bytes),
             replicas: replicas.collect(),

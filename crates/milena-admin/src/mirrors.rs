@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Cluster, Error, Resource, Result};
 
 /// The read-only broker config that lists the mirrors.
-const MIRRORS_SETTING: &str = "milena.mirrors";
+const MIRRORS_CONFIG: &str = "milena.mirrors";
 
 /// A KafkaMirror and its status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -38,7 +38,7 @@ pub struct Mirror {
     /// The status conditions.
     pub conditions: Vec<MirrorCondition>,
     /// The records that a cutover without the source may have left behind.
-    pub may_be_missing: Vec<MayBeMissing>,
+    pub may_be_missing: Vec<PossiblyMissingRecords>,
 }
 
 /// The lag of one mirrored topic.
@@ -73,7 +73,7 @@ pub struct MirrorCondition {
 /// Records of one topic that only the source may have.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct MayBeMissing {
+pub struct PossiblyMissingRecords {
     /// The topic name.
     pub topic: String,
     /// The number of records that are known to be missing.
@@ -86,7 +86,7 @@ pub struct MayBeMissing {
 
 /// A request to change which cluster accepts writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MirrorOrder {
+pub enum MirrorSwitch {
     /// Cut over to this cluster once it has all records.
     Cut,
     /// Cut over to this cluster without waiting for the source.
@@ -110,9 +110,9 @@ impl Mirror {
 
     /// Returns true if the cutover or failback has completed.
     #[must_use]
-    pub fn has_done(&self, order: MirrorOrder) -> bool {
+    pub fn has_done(&self, order: MirrorSwitch) -> bool {
         let (serving, phase) =
-            if order == MirrorOrder::Back { ("Source", "Following") } else { ("Here", "Here") };
+            if order == MirrorSwitch::Back { ("Source", "Following") } else { ("Here", "Here") };
         self.is_current && self.wanted == serving && self.serving == serving && self.phase == phase
     }
 }
@@ -130,13 +130,13 @@ impl Cluster {
                 .to_owned(),
         );
         for broker in brokers {
-            match self.json_lists(broker.id, vec![Resource::Broker(broker.id)], MIRRORS_SETTING).await {
+            match self.json_lists(broker.id, vec![Resource::Broker(broker.id)], MIRRORS_CONFIG).await {
                 Ok(lists) => match lists.into_values().next() {
                     Some(mirrors) => return Ok(mirrors),
                     // During a rolling upgrade, another broker may already support mirrors.
                     None => continue,
                 },
-                Err(error) if error.may_pass() => failed = error,
+                Err(error) if error.is_transient() => failed = error,
                 Err(error) => return Err(error),
             }
         }
@@ -147,15 +147,15 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the mirror does not exist, or the user may not alter broker configs.
-    pub async fn order_mirror(&self, name: &str, order: MirrorOrder) -> Result<()> {
+    pub async fn switch_mirror(&self, name: &str, order: MirrorSwitch) -> Result<()> {
         // Check first, because Apache Kafka would store the config and do nothing.
         if !self.mirrors().await?.iter().any(|mirror| mirror.name == name) {
             return Err(Error::Missing(format!("mirror {name}")));
         }
         let value = match order {
-            MirrorOrder::Cut => "Here",
-            MirrorOrder::CutWithoutSource => "HereWithoutSource",
-            MirrorOrder::Back => "Source",
+            MirrorSwitch::Cut => "Here",
+            MirrorSwitch::CutWithoutSource => "HereWithoutSource",
+            MirrorSwitch::Back => "Source",
         };
         let change = BTreeMap::from([(format!("milena.mirror.{name}.serving"), Some(value.to_owned()))]);
         self.change_settings(&Resource::Brokers, &change).await

@@ -14,7 +14,7 @@ use kafka_protocol::{
 
 /// The offset to look up in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum OffsetSpec {
     /// The log start offset.
     Earliest,
     /// The offset that the next record will get.
@@ -28,7 +28,7 @@ pub enum Place {
 pub type Offsets = BTreeMap<(String, i32), i64>;
 
 /// A topic, a partition, and the offset to look up.
-type Wanted = (String, i32, Place);
+type OffsetLookup = (String, i32, OffsetSpec);
 
 impl Cluster {
     /// Looks up one offset in every partition of `topics`, and omits partitions without a leader. If
@@ -36,7 +36,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if a leader does not respond, or rejects the request.
-    pub async fn offsets(&self, topics: &[Topic], place: Place, committed: bool) -> Result<Offsets> {
+    pub async fn offsets(&self, topics: &[Topic], place: OffsetSpec, committed: bool) -> Result<Offsets> {
         let every = topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(move |partition| (topic.name.clone(), partition.partition, place))
         });
@@ -50,29 +50,29 @@ impl Cluster {
     pub async fn offsets_at(
         &self,
         topics: &[Topic],
-        wanted: Vec<(String, i32, Place)>,
+        wanted: Vec<(String, i32, OffsetSpec)>,
         committed: bool,
     ) -> Result<Offsets> {
         let mut leaders = leaders(topics);
         let (mut found, mut wanted, mut backoff) = (Offsets::new(), wanted, self.backoff());
         loop {
-            let mut shares: BTreeMap<i32, Vec<Wanted>> = BTreeMap::new();
+            let mut shares: BTreeMap<i32, Vec<OffsetLookup>> = BTreeMap::new();
             for (topic, partition, place) in wanted.drain(..) {
                 let leader = leaders.get(&topic).and_then(|leaders| leaders.get(&partition));
                 if let Some(leader) = leader {
                     shares.entry(*leader).or_default().push((topic, partition, place));
                 }
             }
-            let ask = |(leader, share)| self.ask_offsets(leader, share, committed);
+            let ask = |(leader, share)| self.list_offsets(leader, share, committed);
             let mut failed = None;
             for (place, outcome) in join_all(shares.into_iter().map(ask)).await.into_iter().flatten() {
                 match outcome {
                     // No record is that recent, so use the latest offset.
-                    Ok(offset) if offset < 0 => wanted.push((place.0, place.1, Place::Latest)),
+                    Ok(offset) if offset < 0 => wanted.push((place.0, place.1, OffsetSpec::Latest)),
                     Ok(offset) => {
                         found.insert((place.0, place.1), offset);
                     }
-                    Err(error) if error.may_pass() => {
+                    Err(error) if error.is_transient() => {
                         wanted.push(place);
                         failed = Some(error);
                     }
@@ -91,18 +91,18 @@ impl Cluster {
     }
 
     /// Queries one leader, and returns an offset or an error for each partition.
-    async fn ask_offsets(
+    async fn list_offsets(
         &self,
         leader: i32,
-        wanted: Vec<Wanted>,
+        wanted: Vec<OffsetLookup>,
         committed: bool,
-    ) -> Vec<(Wanted, Result<i64>)> {
+    ) -> Vec<(OffsetLookup, Result<i64>)> {
         let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
         for (topic, partition, place) in &wanted {
             let timestamp = match place {
-                Place::Earliest => -2,
-                Place::Latest => -1,
-                Place::Time(time) => (*time).max(0),
+                OffsetSpec::Earliest => -2,
+                OffsetSpec::Latest => -1,
+                OffsetSpec::Time(time) => (*time).max(0),
             };
             let partition =
                 ListOffsetsPartition::default().with_partition_index(*partition).with_timestamp(timestamp);
@@ -126,7 +126,7 @@ impl Cluster {
                 answers.insert((topic.name.as_str(), partition.partition_index), partition);
             }
         }
-        let outcome = |place: Wanted| {
+        let outcome = |place: OffsetLookup| {
             let what = || format!("partition {} of topic {}", place.1, place.0);
             let outcome = match answers.get(&(place.0.as_str(), place.1)) {
                 Some(answer) => Error::check(answer.error_code, None, what).map(|()| answer.offset),

@@ -15,7 +15,7 @@ use tokio::{
 use crate::Stream;
 
 /// Maximum response size, in bytes. The first bytes of other protocols exceed it when read as a length.
-const MAX_ANSWER: usize = 256 << 20;
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
 /// Size of a read when the response length is not yet known, in bytes.
 const READ_BUFFER_BYTES: usize = 64 << 10;
 /// Maximum number of requests that wait to be written.
@@ -55,7 +55,7 @@ impl Pipe {
     pub async fn send(&self, correlation_id: i32, frame: Bytes) -> Result<oneshot::Receiver<Bytes>, String> {
         let (answer, answered) = oneshot::channel();
         let request = Request { frame, waiter: Some(Waiter { correlation_id, answer }) };
-        self.requests.send(request).await.map(|()| answered).map_err(|_| self.why())
+        self.requests.send(request).await.map(|()| answered).map_err(|_| self.close_reason())
     }
 
     /// Queues a frame to which the broker sends no response.
@@ -63,7 +63,7 @@ impl Pipe {
     /// # Errors
     /// Returns the reason if the connection is closed.
     pub async fn send_one_way(&self, frame: Bytes) -> Result<(), String> {
-        self.requests.send(Request { frame, waiter: None }).await.map_err(|_| self.why())
+        self.requests.send(Request { frame, waiter: None }).await.map_err(|_| self.close_reason())
     }
 
     /// Closes the connection, and fails all pending requests.
@@ -78,7 +78,7 @@ impl Pipe {
     }
 
     /// Returns the reason why the connection closed.
-    pub fn why(&self) -> String {
+    pub fn close_reason(&self) -> String {
         self.end.get().cloned().unwrap_or_else(|| "the connection is closed".to_owned())
     }
 }
@@ -89,7 +89,7 @@ async fn run(stream: Box<dyn Stream>, queue: mpsc::Receiver<Request>, end: Arc<O
     // Keep both futures alive until the reason is stored, so that a caller whose request fails can read it.
     tokio::pin! {
         let writing = write_requests(write, queue, waiters);
-        let reading = read_answers(read, waiting);
+        let reading = read_responses(read, waiting);
     }
     let ended = tokio::select! {
         ended = &mut writing => ended,
@@ -115,7 +115,7 @@ async fn write_requests(
     Ok(())
 }
 
-async fn read_answers(
+async fn read_responses(
     mut read: impl AsyncRead + Unpin,
     mut waiting: mpsc::UnboundedReceiver<Waiter>,
 ) -> io::Result<()> {
@@ -135,7 +135,7 @@ async fn next_frame(read: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut) 
     loop {
         let mut lacking = READ_BUFFER_BYTES;
         if let Some(first) = buffer.first_chunk::<4>() {
-            let length = announced(first)?;
+            let length = frame_length(first)?;
             // Reserve the whole frame at once, because a buffer that grows in steps is copied each time.
             lacking = (4 + length).saturating_sub(buffer.len());
             if buffer.len() >= 4 + length {
@@ -151,9 +151,9 @@ async fn next_frame(read: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut) 
     }
 }
 
-fn announced(first: &[u8; 4]) -> io::Result<usize> {
+fn frame_length(first: &[u8; 4]) -> io::Result<usize> {
     match usize::try_from(i32::from_be_bytes(*first)) {
-        Ok(length) if (4..=MAX_ANSWER).contains(&length) => Ok(length),
+        Ok(length) if (4..=MAX_RESPONSE_BYTES).contains(&length) => Ok(length),
         _ if first == b"HTTP" => Err(invalid("the port speaks HTTP, not Kafka")),
         // A TLS alert.
         _ if matches!(first, [21, 3, 0..=4, _]) => Err(invalid("the port expects TLS")),
@@ -171,7 +171,7 @@ mod tests {
 
     impl Pipe {
         async fn exchange(&self, correlation_id: i32, frame: Bytes) -> Result<Bytes, String> {
-            self.send(correlation_id, frame).await?.await.map_err(|_| self.why())
+            self.send(correlation_id, frame).await?.await.map_err(|_| self.close_reason())
         }
     }
 
@@ -182,7 +182,7 @@ mod tests {
         let waits = pipe.send(1, frame(1, "q").into()).await.unwrap();
         pipe.close("enough");
         assert!(pipe.is_closed() && waits.await.is_err());
-        assert_eq!(pipe.why(), "enough");
+        assert_eq!(pipe.close_reason(), "enough");
     }
 
     fn frame(correlation_id: i32, body: &str) -> Vec<u8> {

@@ -13,19 +13,19 @@ use crate::{Cluster, Error, Result, units};
 /// A quota entity: a user, a client id, both, or an IP address. Maps each entity type to a name, or to `None`
 /// for the default entity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct QuotaOwner(BTreeMap<String, Option<String>>);
+pub struct QuotaEntity(BTreeMap<String, Option<String>>);
 
 /// Kafka's entity types, each with its short name for the command line.
-const OWNER_TYPES: [(&str, &str); 3] = [("user", "user"), ("client-id", "client"), ("ip", "ip")];
+const ENTITY_TYPES: [(&str, &str); 3] = [("user", "user"), ("client-id", "client"), ("ip", "ip")];
 
-impl FromStr for QuotaOwner {
+impl FromStr for QuotaEntity {
     type Err = String;
 
     /// Parses `user/alice`, `client/app`, `user/alice,client/app` or `user/*`.
-    fn from_str(text: &str) -> std::result::Result<QuotaOwner, String> {
+    fn from_str(text: &str) -> std::result::Result<QuotaEntity, String> {
         let part = |part: &str| {
             let (kind, name) = part.trim().split_once('/').filter(|(_, name)| !name.is_empty())?;
-            let (kind, _) = OWNER_TYPES.iter().find(|(kafkas, ours)| [*kafkas, *ours].contains(&kind))?;
+            let (kind, _) = ENTITY_TYPES.iter().find(|(kafkas, ours)| [*kafkas, *ours].contains(&kind))?;
             Some(((*kind).to_owned(), (name != "*").then(|| name.to_owned())))
         };
         // Other commas are part of a name, as in `user/CN=alice,O=Shop`.
@@ -35,19 +35,19 @@ impl FromStr for QuotaOwner {
             Some((one, other)) => (one.0 != other.0).then(|| BTreeMap::from([one, other])),
             None => part(text).filter(|_| !text.ends_with(',')).map(|only| BTreeMap::from([only])),
         };
-        parts.map(QuotaOwner).ok_or_else(|| "expected user/NAME, client/NAME, both separated by a comma, or ip/ADDRESS; use * for the default".to_owned())
+        parts.map(QuotaEntity).ok_or_else(|| "expected user/NAME, client/NAME, both separated by a comma, or ip/ADDRESS; use * for the default".to_owned())
     }
 }
 
-impl fmt::Display for QuotaOwner {
+impl fmt::Display for QuotaEntity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let known = OWNER_TYPES.iter().filter_map(|(kind, shown)| Some((shown, self.0.get(*kind)?)));
+        let known = ENTITY_TYPES.iter().filter_map(|(kind, shown)| Some((shown, self.0.get(*kind)?)));
         let parts = known.map(|(kind, name)| format!("{kind}/{}", name.as_deref().unwrap_or("*")));
         f.write_str(&parts.collect::<Vec<_>>().join(","))
     }
 }
 
-impl Serialize for QuotaOwner {
+impl Serialize for QuotaEntity {
     fn serialize<S: Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
         serializer.collect_str(self)
     }
@@ -58,7 +58,7 @@ impl Serialize for QuotaOwner {
 #[serde(rename_all = "camelCase")]
 pub struct Quotas {
     /// The entity.
-    pub of: QuotaOwner,
+    pub of: QuotaEntity,
     /// The quota values by name, such as `producer_byte_rate`.
     pub limits: BTreeMap<String, f64>,
 }
@@ -84,7 +84,7 @@ impl Cluster {
     pub async fn quotas(&self) -> Result<Vec<Quotas>> {
         let request = DescribeClientQuotasRequest::default();
         let response = self
-            .persist(async || {
+            .retry(async || {
                 let response = self.ask_any(&request, i16::MAX).await?;
                 let message = response.error_message.as_deref();
                 Error::check(response.error_code, message, || "quotas".to_owned()).map(|()| response)
@@ -95,7 +95,9 @@ impl Cluster {
             let entity = entry.entity.into_iter();
             let name = |name: Option<StrBytes>| name.map(|name| name.to_string());
             all.push(Quotas {
-                of: QuotaOwner(entity.map(|it| (it.entity_type.to_string(), name(it.entity_name))).collect()),
+                of: QuotaEntity(
+                    entity.map(|it| (it.entity_type.to_string(), name(it.entity_name))).collect(),
+                ),
                 limits: entry.values.into_iter().map(|it| (it.key.to_string(), it.value)).collect(),
             });
         }
@@ -109,7 +111,7 @@ impl Cluster {
     /// Fails if the cluster rejects the change.
     pub async fn change_quotas(
         &self,
-        of: &QuotaOwner,
+        of: &QuotaEntity,
         changes: &BTreeMap<String, Option<f64>>,
     ) -> Result<()> {
         let text = |text: &str| StrBytes::from_string(text.to_owned());
@@ -125,7 +127,7 @@ impl Cluster {
             .with_entity(of.0.iter().map(entity).collect())
             .with_ops(changes.iter().map(change).collect());
         let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
-        self.persist(async || {
+        self.retry(async || {
             for entry in self.ask_controller(&request, i16::MAX).await?.entries {
                 Error::check(entry.error_code, entry.error_message.as_deref(), || format!("quotas of {of}"))?;
             }
@@ -149,10 +151,10 @@ mod tests {
             "user/a/b",
             "user/CN=a,O=b,client/c",
         ] {
-            assert_eq!(text.parse::<QuotaOwner>().unwrap().to_string(), text);
+            assert_eq!(text.parse::<QuotaEntity>().unwrap().to_string(), text);
         }
         for text in ["", "alice", "user/", "group/a", "user/a,", "user/a,user/b"] {
-            assert!(text.parse::<QuotaOwner>().is_err(), "{text}");
+            assert!(text.parse::<QuotaEntity>().is_err(), "{text}");
         }
     }
 }

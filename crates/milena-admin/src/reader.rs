@@ -21,14 +21,14 @@ use tokio::time::sleep;
 
 pub use in_order::InOrder;
 
-use crate::{Cluster, Error, Place, Record, Result, connection::Connection};
+use crate::{Cluster, Error, OffsetSpec, Record, Result, connection::Connection};
 
 /// The last Fetch version that identifies topics by name instead of id.
 const READER_FETCH_VERSION: i16 = 12;
 /// Maximum time that a leader holds a fetch when it has no new records.
 const FETCH_MAX_WAIT: Duration = Duration::from_millis(500);
 /// Delay before refreshing metadata after a failed fetch.
-const LEADERLESS_PAUSE: Duration = Duration::from_millis(200);
+const METADATA_REFRESH_DELAY: Duration = Duration::from_millis(200);
 /// Maximum size of a fetch response in bytes, unless a single batch is larger.
 const READER_FETCH_BYTES: i32 = 16 << 20;
 /// Maximum bytes per partition in a fetch response, unless a single batch is larger.
@@ -96,7 +96,7 @@ pub struct Reader {
     idle: HashMap<i32, Connection>,
     /// Leaders with a fetch in flight.
     busy: BTreeSet<i32>,
-    answers: FuturesUnordered<BoxFuture<'static, Answer>>,
+    answers: FuturesUnordered<BoxFuture<'static, FetchOutcome>>,
     /// The last fetch error, which the next iteration handles.
     trouble: Option<Error>,
     /// The time when records last arrived.
@@ -115,7 +115,7 @@ struct Position {
     away: Option<Instant>,
 }
 
-struct Answer {
+struct FetchOutcome {
     leader: i32,
     outcome: Result<(Connection, FetchResponse)>,
 }
@@ -204,16 +204,16 @@ impl Reader {
         }
         let topics = [topic];
         let at = async |place| cluster.offsets(&topics, place, query.committed).await;
-        let latest = at(Place::Latest).await?;
+        let latest = at(OffsetSpec::Latest).await?;
         let end = match query.before {
-            Some(time) => Some(at(Place::Time(time)).await?),
+            Some(time) => Some(at(OffsetSpec::Time(time)).await?),
             None if query.follow => None,
             None => Some(latest.clone()),
         };
         let start = match query.start {
             Start::Latest => latest.clone(),
-            Start::Time(time) => at(Place::Time(time)).await?,
-            Start::Earliest | Start::Offset(_) | Start::Last(_) => at(Place::Earliest).await?,
+            Start::Time(time) => at(OffsetSpec::Time(time)).await?,
+            Start::Earliest | Start::Offset(_) | Start::Last(_) => at(OffsetSpec::Earliest).await?,
         };
         let [topic] = topics;
         let mut positions = BTreeMap::new();
@@ -260,8 +260,8 @@ impl Reader {
             if !self.wants_more() {
                 return Ok(None);
             }
-            self.ask_leaders();
-            let Some(Answer { leader, outcome }) = self.answers.next().await else { continue };
+            self.send_fetches();
+            let Some(FetchOutcome { leader, outcome }) = self.answers.next().await else { continue };
             self.busy.remove(&leader);
             let records = match outcome {
                 Ok((connection, response)) => {
@@ -296,7 +296,7 @@ impl Reader {
     }
 
     /// Pauses `partitions`, and resumes all others.
-    fn hold(&mut self, partitions: BTreeSet<i32>) {
+    fn pause_only(&mut self, partitions: BTreeSet<i32>) {
         self.held = partitions;
         self.progress = Instant::now();
     }
@@ -353,10 +353,10 @@ impl Reader {
     async fn find_leaders(&mut self, error: Error) -> Result<()> {
         let patience = self.cluster.config().patience;
         let given_up = |position: &Position| position.away.is_some_and(|since| since.elapsed() >= patience);
-        if !error.may_pass() || self.positions.values().any(given_up) {
+        if !error.is_transient() || self.positions.values().any(given_up) {
             return Err(error);
         }
-        sleep(LEADERLESS_PAUSE).await;
+        sleep(METADATA_REFRESH_DELAY).await;
         match self.cluster.topic(&self.query.topic).await {
             Ok(topic) => {
                 for partition in topic.partitions {
@@ -366,13 +366,13 @@ impl Reader {
                 }
                 Ok(())
             }
-            Err(error) if error.may_pass() => Ok(()),
+            Err(error) if error.is_transient() => Ok(()),
             Err(error) => Err(error),
         }
     }
 
     /// Sends a fetch to every leader that has none in flight.
-    fn ask_leaders(&mut self) {
+    fn send_fetches(&mut self) {
         let mut shares: BTreeMap<i32, Vec<FetchPartition>> = BTreeMap::new();
         let wanted = self.positions.iter_mut();
         for (partition, position) in
@@ -410,12 +410,12 @@ impl Reader {
                 let ask = async {
                     let connection = match connection.filter(|connection| !connection.is_closed()) {
                         Some(connection) => connection,
-                        None => cluster.apart(leader).await?,
+                        None => cluster.dedicated_connection(leader).await?,
                     };
                     let response = connection.ask(&request, READER_FETCH_VERSION).await?;
                     Ok((connection, response))
                 };
-                Answer { leader, outcome: ask.await }
+                FetchOutcome { leader, outcome: ask.await }
             }));
         }
     }

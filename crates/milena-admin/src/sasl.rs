@@ -13,7 +13,7 @@ use scram::Scram;
 pub use scram::salted;
 
 /// The state of one SASL exchange.
-pub enum Proof {
+pub enum SaslExchange {
     /// A mechanism with a single client message: PLAIN or OAUTHBEARER.
     Single {
         /// The message.
@@ -25,13 +25,13 @@ pub enum Proof {
     Scram(Box<Scram>),
 }
 
-impl Proof {
+impl SaslExchange {
     /// Starts an exchange.
     ///
     /// # Errors
     /// Fails if the token cannot be read or requested, or the random number generator fails.
-    pub async fn new(sasl: &Sasl) -> Result<Proof, String> {
-        let single = |message: String| Proof::Single { message: message.into(), sent: false };
+    pub async fn new(sasl: &Sasl) -> Result<SaslExchange, String> {
+        let single = |message: String| SaslExchange::Single { message: message.into(), sent: false };
         let bearer = |token: &str, extensions: &[String]| {
             let extensions: String = extensions.iter().map(|pair| format!("{pair}\u{1}")).collect();
             single(format!("n,,\u{1}auth=Bearer {}\u{1}{extensions}\u{1}", token.trim()))
@@ -39,7 +39,7 @@ impl Proof {
         Ok(match sasl {
             Sasl::Plain { username, password } => single(format!("\0{username}\0{password}")),
             Sasl::Scram { username, password, sha512 } => {
-                Proof::Scram(Box::new(Scram::new(username, password, *sha512)?))
+                SaslExchange::Scram(Box::new(Scram::new(username, password, *sha512)?))
             }
             Sasl::Token(token) => bearer(token, &[]),
             Sasl::Issuer(issuer) => bearer(&request_token(issuer).await?, &issuer.extensions),
@@ -57,14 +57,16 @@ impl Proof {
     /// Fails if the broker's response is invalid or reports an error.
     pub fn next(&mut self, answer: &[u8]) -> Result<Option<Bytes>, String> {
         match self {
-            Proof::Single { message, sent: sent @ false } => {
+            SaslExchange::Single { message, sent: sent @ false } => {
                 *sent = true;
                 Ok(Some(message.clone()))
             }
             // A broker that rejects a token sends the reason as JSON (RFC 7628).
-            Proof::Single { .. } if !answer.is_empty() => Err(String::from_utf8_lossy(answer).into_owned()),
-            Proof::Single { .. } => Ok(None),
-            Proof::Scram(scram) => scram.next(answer),
+            SaslExchange::Single { .. } if !answer.is_empty() => {
+                Err(String::from_utf8_lossy(answer).into_owned())
+            }
+            SaslExchange::Single { .. } => Ok(None),
+            SaslExchange::Scram(scram) => scram.next(answer),
         }
     }
 }

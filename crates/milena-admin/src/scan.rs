@@ -12,7 +12,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 
-use crate::{Cluster, Error, Place, Record, Result, Topic, reader::fetched};
+use crate::{Cluster, Error, OffsetSpec, Record, Result, Topic, reader::fetched};
 
 /// The last Fetch version that identifies topics by name instead of id.
 const SCAN_FETCH_VERSION: i16 = 12;
@@ -133,7 +133,7 @@ impl Cluster {
         for answer in &mut response.responses {
             for data in &mut answer.partitions {
                 if data.error_code == ResponseError::OffsetOutOfRange.code() {
-                    let wanted = vec![(topic.name.clone(), data.partition_index, Place::Earliest)];
+                    let wanted = vec![(topic.name.clone(), data.partition_index, OffsetSpec::Earliest)];
                     let starts = self.offsets_at(std::slice::from_ref(topic), wanted, false).await?;
                     data.log_start_offset = starts.into_values().next().unwrap_or(-1);
                 }

@@ -10,16 +10,16 @@ use crate::{Endpoint, Error, Result, Stream, config::Tls};
 
 /// Wraps client connections in TLS.
 #[derive(Clone)]
-pub struct Encryption(TlsConnector);
+pub struct TlsClient(TlsConnector);
 
-impl Encryption {
+impl TlsClient {
     /// Parses the certificates and keys in `tls`.
-    pub fn new(tls: &Tls) -> Result<Encryption> {
+    pub fn new(tls: &Tls) -> Result<TlsClient> {
         let setting = |error: &dyn std::fmt::Display| Error::Setting(format!("TLS: {error}"));
         let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()
             .map_err(|error| setting(&error))?;
-        let builder = match servers(tls)? {
+        let builder = match server_verifier(tls)? {
             Some(servers) => builder.dangerous().with_custom_certificate_verifier(Arc::new(servers)),
             None => builder
                 .with_root_certificates(RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() }),
@@ -36,7 +36,7 @@ impl Encryption {
                 builder.with_client_cert_resolver(Arc::new(own))
             }
         };
-        Ok(Encryption(TlsConnector::from(Arc::new(config))))
+        Ok(TlsClient(TlsConnector::from(Arc::new(config))))
     }
 
     /// Performs the TLS handshake on `stream`.
@@ -48,7 +48,7 @@ impl Encryption {
 
 /// Returns the server certificate verifier. Returns `None` if the system has no trust store, as in the broker
 /// image; the caller then uses the bundled Mozilla roots.
-fn servers(tls: &Tls) -> Result<Option<ServerVerifier>> {
+fn server_verifier(tls: &Tls) -> Result<Option<ServerVerifier>> {
     let wrong = |error: &dyn std::fmt::Display| Error::Setting(format!("ssl.truststore: {error}"));
     let servers = match &tls.authorities {
         Some(pem) => {

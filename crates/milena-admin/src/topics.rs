@@ -107,7 +107,7 @@ impl Cluster {
     /// # Errors
     /// Fails if a topic does not exist, or the user may not describe it.
     pub async fn topics_named(&self, names: &[&str]) -> Result<Vec<Topic>> {
-        self.persist(|| async {
+        self.retry(|| async {
             let mut response = self.metadata(&Topics::Named(names)).await?;
             let take = |name: &&str| {
                 let place = response

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Cluster, Resource, Result};
 
 /// The read-only broker config that lists the traffic counters.
-const TRAFFIC_SETTING: &str = "milena.traffic";
+const TRAFFIC_CONFIG: &str = "milena.traffic";
 
 /// Byte counts for one direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -133,7 +133,7 @@ impl Cluster {
     /// Fails if a broker does not respond, or the user may not describe broker configs.
     pub async fn traffic(&self) -> Result<Option<TrafficCounts>> {
         let brokers: Vec<i32> = self.brokers().await?.iter().map(|broker| broker.id).collect();
-        let ask = |id: &i32| self.json_lists(*id, vec![Resource::Broker(*id)], TRAFFIC_SETTING);
+        let ask = |id: &i32| self.json_lists(*id, vec![Resource::Broker(*id)], TRAFFIC_CONFIG);
         let mut counts = BTreeMap::new();
         for (id, answer) in brokers.iter().zip(join_all(brokers.iter().map(ask)).await) {
             let lists: BTreeMap<String, Vec<TrafficRow>> = answer?;

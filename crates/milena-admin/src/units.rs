@@ -31,19 +31,19 @@ const TIME_UNITS: &[Unit] = &[
 ];
 
 /// The unit of a numeric config.
-enum SettingUnit {
+enum ConfigUnit {
     Bytes,
     /// A time unit of this many milliseconds.
     Time(i64),
 }
 
-fn unit_of(setting: &str) -> Option<SettingUnit> {
+fn unit_of(setting: &str) -> Option<ConfigUnit> {
     Some(match setting.rsplit('.').next()? {
-        "bytes" => SettingUnit::Bytes,
-        "ms" => SettingUnit::Time(1),
-        "seconds" => SettingUnit::Time(1_000),
-        "minutes" => SettingUnit::Time(60_000),
-        "hours" => SettingUnit::Time(3_600_000),
+        "bytes" => ConfigUnit::Bytes,
+        "ms" => ConfigUnit::Time(1),
+        "seconds" => ConfigUnit::Time(1_000),
+        "minutes" => ConfigUnit::Time(60_000),
+        "hours" => ConfigUnit::Time(3_600_000),
         _ => return None,
     })
 }
@@ -55,10 +55,10 @@ fn unit_of(setting: &str) -> Option<SettingUnit> {
 pub fn plain_value(name: &str, value: &str) -> Result<String, String> {
     let number = match unit_of(name).filter(|_| value.contains(char::is_alphabetic)) {
         None => return Ok(value.to_owned()),
-        Some(SettingUnit::Bytes) => parse_size(value).ok_or_else(|| {
+        Some(ConfigUnit::Bytes) => parse_size(value).ok_or_else(|| {
             format!("{name} must be a size such as 1048576, 512KiB, 1.5 GiB or 10 GB, not {value:?}")
         })?,
-        Some(SettingUnit::Time(unit)) => {
+        Some(ConfigUnit::Time(unit)) => {
             let time = parse_duration(value).ok_or_else(|| {
                 format!("{name} must be a number or a duration such as 90s, 30m, 12h or 7d, not {value:?}")
             })?;
@@ -151,15 +151,15 @@ pub fn meaning(name: &str, value: &str) -> Option<String> {
     // `i64::MAX` means "never".
     let number: i64 = value.parse().ok().filter(|number| (1..i64::MAX).contains(number))?;
     match unit_of(name)? {
-        SettingUnit::Bytes if number < 1024 => None,
-        SettingUnit::Bytes => {
+        ConfigUnit::Bytes if number < 1024 => None,
+        ConfigUnit::Bytes => {
             let mut binary = SIZE_UNITS.iter().take(4);
             Some(match binary.find(|(_, size)| number % size == 0 && number / size < 10_000) {
                 Some((names, size)) => format!("{} {}", number / size, names.first()?),
                 None => bytes(number),
             })
         }
-        SettingUnit::Time(unit) => {
+        ConfigUnit::Time(unit) => {
             let time = number.checked_mul(unit).filter(|time| *time >= 1_000)?;
             Some(time_parts(time).flatten().collect::<Vec<_>>().join(" "))
         }

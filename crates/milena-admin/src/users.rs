@@ -87,7 +87,7 @@ impl Cluster {
     pub async fn users(&self) -> Result<Vec<User>> {
         let request = DescribeUserScramCredentialsRequest::default().with_users(None);
         let response = self
-            .persist(async || {
+            .retry(async || {
                 let response = self.ask_controller(&request, i16::MAX).await?;
                 let message = response.error_message.as_deref();
                 Error::check(response.error_code, message, || "users".to_owned()).map(|()| response)
@@ -175,7 +175,7 @@ impl Cluster {
         mechanism: ScramMechanism,
         request: &AlterUserScramCredentialsRequest,
     ) -> Result<()> {
-        self.persist(async || {
+        self.retry(async || {
             for result in self.ask_controller(request, i16::MAX).await?.results {
                 if result.error_code == ResponseError::ResourceNotFound.code() {
                     return Err(Error::Missing(format!("{} credential for user {name}", mechanism.name())));

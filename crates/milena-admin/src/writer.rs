@@ -17,7 +17,7 @@ use kafka_protocol::{
 use milena_records::{BatchBuilder, Codec, increment_sequence};
 use serde::Serialize;
 
-use crate::{Cluster, Error, Header, Kafka, Result};
+use crate::{Cluster, Error, Header, KafkaError, Result};
 
 /// The last Produce version that identifies topics by name instead of id.
 const PRODUCE_VERSION: i16 = 12;
@@ -113,7 +113,7 @@ impl Writer {
             let request = InitProducerIdRequest::default()
                 .with_transactional_id(None)
                 .with_transaction_timeout_ms(PRODUCE_TIMEOUT_MS);
-            let response = cluster.persist(async || {
+            let response = cluster.retry(async || {
                 let response = cluster.ask_any(&request, i16::MAX).await?;
                 Error::check(response.error_code, None, || format!("topic {topic}")).map(|()| response)
             });
@@ -201,7 +201,9 @@ impl Writer {
                     }
                     // After a lost response the batch may already be written. Sequence numbers prevent
                     // duplicates.
-                    Err(error) if error.is_retriable() || (error.may_pass() && self.producer.is_some()) => {
+                    Err(error)
+                        if error.is_retriable() || (error.is_transient() && self.producer.is_some()) =>
+                    {
                         left.push(batch);
                         failed = Some(error);
                     }
@@ -211,7 +213,7 @@ impl Writer {
             if let Some(error) = failed {
                 backoff.pause(error).await?;
                 match self.find_leaders().await {
-                    Err(error) if error.may_pass() => backoff.pause(error).await?,
+                    Err(error) if error.is_transient() => backoff.pause(error).await?,
                     found => found?,
                 }
             }
@@ -246,7 +248,7 @@ impl Writer {
             let what = format!("partition {} of topic {}", batch.partition, self.topic);
             let outcome = match answers.get(&batch.partition) {
                 None => Err(Error::Missing(format!("response for {what}"))),
-                Some(answer) => match Kafka::new(answer.error_code, answer.error_message.as_deref()) {
+                Some(answer) => match KafkaError::new(answer.error_code, answer.error_message.as_deref()) {
                     Some(error) if !error.is(ResponseError::DuplicateSequenceNumber) => {
                         Err(Error::Refused { what, error })
                     }
@@ -265,7 +267,7 @@ impl Writer {
             (Some(partition), _) => {
                 return Err(Error::Missing(format!("partition {partition} in topic {}", self.topic)));
             }
-            (None, Some(key)) => partitioner::place(key, count),
+            (None, Some(key)) => partitioner::partition_for_key(key, count),
             (None, None) => self.turn.checked_rem(count).unwrap_or_default(),
         };
         let missing = || Error::Missing(format!("partition in topic {}", self.topic));

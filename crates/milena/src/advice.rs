@@ -1,11 +1,11 @@
 //! Hints that are printed below an error and tell the user what to do next.
 
-use milena_admin::{Error, Kafka};
+use milena_admin::{Error, KafkaError};
 
 use crate::output::escape::shell_word;
 
 /// Returns a hint for `error`, if there is a useful one.
-pub fn on(error: &Error) -> Option<String> {
+pub fn for_error(error: &Error) -> Option<String> {
     let text = match error {
         Error::Unreachable { address, reason } | Error::Lost { address, reason }
             if address.starts_with("the schema registry") =>
@@ -60,7 +60,7 @@ pub fn on(error: &Error) -> Option<String> {
                 _ => None,
             };
         }
-        Error::Refused { what, error } => return refused(what, error),
+        Error::Refused { what, error } => return for_kafka_error(what, error),
         _ => return None,
     };
     Some(text.to_owned())
@@ -70,7 +70,7 @@ const CLOSED_PORT_ADVICE: &str = "The port may require TLS or authentication. Se
 
 fn unreachable(address: &str, reason: &str) -> &'static str {
     /// Fragments of operating system and TLS errors, each with its hint.
-    const BY_REASON: &[(&str, &str)] = &[
+    const ADVICE_BY_REASON: &[(&str, &str)] = &[
         ("no pod", "Check the state of the cluster with `kubectl get kafkaclusters,pods`."),
         (
             "UnknownIssuer",
@@ -90,7 +90,7 @@ fn unreachable(address: &str, reason: &str) -> &'static str {
     ];
     const PLAIN_PORT_ADVICE: &str =
         "The port appears to use plaintext. Remove security.protocol, or connect to the TLS port.";
-    match BY_REASON.iter().find(|(part, _)| reason.contains(part)) {
+    match ADVICE_BY_REASON.iter().find(|(part, _)| reason.contains(part)) {
         Some((_, text)) => text,
         None if is_forwarded_port(address) => {
             "Nothing is listening on that port. Each broker needs its own port-forward: broker N is expected on localhost, port 9092 + N."
@@ -107,7 +107,7 @@ fn is_forwarded_port(address: &str) -> bool {
 
 /// Returns a hint for a Kafka error. `what` names the resource, such as `topic orders` or `partition 3 of
 /// topic orders`.
-fn refused(what: &str, error: &Kafka) -> Option<String> {
+fn for_kafka_error(what: &str, error: &KafkaError) -> Option<String> {
     let whole = what
         .strip_prefix("partition ")
         .and_then(|rest| rest.split_once(" of "))
@@ -162,8 +162,8 @@ mod tests {
     #[test]
     fn hints_match_their_errors() {
         let refused = |what: &str, code| {
-            let error = Kafka::new(code, None).unwrap();
-            on(&Error::Refused { what: what.to_owned(), error }).unwrap_or_default()
+            let error = KafkaError::new(code, None).unwrap();
+            for_error(&Error::Refused { what: what.to_owned(), error }).unwrap_or_default()
         };
         for (what, code, says) in [
             ("topic orders", 40, "milena configs topic/orders"),
@@ -183,9 +183,9 @@ mod tests {
         }
         let (address, reason) =
             ("kafka:9092".to_owned(), "TLS: received corrupt message of type InvalidContentType".to_owned());
-        assert!(on(&Error::Unreachable { address, reason }).unwrap().contains("plaintext"));
+        assert!(for_error(&Error::Unreachable { address, reason }).unwrap().contains("plaintext"));
         assert_eq!(
-            on(&Error::Missing("partition 7 in topic a".to_owned())).unwrap(),
+            for_error(&Error::Missing("partition 7 in topic a".to_owned())).unwrap(),
             "Run `milena topics describe a` to list its partitions."
         );
     }

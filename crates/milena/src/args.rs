@@ -1,6 +1,6 @@
 //! The top-level commands, the global options, and options that several commands share.
 
-mod words;
+mod kubectl_order;
 
 use std::{ffi::OsString, path::PathBuf};
 
@@ -8,11 +8,11 @@ use clap::{Parser, Subcommand, ValueEnum};
 use milena_admin::{GroupWatch, units};
 
 use crate::commands::{
-    backup, consume, convert, groups, health, log_dirs, log_levels, mirror, produce, quotas, rights, schemas,
-    settings, topics, traffic, users,
+    acls, backup, configs, consume, convert, groups, health, log_dirs, log_levels, mirror, produce, quotas,
+    schemas, topics, traffic, users,
 };
 
-pub use words::in_order;
+pub use kubectl_order::normalize_order;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -96,7 +96,7 @@ pub struct Connect {
 
 impl Connect {
     /// Returns true if a flag selects a cluster in Kubernetes.
-    pub fn names_object(&self) -> bool {
+    pub fn selects_kafka_cluster(&self) -> bool {
         self.cluster.is_some()
             || self.namespace.is_some()
             || self.context.is_some()
@@ -160,14 +160,14 @@ pub enum Command {
     #[command(visible_alias = "disks")]
     LogDirs(log_dirs::Args),
     /// Show or change the configs of topics, brokers and groups
-    #[command(visible_alias = "config", alias = "settings", after_help = settings::EXAMPLES)]
-    Configs(settings::Args),
+    #[command(visible_alias = "config", alias = "settings", after_help = configs::EXAMPLES)]
+    Configs(configs::Args),
     /// List, create and delete SCRAM users
     #[command(visible_alias = "user", after_help = users::EXAMPLES)]
     Users(users::Args),
     /// List, add and remove ACLs
-    #[command(visible_alias = "acl", aliases = ["rights", "right"], after_help = rights::EXAMPLES)]
-    Acls(rights::Args),
+    #[command(visible_alias = "acl", aliases = ["rights", "right"], after_help = acls::EXAMPLES)]
+    Acls(acls::Args),
     /// List, set and remove quotas of users and clients
     #[command(visible_alias = "quota", after_help = quotas::EXAMPLES)]
     Quotas(quotas::Args),
@@ -217,13 +217,13 @@ pub fn setting(text: &str) -> Result<(String, String), String> {
 
 /// The threshold after which a group counts as stalled.
 #[derive(Clone, Copy, Debug, clap::Args)]
-pub struct StillAfter {
+pub struct StallThreshold {
     /// Report a group as stalled once its next record has waited this long [default: 1m]
     #[arg(long, alias = "still-after", value_name = "DURATION", value_parser = |text: &str| units::parse_duration(text).ok_or("expected a duration such as 30s or 10m"))]
     stalled_after: Option<i64>,
 }
 
-impl StillAfter {
+impl StallThreshold {
     /// Returns a `GroupWatch` with this threshold.
     pub fn group_watch(self) -> GroupWatch {
         self.stalled_after.map(GroupWatch::new).unwrap_or_default()
@@ -232,7 +232,7 @@ impl StillAfter {
 
 /// The flag that skips the confirmation prompt of a destructive command.
 #[derive(Clone, Copy, Debug, clap::Args)]
-pub struct Leave {
+pub struct ConfirmArgs {
     /// Do not prompt for confirmation
     #[arg(short, long)]
     pub yes: bool,
@@ -248,7 +248,7 @@ mod tests {
     fn earlier_spellings_are_hidden_aliases() {
         let parse = |line: &str| {
             let words = std::iter::once("milena").chain(line.split(' ')).map(Into::into).collect();
-            let parsed = Args::try_parse_from(in_order(words));
+            let parsed = Args::try_parse_from(normalize_order(words));
             format!("{:?}", parsed.unwrap_or_else(|error| panic!("{line}: {error}")))
         };
         for (old, new) in [
@@ -299,7 +299,7 @@ mod tests {
         let described = parse(&["topics", "-o", "json", "describe", "a"]).unwrap();
         assert!(format!("{described:?}").contains("Describe"), "{described:?}");
         assert!(parse(&["configs"]).is_err(), "the resource is required");
-        let wrong = milena_admin::typed::without_secrets(
+        let wrong = milena_admin::user_input::without_secrets(
             parse(&["-X", "sasl.password: s3cret", "topics"]).unwrap_err(),
         )
         .to_string();

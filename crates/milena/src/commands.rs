@@ -1,8 +1,10 @@
 //! One module per command, each with its arguments and its output.
 
+pub mod acls;
 pub mod backup;
 pub mod brokers;
 pub mod clients;
+pub mod configs;
 pub mod consume;
 pub mod convert;
 pub mod groups;
@@ -12,9 +14,7 @@ pub mod log_levels;
 pub mod mirror;
 pub mod produce;
 pub mod quotas;
-pub mod rights;
 pub mod schemas;
-pub mod settings;
 pub mod topics;
 pub mod traffic;
 pub mod transactions;
@@ -23,7 +23,7 @@ pub mod users;
 use std::io::Write as _;
 
 use crate::{
-    Done,
+    CommandResult,
     args::{Args, Command},
     completions::{script, write_names},
     connect::connect,
@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// Runs the selected command.
-pub async fn run(args: Args, out: &mut Out) -> Done {
+pub async fn run(args: Args, out: &mut Out) -> CommandResult {
     if let Command::Completions { shell, typed } = args.command {
         return match typed.is_empty() {
             true => Ok(out.write_all(script(shell).as_bytes())?),
@@ -63,9 +63,9 @@ pub async fn run(args: Args, out: &mut Out) -> Done {
         Command::Health(args) => health::run(args, &cluster, out).await,
         Command::LogLevels(args) => log_levels::run(args, &cluster, out).await,
         Command::LogDirs(args) => log_dirs::run(args, &cluster, out).await,
-        Command::Configs(args) => settings::run(args, &cluster, out).await,
+        Command::Configs(args) => configs::run(args, &cluster, out).await,
         Command::Users(args) => users::run(args, &cluster, out).await,
-        Command::Acls(args) => rights::run(args, &cluster, out).await,
+        Command::Acls(args) => acls::run(args, &cluster, out).await,
         Command::Quotas(args) => quotas::run(args, &cluster, out).await,
         Command::Transactions => transactions::run(&cluster, out).await,
         Command::Clients => clients::run(&cluster, out).await,
@@ -87,11 +87,16 @@ fn ids(ids: &[i32]) -> String {
 }
 
 /// Prints the outcome for each resource, then returns the first error, if any.
-fn tell(out: &mut Out, outcomes: Vec<(String, milena_admin::Result<()>)>, kind: &str, done: &str) -> Done {
+fn report_outcomes(
+    out: &mut Out,
+    outcomes: Vec<(String, milena_admin::Result<()>)>,
+    kind: &str,
+    done: &str,
+) -> CommandResult {
     let mut refused = None;
     for (name, outcome) in outcomes {
         match outcome {
-            Ok(()) => out.say(&format!("{kind}/{name} {done}"))?,
+            Ok(()) => out.message(&format!("{kind}/{name} {done}"))?,
             Err(error) if refused.is_none() => refused = Some(error),
             Err(error) => eprintln!("error: {}", crate::output::escape::line(&error.to_string())),
         }

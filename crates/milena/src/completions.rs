@@ -7,8 +7,8 @@ use clap_complete::{Shell, generate};
 use tokio::time::timeout;
 
 use crate::{
-    Done,
-    args::{Args, Connect, in_order},
+    CommandResult,
+    args::{Args, Connect, normalize_order},
     connect::connect,
     output::{Out, escape},
 };
@@ -41,8 +41,8 @@ fn zsh_with_names(script: &str) -> String {
 }
 
 /// Prints the names that can follow `typed`, from the cluster that those words select.
-pub async fn write_names(shell: Shell, typed: Vec<OsString>, out: &mut Out) -> Done {
-    let mut words = in_order(typed);
+pub async fn write_names(shell: Shell, typed: Vec<OsString>, out: &mut Out) -> CommandResult {
+    let mut words = normalize_order(typed);
     words.push(CURSOR_WORD.into());
     let Ok(matches) = Args::command().ignore_errors(true).try_get_matches_from(words) else { return Ok(()) };
     let Ok(cluster) = Connect::from_arg_matches(&matches) else { return Ok(()) };
@@ -52,7 +52,7 @@ pub async fn write_names(shell: Shell, typed: Vec<OsString>, out: &mut Out) -> D
     {
         let all = Args::command();
         for action in all.find_subcommand(command).into_iter().flat_map(clap::Command::get_subcommands) {
-            out.say(action.get_name())?;
+            out.message(action.get_name())?;
         }
     }
     let mut innermost = &matches;
@@ -82,7 +82,7 @@ pub async fn write_names(shell: Shell, typed: Vec<OsString>, out: &mut Out) -> D
         if let Some(prefix) = before_groups {
             names.extend(cluster.groups().await?.into_iter().map(|group| format!("{prefix}{}", group.name)));
         }
-        names.iter().try_for_each(|name| Ok(out.say(&escape::line(name))?))
+        names.iter().try_for_each(|name| Ok(out.message(&escape::line(name))?))
     };
     timeout(COMPLETION_TIMEOUT, write).await.unwrap_or(Ok(()))
 }

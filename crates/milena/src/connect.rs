@@ -9,7 +9,7 @@ use std::{
 
 use milena_admin::{Cluster, Config, Error, Properties, schemas::Registry};
 
-use crate::{Stop, args::Connect, kubernetes, output::escape};
+use crate::{CommandError, args::Connect, kubernetes, output::escape};
 
 /// The default broker address.
 const LOCAL_BROKER: &str = "localhost:9092";
@@ -19,12 +19,12 @@ pub const NO_BROKER_ADVICE: &str =
     "Pass a broker with --bootstrap-server HOST:PORT, or run milena-broker to start one on localhost:9092.";
 
 /// Connects to the cluster that the flags, the environment or the defaults select.
-pub async fn connect(args: &Connect) -> Result<Cluster, Stop> {
-    connect_by(args, read_properties(args)?).await
+pub async fn connect(args: &Connect) -> Result<Cluster, CommandError> {
+    connect_with(args, read_properties(args)?).await
 }
 
 /// Returns the registry in `schema.registry.url`, even if the broker properties are invalid.
-pub fn named_registry(properties: &Properties) -> Result<Option<Registry>, Stop> {
+pub fn configured_registry(properties: &Properties) -> Result<Option<Registry>, CommandError> {
     let config = Config::from_properties(properties);
     let config =
         config.unwrap_or_else(|_| Config { properties: Arc::new(properties.clone()), ..Config::new("") });
@@ -32,7 +32,7 @@ pub fn named_registry(properties: &Properties) -> Result<Option<Registry>, Stop>
 }
 
 /// Merges the client properties from the config file, the environment and the command line.
-pub fn read_properties(args: &Connect) -> Result<Properties, Stop> {
+pub fn read_properties(args: &Connect) -> Result<Properties, CommandError> {
     let said = |name| env::var_os(name).filter(|value| !value.is_empty());
     let file = args.command_config.clone().or_else(|| said("MILENA_COMMAND_CONFIG").map(PathBuf::from));
     let mut properties = match file {
@@ -46,12 +46,15 @@ pub fn read_properties(args: &Connect) -> Result<Properties, Stop> {
     if !unknown.is_empty() {
         eprintln!("warning: ignoring unknown Kafka client properties: {}", escape::line(&unknown.join(", ")));
     }
-    let by_name = args.names_object();
+    let by_name = args.selects_kafka_cluster();
     // Flags override the environment, so that a destructive command acts on the cluster that the user named.
     match &args.bootstrap_server {
         Some(_) if by_name => {
             let error = "--bootstrap-server cannot be combined with --cluster, --namespace, --context or --kubeconfig";
-            return Err(Stop::advise(error, "Select the cluster either by address or through Kubernetes."));
+            return Err(CommandError::new_with_advice(
+                error,
+                "Select the cluster either by address or through Kubernetes.",
+            ));
         }
         Some(address) => properties.set("bootstrap.servers", address),
         None if by_name => {}
@@ -65,17 +68,19 @@ pub fn read_properties(args: &Connect) -> Result<Properties, Stop> {
 }
 
 /// Connects with the given client properties.
-pub async fn connect_by(args: &Connect, properties: Properties) -> Result<Cluster, Stop> {
-    let by_name = args.names_object();
+pub async fn connect_with(args: &Connect, properties: Properties) -> Result<Cluster, CommandError> {
+    let by_name = args.selects_kafka_cluster();
     if !by_name && properties.get("bootstrap.servers").is_some() {
         return Ok(Cluster::connect(Config::from_properties(&properties)?).await?);
     }
     if !by_name {
         let mut here = properties.clone();
-        here.set("bootstrap.servers", own_address().unwrap_or_else(|| LOCAL_BROKER.to_owned()));
+        here.set("bootstrap.servers", pod_address().unwrap_or_else(|| LOCAL_BROKER.to_owned()));
         match Cluster::connect(Config::from_properties(&here)?).await {
-            Err(Error::Unreachable { .. }) if kubernetes::is_known() => {}
-            Err(error @ Error::Unreachable { .. }) => return Err(Stop::advise(error, NO_BROKER_ADVICE)),
+            Err(Error::Unreachable { .. }) if kubernetes::is_configured() => {}
+            Err(error @ Error::Unreachable { .. }) => {
+                return Err(CommandError::new_with_advice(error, NO_BROKER_ADVICE));
+            }
             other => return Ok(other?),
         }
     }
@@ -89,7 +94,7 @@ pub async fn connect_by(args: &Connect, properties: Properties) -> Result<Cluste
 
 /// Returns the pod's hostname as the bootstrap address when running in a pod. Connecting to localhost would
 /// make the broker assume port-forwards and advertise all brokers on localhost.
-fn own_address() -> Option<String> {
+fn pod_address() -> Option<String> {
     env::var_os("KUBERNETES_SERVICE_HOST")?;
     let host = env::var("HOSTNAME").ok().filter(|host| !host.is_empty())?;
     Some(format!("{host}:9092,{LOCAL_BROKER}"))

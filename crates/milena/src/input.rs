@@ -1,9 +1,9 @@
 //! User input: confirmation prompts, record filters, name patterns and records to produce.
 
-mod ask;
 pub mod filter;
 pub mod glob;
 pub mod json_line;
 pub mod lines;
+mod prompt;
 
-pub use ask::confirm;
+pub use prompt::confirm;

@@ -12,7 +12,7 @@ use milena_admin::{Config, Endpoint, Properties};
 use milena_kubeclient::Access;
 use serde::Deserialize;
 
-use crate::{Stop, args::Connect, connect::NO_BROKER_ADVICE};
+use crate::{CommandError, args::Connect, connect::NO_BROKER_ADVICE};
 use forward::Forward;
 use listener::Listener;
 use pods::{Pods, Pool};
@@ -25,7 +25,7 @@ const POD_CLIENT_PORT: u16 = 9092;
 /// Maximum number of pods to use as bootstrap servers, because some may be down.
 const BOOTSTRAP_PODS: usize = 5;
 
-const NOT_LOGGED_IN: &str = "the API server does not accept the kubeconfig's credentials (401 Unauthorized): log in again, as you do for kubectl";
+const UNAUTHORIZED_MESSAGE: &str = "the API server does not accept the kubeconfig's credentials (401 Unauthorized): log in again, as you do for kubectl";
 
 #[derive(Deserialize)]
 struct List {
@@ -59,13 +59,13 @@ struct Spec {
 #[derive(Default, Deserialize)]
 struct Status {
     #[serde(default)]
-    listeners: Vec<Shown>,
+    listeners: Vec<ListenerStatus>,
 }
 
 /// An entry of `status.listeners`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Shown {
+struct ListenerStatus {
     name: String,
     bootstrap_servers: String,
     #[serde(default)]
@@ -77,24 +77,24 @@ fn one() -> i32 {
 }
 
 /// Returns true if a kubeconfig or an in-cluster config is available.
-pub fn is_known() -> bool {
+pub fn is_configured() -> bool {
     Access::find().is_ok()
 }
 
 /// Returns a client for the API server that the flags or kubectl's current context select.
-pub fn api_server(args: &Connect) -> Result<Client, Stop> {
-    milena_kubeclient::client(&access(args)?, USER_AGENT).map_err(Stop::because)
+pub fn api_server(args: &Connect) -> Result<Client, CommandError> {
+    milena_kubeclient::client(&access(args)?, USER_AGENT).map_err(CommandError::new)
 }
 
-fn access(args: &Connect) -> Result<Access, Stop> {
+fn access(args: &Connect) -> Result<Access, CommandError> {
     let access =
-        Access::select(args.kubeconfig.as_deref(), args.context.as_deref()).map_err(Stop::because)?;
+        Access::select(args.kubeconfig.as_deref(), args.context.as_deref()).map_err(CommandError::new)?;
     Ok(Access { connect: API_SERVER_TIMEOUT, answer: Some(API_SERVER_TIMEOUT), ..access })
 }
 
 /// Finds the named KafkaCluster, or the only one. Returns its client config and a description for the user.
 /// Properties that the user did not set are derived from the cluster's listeners.
-pub async fn find(mut properties: Properties, args: &Connect) -> Result<(Config, String), Stop> {
+pub async fn find(mut properties: Properties, args: &Connect) -> Result<(Config, String), CommandError> {
     let access = access(args)?;
     let (name, namespace) = (args.cluster.as_deref(), args.namespace.as_deref());
     let anywhere = name.is_none() && namespace.is_none();
@@ -102,7 +102,7 @@ pub async fn find(mut properties: Properties, args: &Connect) -> Result<(Config,
     let own = env::var("MILENA_CLUSTER").ok().filter(|_| anywhere && access.is_own_cluster());
     let name = name.or(own.as_deref());
     let namespace = namespace.unwrap_or(&access.namespace).to_owned();
-    let client = milena_kubeclient::client(&access, USER_AGENT).map_err(Stop::because)?;
+    let client = milena_kubeclient::client(&access, USER_AGENT).map_err(CommandError::new)?;
     let mut clusters = list(&client, &format!("/namespaces/{namespace}"), name).await?;
     if clusters.is_empty() && anywhere {
         // Search all namespaces, if RBAC allows it.
@@ -110,15 +110,15 @@ pub async fn find(mut properties: Properties, args: &Connect) -> Result<(Config,
     }
     clusters.retain(|cluster| name.is_none_or(|name| cluster.metadata.name == name));
     let [cluster] = clusters.as_slice() else {
-        let place = args.names_object().then_some(namespace.as_str());
-        return Err(refusal(&clusters, name, place));
+        let place = args.selects_kafka_cluster().then_some(namespace.as_str());
+        return Err(selection_error(&clusters, name, place));
     };
     let Metadata { name, namespace } = &cluster.metadata;
     let found = format!("{name} in namespace {namespace}");
     let plain = vec![Listener::plain(POD_CLIENT_PORT)];
     let listeners = cluster.spec.listeners.as_ref().unwrap_or(&plain);
     let listener = listener::choose(listeners, &mut properties, namespace)
-        .map_err(|stop| stop.about(format_args!("KafkaCluster {found}")))?;
+        .map_err(|stop| stop.context(format_args!("KafkaCluster {found}")))?;
     let shown = cluster.status.listeners.iter().find(|shown| shown.name == listener.name);
     let trusts = ["ssl.truststore.certificates", "ssl.truststore.location"];
     if let Some(shown) = shown
@@ -148,26 +148,26 @@ pub async fn find(mut properties: Properties, args: &Connect) -> Result<(Config,
     Ok((config, found))
 }
 
-fn refusal(clusters: &[KafkaCluster], name: Option<&str>, namespace: Option<&str>) -> Stop {
+fn selection_error(clusters: &[KafkaCluster], name: Option<&str>, namespace: Option<&str>) -> CommandError {
     if clusters.len() > 1 {
         let named =
             |it: &KafkaCluster| format!("--cluster {} -n {}", it.metadata.name, it.metadata.namespace);
         let names: Vec<String> = clusters.iter().map(named).collect();
-        return Stop::advise(
+        return CommandError::new_with_advice(
             "there are several KafkaClusters",
             format!("Select one with {}", names.join(", or ")),
         );
     }
     let Some(namespace) = namespace else {
         let error = "no broker is listening on localhost:9092, and there is no KafkaCluster in kubectl's current context";
-        return Stop::advise(error, NO_BROKER_ADVICE);
+        return CommandError::new_with_advice(error, NO_BROKER_ADVICE);
     };
     let name = name.map(|name| format!(" {name}")).unwrap_or_default();
     let advice = "List them with `kubectl get kafkaclusters -A`, and select the namespace with -n NAMESPACE.";
-    Stop::advise(format!("there is no KafkaCluster{name} in namespace {namespace}"), advice)
+    CommandError::new_with_advice(format!("there is no KafkaCluster{name} in namespace {namespace}"), advice)
 }
 
-async fn list(client: &Client, place: &str, name: Option<&str>) -> Result<Vec<KafkaCluster>, Stop> {
+async fn list(client: &Client, place: &str, name: Option<&str>) -> Result<Vec<KafkaCluster>, CommandError> {
     // Select by name if possible, because RBAC lets a broker pod see only its own cluster.
     let selected = ListParams {
         field_selector: name.map(|name| format!("metadata.name={name}")),
@@ -175,12 +175,12 @@ async fn list(client: &Client, place: &str, name: Option<&str>) -> Result<Vec<Ka
     };
     let request = Request::new(format!("/apis/milena.dev/v1alpha1{place}/kafkaclusters"))
         .list(&selected)
-        .map_err(Stop::because)?;
+        .map_err(CommandError::new)?;
     match client.request::<List>(request).await {
         Ok(list) => Ok(list.items),
         // The CRDs are not installed.
         Err(kube::Error::Api(status)) if status.code == 404 => Ok(Vec::new()),
-        Err(error) => Err(Stop::because(format!("KafkaClusters cannot be listed: {}", cause(&error)))),
+        Err(error) => Err(CommandError::new(format!("KafkaClusters cannot be listed: {}", cause(&error)))),
     }
 }
 
@@ -188,7 +188,7 @@ async fn list(client: &Client, place: &str, name: Option<&str>) -> Result<Vec<Ka
 fn cause(error: &kube::Error) -> String {
     match error {
         kube::Error::Service(cause) => cause.to_string(),
-        kube::Error::Api(status) if status.code == 401 => NOT_LOGGED_IN.to_owned(),
+        kube::Error::Api(status) if status.code == 401 => UNAUTHORIZED_MESSAGE.to_owned(),
         other => other.to_string(),
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! [`run`] parses the arguments (`args`), connects (`connect`, `kubernetes`), and calls a module in
 //! `commands`. The Kafka operations are in `milena-admin`. Commands print through `output::Out`, and end
-//! early by returning a `Stop`.
+//! early by returning a `CommandError`.
 //!
 //! Invariants:
 //!
@@ -25,13 +25,13 @@ mod reference;
 
 use std::{env, fmt, io, process::ExitCode};
 
-use milena_admin::typed::parse_arguments;
+use milena_admin::user_input::parse_arguments;
 
 use args::Args;
 use output::{Out, escape};
 
 /// Why a command ends early.
-pub(crate) enum Stop {
+pub(crate) enum CommandError {
     /// The command failed.
     Failed {
         /// The error message.
@@ -40,65 +40,67 @@ pub(crate) enum Stop {
         advice: Option<String>,
     },
     /// Standard output was closed (`milena … | head`), or the user declined a prompt. The exit code is 0.
-    Quietly,
+    QuietExit,
     /// A check failed, and its findings are already printed. The exit code is 1.
-    Unwell,
+    CheckFailed,
 }
 
 /// The result of a command.
-pub(crate) type Done = Result<(), Stop>;
+pub(crate) type CommandResult = Result<(), CommandError>;
 
-impl Stop {
+impl CommandError {
     /// Creates a failure without a hint.
-    pub fn because(error: impl fmt::Display) -> Stop {
-        Stop::Failed { error: error.to_string(), advice: None }
+    pub fn new(error: impl fmt::Display) -> CommandError {
+        CommandError::Failed { error: error.to_string(), advice: None }
     }
 
     /// Prefixes the error with an input line number.
-    pub fn at_line(self, number: u64) -> Stop {
-        self.about(format_args!("line {number}"))
+    pub fn at_line(self, number: u64) -> CommandError {
+        self.context(format_args!("line {number}"))
     }
 
     /// Prefixes the error with the object that it concerns.
-    pub fn about(self, what: impl fmt::Display) -> Stop {
+    pub fn context(self, what: impl fmt::Display) -> CommandError {
         match self {
-            Stop::Failed { error, advice } => Stop::Failed { error: format!("{what}: {error}"), advice },
+            CommandError::Failed { error, advice } => {
+                CommandError::Failed { error: format!("{what}: {error}"), advice }
+            }
             other => other,
         }
     }
 
     /// Replaces the hint.
-    pub fn with_advice(self, advice: &str) -> Stop {
+    pub fn with_advice(self, advice: &str) -> CommandError {
         match self {
-            Stop::Failed { error, .. } => Stop::advise(error, advice),
+            CommandError::Failed { error, .. } => CommandError::new_with_advice(error, advice),
             other => other,
         }
     }
 
     /// Creates a failure with a hint.
-    pub fn advise(error: impl fmt::Display, advice: impl fmt::Display) -> Stop {
-        Stop::Failed { error: error.to_string(), advice: Some(advice.to_string()) }
+    pub fn new_with_advice(error: impl fmt::Display, advice: impl fmt::Display) -> CommandError {
+        CommandError::Failed { error: error.to_string(), advice: Some(advice.to_string()) }
     }
 }
 
-impl From<milena_admin::Error> for Stop {
-    fn from(error: milena_admin::Error) -> Stop {
-        Stop::Failed { advice: advice::on(&error), error: error.to_string() }
+impl From<milena_admin::Error> for CommandError {
+    fn from(error: milena_admin::Error) -> CommandError {
+        CommandError::Failed { advice: advice::for_error(&error), error: error.to_string() }
     }
 }
 
-impl From<io::Error> for Stop {
-    fn from(error: io::Error) -> Stop {
+impl From<io::Error> for CommandError {
+    fn from(error: io::Error) -> CommandError {
         match error.kind() {
-            io::ErrorKind::BrokenPipe => Stop::Quietly,
-            _ => Stop::because(error),
+            io::ErrorKind::BrokenPipe => CommandError::QuietExit,
+            _ => CommandError::new(error),
         }
     }
 }
 
 /// Runs the command in the process's arguments, and returns the exit code.
 pub fn run() -> ExitCode {
-    let args: Args = parse_arguments(args::in_order(env::args_os().collect()));
+    let args: Args = parse_arguments(args::normalize_order(env::args_os().collect()));
     let mut out = Out::new(args.output, args.color, args.sort.clone());
     // One thread is enough, because commands mostly wait for the cluster.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -107,12 +109,12 @@ pub fn run() -> ExitCode {
         Err(error) => Err(error.into()),
     };
     match done.and_then(|()| Ok(out.flush()?)) {
-        Ok(()) | Err(Stop::Quietly) => ExitCode::SUCCESS,
-        Err(Stop::Unwell) => {
+        Ok(()) | Err(CommandError::QuietExit) => ExitCode::SUCCESS,
+        Err(CommandError::CheckFailed) => {
             let _ = out.flush();
             ExitCode::FAILURE
         }
-        Err(Stop::Failed { error, advice }) => {
+        Err(CommandError::Failed { error, advice }) => {
             let _ = out.flush();
             eprintln!("error: {}", escape::lines(&error));
             if let Some(advice) = advice {

@@ -2,22 +2,22 @@
 
 use milena_admin::{Config, Properties};
 
-use crate::{Stop, args::Connect};
+use crate::{CommandError, args::Connect};
 
-pub fn is_known() -> bool {
+pub fn is_configured() -> bool {
     false
 }
 
-pub fn api_server(_: &Connect) -> Result<(), Stop> {
-    Err(refusal())
+pub fn api_server(_: &Connect) -> Result<(), CommandError> {
+    Err(unsupported_error())
 }
 
-pub async fn find(_: Properties, _: &Connect) -> Result<(Config, String), Stop> {
-    Err(refusal())
+pub async fn find(_: Properties, _: &Connect) -> Result<(Config, String), CommandError> {
+    Err(unsupported_error())
 }
 
-fn refusal() -> Stop {
-    Stop::advise(
+fn unsupported_error() -> CommandError {
+    CommandError::new_with_advice(
         "this build has no Kubernetes support",
         "Install a build with the default features: `cargo install --path crates/milena`.",
     )
@@ -30,7 +30,7 @@ pub mod operator {
         _api_server: &(),
         _namespace: Option<&str>,
         _changes: BTreeMap<String, Option<String>>,
-    ) -> Result<BTreeMap<String, String>, crate::Stop> {
-        Err(super::refusal())
+    ) -> Result<BTreeMap<String, String>, crate::CommandError> {
+        Err(super::unsupported_error())
     }
 }

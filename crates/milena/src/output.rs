@@ -140,16 +140,16 @@ impl Out {
             if index > 0 {
                 writeln!(self.to)?;
             }
-            table.cut(most_rows);
+            table.truncate(most_rows);
             table.write(&mut self.to, width, self.colors)?;
         }
         Ok(())
     }
 
     /// Writes a secondary table, to which `--sort` does not apply.
-    pub fn side_table(&mut self, mut table: Table, most_rows: usize) -> io::Result<()> {
+    pub fn secondary_table(&mut self, mut table: Table, most_rows: usize) -> io::Result<()> {
         let width = if self.terminal { terminal_size().map(|(columns, _)| columns) } else { None };
-        table.cut(most_rows);
+        table.truncate(most_rows);
         table.write(&mut self.to, width, self.colors)
     }
 
@@ -159,16 +159,16 @@ impl Out {
             Output::Yaml => serde_yaml::to_string(value).map_err(io::Error::other)?,
             _ => serde_json::to_string_pretty(value).map_err(io::Error::other)? + "\n",
         };
-        self.program_text(&text)
+        self.write_serialized(&text)
     }
 
     /// Writes `value` as one line of JSON.
     pub fn json_line<T: Serialize>(&mut self, value: &T) -> io::Result<()> {
         let text = serde_json::to_string(value).map_err(io::Error::other)? + "\n";
-        self.program_text(&text)
+        self.write_serialized(&text)
     }
 
-    fn program_text(&mut self, text: &str) -> io::Result<()> {
+    fn write_serialized(&mut self, text: &str) -> io::Result<()> {
         match self.terminal {
             true => self.to.write_all(escape::json(text).as_bytes()),
             false => self.to.write_all(text.as_bytes()),
@@ -176,7 +176,7 @@ impl Out {
     }
 
     /// Writes a human-readable line. Does nothing if the format is JSON or YAML.
-    pub fn say(&mut self, text: &str) -> io::Result<()> {
+    pub fn message(&mut self, text: &str) -> io::Result<()> {
         match self.format {
             Output::Json | Output::Yaml => Ok(()),
             _ => writeln!(self.to, "{}", escape::lines(text)),
@@ -184,7 +184,7 @@ impl Out {
     }
 
     /// Clears the terminal, for `--watch`.
-    pub fn new_page(&mut self) -> io::Result<()> {
+    pub fn clear_screen(&mut self) -> io::Result<()> {
         if self.terminal { self.to.write_all(b"\x1b[H\x1b[2J") } else { Ok(()) }
     }
 

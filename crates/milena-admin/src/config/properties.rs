@@ -139,7 +139,7 @@ impl Properties {
     }
 
     /// Returns the properties whose names start with `prefix`, with the prefix removed.
-    pub(super) fn below(&self, prefix: &str) -> Properties {
+    pub(super) fn with_prefix(&self, prefix: &str) -> Properties {
         let mut below = Properties::default();
         for (name, value) in &self.0 {
             if let Some(name) = name.strip_prefix(prefix) {
@@ -150,7 +150,7 @@ impl Properties {
     }
 
     /// Returns true if the property is set to `false`.
-    pub(super) fn is_off(&self, name: &str) -> bool {
+    pub(super) fn is_false(&self, name: &str) -> bool {
         self.get(name).is_some_and(|value| value.eq_ignore_ascii_case("false"))
     }
 
@@ -164,7 +164,7 @@ impl Properties {
     pub(super) fn file(&self, name: &str) -> Result<Option<Vec<u8>>> {
         let Some(path) = self.get(name) else { return Ok(None) };
         if path.contains("-----BEGIN") {
-            let text = format!("{name} must be a file path; put inline PEM in {}", in_place(name));
+            let text = format!("{name} must be a file path; put inline PEM in {}", inline_pem_property(name));
             return Err(Error::Setting(text));
         }
         match fs::read(path) {
@@ -175,7 +175,7 @@ impl Properties {
 }
 
 /// Returns the property that takes inline PEM instead of the file property `name`.
-fn in_place(name: &str) -> &'static str {
+fn inline_pem_property(name: &str) -> &'static str {
     match name {
         "ssl.truststore.location" => "ssl.truststore.certificates",
         "https.ca.location" => "https.ca.pem",

@@ -25,7 +25,7 @@ pub struct RegistryUrl {
 }
 
 /// The parsed schema registry properties.
-pub struct RegistrySettings {
+pub struct RegistryConfig {
     /// The registry's URLs. Empty if `schema.registry.url` is not set.
     pub urls: Vec<RegistryUrl>,
     pub login: Option<Sasl>,
@@ -38,8 +38,8 @@ impl std::fmt::Display for RegistryUrl {
     }
 }
 
-impl RegistrySettings {
-    pub fn from_properties(properties: &Properties) -> Result<RegistrySettings> {
+impl RegistryConfig {
+    pub fn from_properties(properties: &Properties) -> Result<RegistryConfig> {
         let (mut urls, mut user_in_url) = (Vec::new(), None);
         let listed = properties.get(REGISTRY_URL).unwrap_or_default().split(',').map(str::trim);
         for text in listed.filter(|text| !text.is_empty()) {
@@ -49,14 +49,14 @@ impl RegistrySettings {
         }
         let header = |(name, header)| Some((header, setting(properties, name)?.to_owned()));
         let headers = TOKEN_HEADERS.into_iter().filter_map(header).collect();
-        Ok(RegistrySettings { urls, login: login(properties, user_in_url)?, headers })
+        Ok(RegistryConfig { urls, login: credentials(properties, user_in_url)?, headers })
     }
 
     /// Returns the TLS config for an external registry: from `schema.registry.ssl.*` if present, otherwise
     /// the same as for brokers.
     pub fn tls(properties: &Properties) -> Result<Tls> {
-        let own = properties.below(REGISTRY_PREFIX);
-        if own.below("ssl.") == Properties::default() {
+        let own = properties.with_prefix(REGISTRY_PREFIX);
+        if own.with_prefix("ssl.") == Properties::default() {
             return Tls::from_properties(properties);
         }
         Tls::from_properties(&own).map_err(|error| Error::Setting(format!("{REGISTRY_PREFIX}{error}")))
@@ -68,7 +68,7 @@ fn setting<'a>(properties: &'a Properties, name: &str) -> Option<&'a str> {
     value.filter(|value| !value.is_empty())
 }
 
-fn login(properties: &Properties, user_in_url: Option<Sasl>) -> Result<Option<Sasl>> {
+fn credentials(properties: &Properties, user_in_url: Option<Sasl>) -> Result<Option<Sasl>> {
     let inherits = |name| setting(properties, name).is_some_and(|it| it.to_uppercase().ends_with("_INHERIT"));
     if inherits("basic.auth.credentials.source") || inherits("bearer.auth.credentials.source") {
         return jaas::sasl(properties).map(Some);
@@ -100,7 +100,7 @@ fn issued_token(properties: &Properties, url: &str) -> Result<Sasl> {
         return Err(Error::Setting(text.to_owned()));
     }
     // Leave out the brokers' OAuth properties, which would take precedence over these.
-    let issuer = Issuer::from_properties(url, &properties.below(REGISTRY_PREFIX), &options)?;
+    let issuer = Issuer::from_properties(url, &properties.with_prefix(REGISTRY_PREFIX), &options)?;
     Ok(Sasl::Issuer(Box::new(issuer)))
 }
 
@@ -141,8 +141,8 @@ fn percent_decoded(text: &str) -> String {
 mod tests {
     use super::*;
 
-    fn settings(lines: &str) -> Result<RegistrySettings> {
-        RegistrySettings::from_properties(&Properties::parse(lines).unwrap())
+    fn settings(lines: &str) -> Result<RegistryConfig> {
+        RegistryConfig::from_properties(&Properties::parse(lines).unwrap())
     }
 
     #[test]

@@ -89,7 +89,7 @@ fn no_message_shows_a_secret() {
             assert!(!format!("{properties:?}").contains(secret), "{properties:?}");
             let config = Config::from_properties(&properties)?;
             assert!(!format!("{config:?}").contains(secret), "{config:?}");
-            crate::tls::Encryption::new(config.tls.as_ref().unwrap())
+            crate::tls::TlsClient::new(config.tls.as_ref().unwrap())
         });
         let error = tried.err().unwrap();
         assert!(!format!("{error} {error:?}").contains(secret), "{lines}: {error}");
@@ -134,6 +134,6 @@ fn accepts_inline_pem() {
         }
         let tls = Config::from_properties(&properties).unwrap().tls.unwrap();
         assert!(tls.authorities.is_some() && tls.identity.is_some());
-        assert!(crate::tls::Encryption::new(&tls).is_ok(), "{trust}");
+        assert!(crate::tls::TlsClient::new(&tls).is_ok(), "{trust}");
     }
 }

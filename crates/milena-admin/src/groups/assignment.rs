@@ -3,17 +3,17 @@
 
 use bytes::{Buf as _, Bytes, TryGetError};
 
-use super::Owned;
+use super::AssignedPartitions;
 
 /// Returns the assigned partitions by topic, or `None` if the bytes are not a consumer protocol assignment.
-pub fn owned(mut bytes: Bytes) -> Option<Vec<Owned>> {
+pub fn decode(mut bytes: Bytes) -> Option<Vec<AssignedPartitions>> {
     if bytes.is_empty() {
         return Some(Vec::new());
     }
     read(&mut bytes).ok()
 }
 
-fn read(bytes: &mut Bytes) -> Result<Vec<Owned>, TryGetError> {
+fn read(bytes: &mut Bytes) -> Result<Vec<AssignedPartitions>, TryGetError> {
     let _version = bytes.try_get_i16()?;
     let mut owned = Vec::new();
     for _ in 0..bytes.try_get_i32()? {
@@ -27,7 +27,7 @@ fn read(bytes: &mut Bytes) -> Result<Vec<Owned>, TryGetError> {
             partitions.push(bytes.try_get_i32()?);
         }
         partitions.sort_unstable();
-        owned.push(Owned { topic, partitions });
+        owned.push(AssignedPartitions { topic, partitions });
     }
     owned.sort_unstable_by(|one, other| one.topic.cmp(&other.topic));
     Ok(owned)
@@ -42,16 +42,16 @@ mod tests {
     #[test]
     fn decodes_consumer_assignment() {
         let bytes = b"\0\0\0\0\0\x01\0\x01a\0\0\0\x02\0\0\0\x05\0\0\0\x03\xff\xff\xff\xff";
-        let expected = vec![Owned { topic: "a".to_owned(), partitions: vec![3, 5] }];
-        assert_eq!(owned(Bytes::from_static(bytes)), Some(expected));
-        assert_eq!(owned(Bytes::new()), Some(Vec::new()));
-        assert_eq!(owned(Bytes::from_static(b"connect")), None);
+        let expected = vec![AssignedPartitions { topic: "a".to_owned(), partitions: vec![3, 5] }];
+        assert_eq!(decode(Bytes::from_static(bytes)), Some(expected));
+        assert_eq!(decode(Bytes::new()), Some(Vec::new()));
+        assert_eq!(decode(Bytes::from_static(b"connect")), None);
     }
 
     proptest! {
         #[test]
         fn arbitrary_input_does_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..100)) {
-            let _ = owned(bytes.into());
+            let _ = decode(bytes.into());
         }
     }
 }

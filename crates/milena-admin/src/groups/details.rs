@@ -56,13 +56,13 @@ pub struct Member {
     /// The client's host.
     pub host: String,
     /// The assigned partitions.
-    pub partitions: Vec<Owned>,
+    pub partitions: Vec<AssignedPartitions>,
 }
 
 /// The partitions of one topic that are assigned to a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Owned {
+pub struct AssignedPartitions {
     /// The topic name.
     pub topic: String,
     /// The partition numbers.
@@ -124,13 +124,13 @@ impl Cluster {
             group.progress = progress.get(&group.name).cloned().unwrap_or_default();
         }
         groups.append(&mut shares);
-        groups.iter_mut().for_each(GroupDetails::add_unread);
-        self.find_ends(&mut groups).await?;
+        groups.iter_mut().for_each(GroupDetails::add_assignments);
+        self.add_end_offsets(&mut groups).await?;
         Ok(groups)
     }
 
     /// Adds the end offset and record count of partitions without a committed offset.
-    async fn find_ends(&self, groups: &mut [GroupDetails]) -> Result<()> {
+    async fn add_end_offsets(&self, groups: &mut [GroupDetails]) -> Result<()> {
         let mut unread: Vec<&mut Progress> =
             groups.iter_mut().flat_map(|group| &mut group.progress).collect();
         unread.retain(|progress| progress.committed.is_none() && progress.unread.is_none());
@@ -140,9 +140,9 @@ impl Cluster {
     }
 
     async fn describe_at(&self, coordinator: i32, names: Vec<String>) -> Result<Vec<GroupDetails>> {
-        self.persist(async || {
+        self.retry(async || {
             let connection = self.broker(coordinator).await?;
-            let mut found = new_groups(&connection, coordinator, &names).await?;
+            let mut found = consumer_groups(&connection, coordinator, &names).await?;
             let left = names.iter().filter(|name| !found.iter().any(|group| group.name == **name));
             let left: Vec<GroupId> = left.map(|name| StrBytes::from_string(name.clone()).into()).collect();
             if !left.is_empty() {
@@ -161,7 +161,7 @@ impl Cluster {
 }
 
 /// Describes those of `names` that are KIP-848 consumer groups.
-async fn new_groups(
+async fn consumer_groups(
     connection: &Connection,
     coordinator: i32,
     names: &[String],
@@ -186,7 +186,7 @@ async fn new_groups(
             kind: "consumer".to_owned(),
             assignor: group.assignor_name.to_string(),
             coordinator,
-            members: group.members.into_iter().map(new_member).collect(),
+            members: group.members.into_iter().map(consumer_group_member).collect(),
             progress: Vec::new(),
             dead_letters: None,
             streams: None,
@@ -195,8 +195,8 @@ async fn new_groups(
     Ok(found)
 }
 
-fn new_member(member: new::Member) -> Member {
-    let owned = |topic: new::TopicPartitions| Owned {
+fn consumer_group_member(member: new::Member) -> Member {
+    let owned = |topic: new::TopicPartitions| AssignedPartitions {
         topic: topic.topic_name.to_string(),
         partitions: topic.partitions,
     };
@@ -224,7 +224,7 @@ fn classic_group(group: classic::DescribedGroup, coordinator: i32) -> Result<Opt
         host: member.client_host.trim_start_matches('/').to_owned(),
         // Other protocol types have their own assignment formats.
         partitions: of_consumers
-            .then(|| assignment::owned(member.member_assignment))
+            .then(|| assignment::decode(member.member_assignment))
             .flatten()
             .unwrap_or_default(),
     };
@@ -244,9 +244,9 @@ fn classic_group(group: classic::DescribedGroup, coordinator: i32) -> Result<Opt
 impl GroupDetails {
     /// Records the assigned client of each partition, and adds assigned partitions that have no committed
     /// offset.
-    fn add_unread(&mut self) {
+    fn add_assignments(&mut self) {
         for member in &self.members {
-            for Owned { topic, partitions } in &member.partitions {
+            for AssignedPartitions { topic, partitions } in &member.partitions {
                 for partition in partitions {
                     let known = self
                         .progress

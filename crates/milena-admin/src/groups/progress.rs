@@ -12,8 +12,8 @@ use kafka_protocol::{
 };
 use serde::Serialize;
 
-use super::{InFlight, Waiting};
-use crate::{Cluster, Error, Place, Result, Topic};
+use super::{InFlight, PendingRecord};
+use crate::{Cluster, Error, OffsetSpec, Result, Topic};
 
 /// A group's position and lag in one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -35,7 +35,7 @@ pub struct Progress {
     /// The `client.id` of the assigned member.
     pub client: Option<String>,
     /// The next unconsumed record, as filled in by [`crate::GroupWatch`]. `None` if the group has caught up.
-    pub waiting: Option<Waiting>,
+    pub waiting: Option<PendingRecord>,
     /// For a share group, the delivered records from the start offset on. `committed` then holds the start
     /// offset.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -69,7 +69,7 @@ impl Progress {
 /// How many of the partitions in a group's topics have a committed offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Begun {
+pub struct CommitCoverage {
     /// The number of partitions with a committed offset. Only these have a lag.
     pub begun_partitions: usize,
     /// The number of partitions that have a committed offset or hold records.
@@ -78,13 +78,17 @@ pub struct Begun {
     pub unread: i64,
 }
 
-impl Begun {
+impl CommitCoverage {
     /// Counts the partitions of one group.
     #[must_use]
-    pub fn of(all: &[Progress]) -> Begun {
+    pub fn of(all: &[Progress]) -> CommitCoverage {
         let begun = all.iter().filter(|progress| progress.committed.is_some()).count();
         let others = all.iter().filter_map(|progress| progress.unread.filter(|unread| *unread > 0));
-        Begun { begun_partitions: begun, partitions: begun + others.clone().count(), unread: others.sum() }
+        CommitCoverage {
+            begun_partitions: begun,
+            partitions: begun + others.clone().count(),
+            unread: others.sum(),
+        }
     }
 
     /// Returns true if a partition holds records but has no committed offset.
@@ -94,7 +98,7 @@ impl Begun {
     }
 }
 
-impl fmt::Display for Begun {
+impl fmt::Display for CommitCoverage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let missing = self.partitions.saturating_sub(self.begun_partitions);
         let verb = if missing == 1 { "has" } else { "have" };
@@ -130,7 +134,7 @@ impl Cluster {
         }
         let names: BTreeSet<&str> = groups.values().flatten().map(|(topic, _, _)| topic.as_str()).collect();
         let topics = self.topics_that_exist(&names.into_iter().collect::<Vec<_>>()).await?;
-        let ends = self.offsets(&topics, Place::Latest, false).await?;
+        let ends = self.offsets(&topics, OffsetSpec::Latest, false).await?;
         let progress = |(topic, partition, committed): (String, i32, i64)| {
             let end = ends.get(&(topic.clone(), partition)).copied();
             let lag = end.map(|end| (end - committed).max(0));
@@ -156,7 +160,7 @@ impl Cluster {
             let wanted = places.iter().map(|(topic, partition)| (topic.clone(), *partition, place));
             self.offsets_at(topics, wanted.collect(), false).await
         };
-        let (firsts, ends) = (at(Place::Earliest).await?, at(Place::Latest).await?);
+        let (firsts, ends) = (at(OffsetSpec::Earliest).await?, at(OffsetSpec::Latest).await?);
         for progress in progress {
             let place = (progress.topic.clone(), progress.partition);
             progress.end = ends.get(&place).copied();
@@ -172,7 +176,7 @@ impl Cluster {
         names: Vec<String>,
     ) -> Result<BTreeMap<String, Committed>> {
         let id = |name: &String| StrBytes::from_string(name.clone()).into();
-        self.persist(async || {
+        self.retry(async || {
             let connection = self.broker(coordinator).await?;
             let mut groups = BTreeMap::new();
             if connection.version::<OffsetFetchRequest>(i16::MAX)? >= 8 {

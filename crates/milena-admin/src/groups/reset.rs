@@ -11,13 +11,13 @@ use kafka_protocol::{
 };
 use serde::Serialize;
 
-use crate::{Cluster, Error, Offsets, Place, Progress, Result, Topic};
+use crate::{Cluster, Error, OffsetSpec, Offsets, Progress, Result, Topic};
 
 /// The target of an offset reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Destination {
     /// The earliest offset, the latest offset, or the offset for a timestamp.
-    Place(Place),
+    Place(OffsetSpec),
     /// An absolute offset.
     Offset(i64),
     /// A shift from the committed offset. A negative shift moves back.
@@ -80,10 +80,10 @@ impl Cluster {
             }
             names => self.topics_named(names).await?,
         };
-        let earliest = self.offsets(&topics, Place::Earliest, false).await?;
-        let latest = self.offsets(&topics, Place::Latest, false).await?;
+        let earliest = self.offsets(&topics, OffsetSpec::Earliest, false).await?;
+        let latest = self.offsets(&topics, OffsetSpec::Latest, false).await?;
         let at_time = match destination {
-            Destination::Place(place @ Place::Time(_)) => self.offsets(&topics, place, false).await?,
+            Destination::Place(place @ OffsetSpec::Time(_)) => self.offsets(&topics, place, false).await?,
             _ => Offsets::new(),
         };
         let mut changes = Vec::new();
@@ -91,9 +91,9 @@ impl Cluster {
             let Some(end) = latest.get(&place).copied() else { continue };
             let from = committed.get(&place).copied();
             let to = match destination {
-                Destination::Place(Place::Earliest) => first,
-                Destination::Place(Place::Latest) => end,
-                Destination::Place(Place::Time(_)) => at_time.get(&place).copied().unwrap_or(end),
+                Destination::Place(OffsetSpec::Earliest) => first,
+                Destination::Place(OffsetSpec::Latest) => end,
+                Destination::Place(OffsetSpec::Time(_)) => at_time.get(&place).copied().unwrap_or(end),
                 Destination::Offset(offset) => offset,
                 Destination::Shift(offsets) => match from {
                     Some(from) => from.saturating_add(offsets),
@@ -132,7 +132,7 @@ impl Cluster {
             .with_generation_id_or_member_epoch(-1)
             .with_topics(topics.collect());
         let names = [group.to_owned()];
-        self.persist(async || {
+        self.retry(async || {
             for coordinator in self.coordinators(&names).await?.into_keys() {
                 for topic in self.ask(coordinator, &request, 9).await?.topics {
                     for partition in &topic.partitions {

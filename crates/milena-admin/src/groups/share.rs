@@ -14,14 +14,14 @@ use milena_protocol::messages::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Change, GroupDetails, Member, Owned, Progress};
-use crate::{Cluster, Error, Place, Query, Record, Resource, Result, Topics};
+use super::{AssignedPartitions, Change, GroupDetails, Member, Progress};
+use crate::{Cluster, Error, OffsetSpec, Query, Record, Resource, Result, Topics};
 
 /// The group type of share groups.
 pub(super) const SHARE: &str = "share";
 /// The read-only group config in which each Milena broker reports its in-flight records.
-const IN_FLIGHT_SETTING: &str = "milena.share.partitions";
-const DEAD_LETTER_TOPIC_SETTING: &str = "errors.deadletterqueue.topic.name";
+const IN_FLIGHT_CONFIG: &str = "milena.share.partitions";
+const DEAD_LETTER_TOPIC_CONFIG: &str = "errors.deadletterqueue.topic.name";
 /// Number of records to search at the end of a dead-letter topic, which other groups may also write to.
 const SEARCHED_DEAD_LETTERS: usize = 200;
 /// Maximum number of dead letters returned for a group.
@@ -93,7 +93,7 @@ impl Cluster {
             group_ids: names.iter().map(|name| text(name)).collect(),
             include_authorized_operations: false,
         };
-        self.persist(async || {
+        self.retry(async || {
             let (connection, mut groups) = (self.broker(coordinator).await?, Vec::new());
             if connection.version::<ShareGroupDescribeRequest>(i16::MAX).is_err() {
                 return Ok(groups);
@@ -154,7 +154,7 @@ impl Cluster {
         let names: BTreeSet<&str> =
             found.values().flatten().map(|progress| progress.topic.as_str()).collect();
         let topics = self.topics_that_exist(&names.into_iter().collect::<Vec<_>>()).await?;
-        let ends = self.offsets(&topics, Place::Latest, false).await?;
+        let ends = self.offsets(&topics, OffsetSpec::Latest, false).await?;
         for progress in found.values_mut().flatten() {
             progress.end = ends.get(&(progress.topic.clone(), progress.partition)).copied();
             // Kafka before 4.2 does not report lag.
@@ -174,7 +174,7 @@ impl Cluster {
         let mut asking = Vec::new();
         for broker in self.metadata(&Topics::None).await?.brokers {
             let broker = broker.node_id.0;
-            asking.push(self.json_lists::<SharePartition>(broker, resources.clone(), IN_FLIGHT_SETTING));
+            asking.push(self.json_lists::<SharePartition>(broker, resources.clone(), IN_FLIGHT_CONFIG));
         }
         let mut in_flight = HashMap::new();
         for (group, partitions) in join_all(asking).await.into_iter().flatten().flatten() {
@@ -187,7 +187,7 @@ impl Cluster {
         }
         // Describing configs needs a separate ACL, so ignore a failure.
         let mut settings =
-            self.settings(&resources, Some(&[DEAD_LETTER_TOPIC_SETTING])).await.unwrap_or_default();
+            self.settings(&resources, Some(&[DEAD_LETTER_TOPIC_CONFIG])).await.unwrap_or_default();
         for group in groups {
             let Some(resource) = resources.iter().find(|it| **it == Resource::Group(group.name.clone()))
             else {
@@ -233,7 +233,7 @@ impl Cluster {
         });
         let request = AlterShareGroupOffsetsRequest { group_id: text(group), topics: topics.collect() };
         let names = [group.to_owned()];
-        self.persist(async || {
+        self.retry(async || {
             for coordinator in self.coordinators(&names).await?.into_keys() {
                 let answer = self.ask(coordinator, &request, i16::MAX).await?;
                 // For a non-empty group, prefer this crate's message, which says what to do.
@@ -267,7 +267,7 @@ fn share_group(group: described::DescribedGroup, coordinator: i32) -> Result<Opt
         return Ok(None);
     }
     Error::check(group.error_code, group.error_message.as_deref(), || format!("group {name}"))?;
-    let owned = |topic: described::TopicPartitions| Owned {
+    let owned = |topic: described::TopicPartitions| AssignedPartitions {
         topic: topic.topic_name.to_string(),
         partitions: topic.partitions,
     };

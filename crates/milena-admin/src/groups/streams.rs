@@ -6,7 +6,7 @@ use kafka_protocol::{ResponseError, protocol::StrBytes};
 use milena_protocol::messages::{StreamsGroupDescribeRequest, streams_group_describe_response as described};
 use serde::Serialize;
 
-use super::{GroupDetails, Member, Owned};
+use super::{AssignedPartitions, GroupDetails, Member};
 use crate::{Cluster, Error, Result, Topic, connection::Connection};
 
 /// The details that only a Streams group has.
@@ -117,7 +117,7 @@ fn details(group: &described::DescribedGroup, coordinator: i32, topics: &[Topic]
                 // partitions.
                 let all = topic(&name).map_or(&[][..], |topic| &topic.partitions);
                 let own = all.iter().map(|one| one.partition).filter(|index| list.partitions.contains(index));
-                partitions.push(Owned { partitions: own.collect(), topic: name });
+                partitions.push(AssignedPartitions { partitions: own.collect(), topic: name });
             }
         }
         partitions.retain(|owned| !owned.partitions.is_empty());

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use serde::Serialize;
 
-use super::{Begun, Progress};
+use super::{CommitCoverage, Progress};
 use crate::{Record, Transaction, units};
 
 /// Maximum number of characters of a key or value in a preview.
@@ -41,7 +41,7 @@ impl RecordPreview {
 /// The next record that a lagging group has to consume in a partition, and how long it has waited.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Waiting {
+pub struct PendingRecord {
     /// The record, or `None` if it cannot be read, for example because of ACLs.
     pub record: Option<RecordPreview>,
     /// The time lag, which is the age of the record, in milliseconds.
@@ -74,7 +74,7 @@ pub(super) struct LagFacts<'a> {
 }
 
 impl LagFacts<'_> {
-    pub fn judge(self, now: i64, still_after_ms: i64) -> Waiting {
+    pub fn judge(self, now: i64, still_after_ms: i64) -> PendingRecord {
         let age = |time: i64| now.saturating_sub(time).max(0);
         let written = self.record.as_ref().and_then(|record| record.timestamp);
         // A group that had caught up has waited only since the record arrived. A future timestamp does not
@@ -100,7 +100,7 @@ impl LagFacts<'_> {
                 since.map(|since| format!("stuck on the same record for {}", units::duration(age(since)))),
             );
         }
-        Waiting {
+        PendingRecord {
             behind_ms: written.map(age),
             record: self.record,
             since,
@@ -114,12 +114,12 @@ impl LagFacts<'_> {
 /// A group's lag, summarized over several partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Standing {
+pub struct LagSummary {
     /// The total lag in offsets, over the partitions with a committed offset.
     pub lag: Option<i64>,
     /// The number of partitions with and without a committed offset.
     #[serde(flatten)]
-    pub begun: Begun,
+    pub begun: CommitCoverage,
     /// The largest time lag, in milliseconds.
     pub behind_ms: Option<i64>,
     /// Whether the group is stalled in any partition.
@@ -128,15 +128,15 @@ pub struct Standing {
     pub reason: Option<String>,
 }
 
-impl Standing {
+impl LagSummary {
     /// Summarizes these partitions.
     #[must_use]
-    pub fn of(all: &[Progress]) -> Standing {
+    pub fn of(all: &[Progress]) -> LagSummary {
         let waiting = || all.iter().filter_map(|progress| progress.waiting.as_ref());
         let worst = Progress::worst_first(all).into_iter().next();
-        Standing {
+        LagSummary {
             lag: Progress::sum(all),
-            begun: Begun::of(all),
+            begun: CommitCoverage::of(all),
             behind_ms: waiting().filter_map(|waiting| waiting.behind_ms).max(),
             stands_still: waiting().any(|waiting| waiting.stands_still),
             reason: worst.and_then(|(at, waiting)| {
@@ -149,7 +149,7 @@ impl Standing {
 impl Progress {
     /// Returns the partitions with a pending record: stalled partitions first, then by descending time lag.
     #[must_use]
-    pub fn worst_first(all: &[Progress]) -> Vec<(&Progress, &Waiting)> {
+    pub fn worst_first(all: &[Progress]) -> Vec<(&Progress, &PendingRecord)> {
         let mut waiting: Vec<_> = all.iter().filter_map(|at| Some((at, at.waiting.as_ref()?))).collect();
         waiting
             .sort_by_key(|(_, it)| std::cmp::Reverse((it.stands_still, it.reason.is_some(), it.behind_ms)));

@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::{GroupDetails, Progress, RecordPreview, waiting::LagFacts};
-use crate::{Cluster, Place, Record, Resource, Result, Span, Topic, Transaction, schemas::Decoder};
+use crate::{Cluster, OffsetSpec, Record, Resource, Result, Span, Topic, Transaction, schemas::Decoder};
 
 /// The read-only group config in which Milena reports when the group reached each committed offset.
 const OFFSETS_REACHED_SETTING: &str = "milena.offsets.reached";
@@ -21,14 +21,14 @@ type CommittedAt = (String, i32, i64);
 pub struct GroupWatch {
     still_after_ms: i64,
     /// The last observation, keyed by group, topic and partition.
-    sightings: HashMap<(String, String, i32), Sighting>,
+    sightings: HashMap<(String, String, i32), OffsetObservation>,
     next_records: HashMap<CommittedAt, NextRecord>,
 }
 
 /// The offset at which earlier polls saw a group. Needed because Apache Kafka does not report when a group
 /// reached it.
 #[derive(Clone, Copy)]
-struct Sighting {
+struct OffsetObservation {
     offset: i64,
     first: i64,
     last: i64,
@@ -82,7 +82,7 @@ impl GroupWatch {
                 // Without a next record, the lag consists only of transaction markers.
                 let Some(next) = self.next_records.get(&place) else { continue };
                 let (record, in_transaction) = (next.record.clone(), next.in_transaction);
-                let seen = self.note_sighting(&group.name, &place, now);
+                let seen = self.record_observation(&group.name, &place, now);
                 let is_here = |open: &&Transaction| {
                     open.partitions.get(&progress.topic).is_some_and(|all| all.contains(&progress.partition))
                 };
@@ -102,13 +102,18 @@ impl GroupWatch {
         Ok(())
     }
 
-    fn note_sighting(&mut self, group: &str, (topic, partition, offset): &CommittedAt, now: i64) -> Sighting {
-        let new = Sighting { offset: *offset, first: now, last: now, has_moved: false };
+    fn record_observation(
+        &mut self,
+        group: &str,
+        (topic, partition, offset): &CommittedAt,
+        now: i64,
+    ) -> OffsetObservation {
+        let new = OffsetObservation { offset: *offset, first: now, last: now, has_moved: false };
         let seen = self.sightings.entry((group.to_owned(), topic.clone(), *partition)).or_insert(new);
         *seen = if seen.offset == *offset {
-            Sighting { last: now, ..*seen }
+            OffsetObservation { last: now, ..*seen }
         } else {
-            Sighting { has_moved: true, ..new }
+            OffsetObservation { has_moved: true, ..new }
         };
         *seen
     }
@@ -133,16 +138,16 @@ impl GroupWatch {
             by_topic.entry(topic).or_default().push((partition, offset));
         }
         topics.retain(|topic| by_topic.contains_key(&topic.name));
-        let firsts = cluster.offsets(&topics, Place::Earliest, false).await?;
+        let firsts = cluster.offsets(&topics, OffsetSpec::Earliest, false).await?;
         // Fetch end offsets before last stable offsets, so that a record written in between does not look
         // like an open transaction.
-        let ends = cluster.offsets(&topics, Place::Latest, false).await?;
-        let stable_ends = cluster.offsets(&topics, Place::Latest, true).await?;
+        let ends = cluster.offsets(&topics, OffsetSpec::Latest, false).await?;
+        let stable_ends = cluster.offsets(&topics, OffsetSpec::Latest, true).await?;
         for topic in &topics {
             let unread = |(partition, committed): (i32, i64)| {
                 let key = (topic.name.clone(), partition);
                 let span = Span { partition, from: committed.max(*firsts.get(&key)?), to: *ends.get(&key)? };
-                Some(Unread { committed, span, stable_end: *stable_ends.get(&key)? })
+                Some(UnreadRange { committed, span, stable_end: *stable_ends.get(&key)? })
             };
             let unread = by_topic.remove(&topic.name).into_iter().flatten().filter_map(unread).collect();
             self.read_next_records(cluster, topic, unread).await;
@@ -152,7 +157,7 @@ impl GroupWatch {
 
     /// Finds the next record of each partition: first among committed records, then from the last stable
     /// offset on.
-    async fn read_next_records(&mut self, cluster: &Cluster, topic: &Topic, mut left: Vec<Unread>) {
+    async fn read_next_records(&mut self, cluster: &Cluster, topic: &Topic, mut left: Vec<UnreadRange>) {
         let mut decoder = Decoder::new(cluster, &topic.name);
         for is_stable in [true, false] {
             let spans: Vec<Span> = left.iter().map(|unread| unread.part(is_stable)).collect();
@@ -190,14 +195,14 @@ impl GroupWatch {
 }
 
 /// The offset range that a group has not consumed in a partition.
-struct Unread {
+struct UnreadRange {
     committed: i64,
     span: Span,
     /// The last stable offset.
     stable_end: i64,
 }
 
-impl Unread {
+impl UnreadRange {
     /// Returns the range before the last stable offset if `is_stable` is true, otherwise the range from it
     /// on.
     fn part(&self, is_stable: bool) -> Span {

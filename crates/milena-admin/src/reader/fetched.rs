@@ -30,7 +30,7 @@ pub fn records(
     while let Some((entry, others)) = next_entry(rest)? {
         rest = others;
         if magic_of(entry) != Some(MAGIC_V2) {
-            next = old_messages(data.partition_index, entry, next, end, records)?;
+            next = decode_legacy_messages(data.partition_index, entry, next, end, records)?;
             continue;
         }
         let batch = Batch::parse(entry)?;
@@ -71,7 +71,7 @@ fn next_entry(bytes: &[u8]) -> Result<Option<EntryAndRest<'_>>, RecordsError> {
 
 /// Decodes a message or wrapper message in the format of Kafka before 0.11, which newer brokers return
 /// unconverted.
-fn old_messages(
+fn decode_legacy_messages(
     partition: i32,
     entry: &[u8],
     next: i64,
@@ -119,7 +119,7 @@ mod tests {
         batch
     }
 
-    fn answer(batches: Vec<BatchBuilder>) -> PartitionData {
+    fn partition_data(batches: Vec<BatchBuilder>) -> PartitionData {
         let bytes: Vec<u8> = batches.into_iter().flat_map(|batch| batch.build().unwrap()).collect();
         PartitionData::default().with_records(Some(Bytes::from(bytes)))
     }
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn returns_only_the_requested_offset_range() {
         let zstd = batch(3, -1, &["d", "e"]).compression(Compression::Zstd);
-        let data = answer(vec![batch(0, -1, &["a", "b", "c"]), zstd]);
+        let data = partition_data(vec![batch(0, -1, &["a", "b", "c"]), zstd]);
         assert_eq!(values(&data, 1, None, true), ("b c d e".to_owned(), 5));
         assert_eq!(values(&data, 1, Some(4), true), ("b c d".to_owned(), 5));
         let cut = data.records.clone().unwrap();
@@ -147,7 +147,7 @@ mod tests {
         let aborted = |first, producer: i64| {
             AbortedTransaction::default().with_first_offset(first).with_producer_id(producer.into())
         };
-        let data = answer(vec![
+        let data = partition_data(vec![
             batch(0, 7, &["gone"]),
             batch(1, 8, &["kept"]),
             marker(2, 7),

@@ -75,7 +75,7 @@ impl TopicQueues {
     async fn fill(&mut self) -> Result<()> {
         loop {
             let full = self.partitions.iter().filter(|(_, it)| !it.records.is_empty());
-            self.reader.hold(full.map(|(number, _)| *number).collect());
+            self.reader.pause_only(full.map(|(number, _)| *number).collect());
             if !self.reader.wants_more() {
                 return Ok(());
             }

@@ -7,7 +7,7 @@ use hyper::{Request, Response, StatusCode, header};
 use milena_http::{BoxError, Connection};
 use serde_json::Value;
 
-use crate::{Dial as _, Tcp, config::Issuer, host_and_port, tls::Encryption};
+use crate::{Dial as _, Tcp, config::Issuer, host_and_port, tls::TlsClient};
 
 /// Maximum response size, in bytes.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
@@ -23,7 +23,7 @@ pub async fn request_token(issuer: &Issuer) -> Result<String, String> {
 async fn send(issuer: &Issuer) -> Result<Response<Bytes>, BoxError> {
     let mut stream = Tcp.dial(&issuer.endpoint).await?;
     if let Some(tls) = &issuer.tls {
-        let encrypted = Encryption::new(tls)?.encrypt(stream, &issuer.endpoint).await;
+        let encrypted = TlsClient::new(tls)?.encrypt(stream, &issuer.endpoint).await;
         stream = encrypted.map_err(|error| format!("TLS: {error}"))?;
     }
     let request = request(issuer)?;
@@ -67,7 +67,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::{Config, Properties, sasl::Proof};
+    use crate::{Config, Properties, sasl::SaslExchange};
 
     #[tokio::test]
     async fn client_credentials_token_is_sent_to_the_broker() {
@@ -88,7 +88,7 @@ mod tests {
              sasl.jaas.config=a.B required clientId='id' clientSecret='secret' scope='a b' extension_logicalCluster='lkc-1';"
         );
         let sasl = Config::from_properties(&Properties::parse(&lines).unwrap()).unwrap().sasl.unwrap();
-        let first = Proof::new(&sasl).await.unwrap().next(&[]).unwrap().unwrap();
+        let first = SaslExchange::new(&sasl).await.unwrap().next(&[]).unwrap().unwrap();
         assert_eq!(first, "n,,\u{1}auth=Bearer t0k\u{1}logicalCluster=lkc-1\u{1}\u{1}");
         let request = issuer.await.unwrap();
         assert!(

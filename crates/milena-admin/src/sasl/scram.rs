@@ -78,7 +78,7 @@ impl Scram {
         Scram { hash, password: password.to_owned(), nonce, first, state: State::First }
     }
 
-    /// See [`super::Proof::next`].
+    /// See [`super::SaslExchange::next`].
     pub fn next(&mut self, answer: &[u8]) -> Result<Option<Bytes>, String> {
         let answer =
             str::from_utf8(answer).map_err(|_| "the broker's SCRAM message is not valid UTF-8".to_owned())?;

@@ -23,17 +23,17 @@ use tokio::time::{sleep, timeout};
 
 use crate::{
     Config, Dial, Error, Result, Sasl, Tcp,
-    config::{RegistrySettings, RegistryUrl},
+    config::{RegistryConfig, RegistryUrl},
     sasl::request_token,
-    tls::Encryption,
+    tls::TlsClient,
 };
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 /// Maximum response size, in bytes.
-const MAX_REGISTRY_ANSWER: usize = 32 << 20;
+const MAX_REGISTRY_RESPONSE_BYTES: usize = 32 << 20;
 /// Total time for which server errors are retried, because the registry may be electing a leader.
-const REGISTRY_PATIENCE: Duration = Duration::from_secs(10);
-const REGISTRY_RETRY_WAITS: ExponentialBuilder = ExponentialBuilder::new()
+const REGISTRY_RETRY_TIMEOUT: Duration = Duration::from_secs(10);
+const REGISTRY_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(100))
     .with_max_delay(Duration::from_millis(500))
     .without_max_times();
@@ -43,9 +43,9 @@ const REGISTRY_RETRY_WAITS: ExponentialBuilder = ExponentialBuilder::new()
 pub struct Registry(Arc<RegistryState>);
 
 struct RegistryState {
-    settings: RegistrySettings,
+    settings: RegistryConfig,
     dial: Arc<dyn Dial>,
-    encryption: Option<Encryption>,
+    encryption: Option<TlsClient>,
     config: Config,
     /// The index of the URL that last accepted a connection.
     preferred: AtomicUsize,
@@ -68,18 +68,18 @@ impl Registry {
         if !config.names_registry() {
             return Ok(None);
         }
-        let settings = RegistrySettings::from_properties(&config.properties)?;
+        let settings = RegistryConfig::from_properties(&config.properties)?;
         let encryption = match settings.urls.iter().any(|url| url.has_tls) {
-            true => Some(Encryption::new(&RegistrySettings::tls(&config.properties)?)?),
+            true => Some(TlsClient::new(&RegistryConfig::tls(&config.properties)?)?),
             false => None,
         };
         Ok(Some(Registry::new(settings, Arc::new(Tcp), encryption, config)))
     }
 
     pub(super) fn new(
-        settings: RegistrySettings,
+        settings: RegistryConfig,
         dial: Arc<dyn Dial>,
-        encryption: Option<Encryption>,
+        encryption: Option<TlsClient>,
         config: &Config,
     ) -> Registry {
         Registry(Arc::new(RegistryState {
@@ -111,21 +111,21 @@ impl Registry {
         body: Option<Value>,
     ) -> Result<T> {
         let body = body.map(|body| Bytes::from(body.to_string())).unwrap_or_default();
-        serde_json::from_slice(&self.persist(method, target, body).await?).map_err(|error| {
+        serde_json::from_slice(&self.retry(method, target, body).await?).map_err(|error| {
             let what = format!("the response from {} to {target}", self.name());
             Error::Malformed { what, reason: error.to_string() }
         })
     }
 
-    fn persist<'a>(&'a self, method: Method, target: &'a str, body: Bytes) -> BoxFuture<'a, Result<Bytes>> {
+    fn retry<'a>(&'a self, method: Method, target: &'a str, body: Bytes) -> BoxFuture<'a, Result<Bytes>> {
         Box::pin(async move {
-            let end = Instant::now() + self.0.config.patience.min(REGISTRY_PATIENCE);
-            let mut waits = REGISTRY_RETRY_WAITS.build();
+            let end = Instant::now() + self.0.config.patience.min(REGISTRY_RETRY_TIMEOUT);
+            let mut waits = REGISTRY_BACKOFF.build();
             loop {
-                match self.ask_once(&method, target, &body).await {
+                match self.request_once(&method, target, &body).await {
                     Ok((200..300, answer)) => return Ok(answer),
                     Ok((500.., _)) if Instant::now() < end => sleep(waits.next().unwrap_or_default()).await,
-                    Ok((status, answer)) => return Err(read_refusal(&self.name(), status, &answer)),
+                    Ok((status, answer)) => return Err(parse_error_response(&self.name(), status, &answer)),
                     Err(error) => {
                         self.0.is_lost.store(true, Ordering::Relaxed);
                         return Err(error);
@@ -135,7 +135,7 @@ impl Registry {
         })
     }
 
-    async fn ask_once(&self, method: &Method, target: &str, body: &Bytes) -> Result<(u16, Bytes)> {
+    async fn request_once(&self, method: &Method, target: &str, body: &Bytes) -> Result<(u16, Bytes)> {
         let idle = self.0.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
         // Fall back to a new connection, because the registry may have closed the idle one, or its token may
         // have expired.
@@ -176,7 +176,7 @@ impl Registry {
         let request = request
             .body(Full::new(body.clone()))
             .map_err(|error| Error::Setting(format!("cannot build the schema registry request: {error}")))?;
-        let answer = timeout(self.0.config.answer, requests.send(request, MAX_REGISTRY_ANSWER)).await;
+        let answer = timeout(self.0.config.answer, requests.send(request, MAX_REGISTRY_RESPONSE_BYTES)).await;
         let answer = answer
             .unwrap_or_else(|_| Err("the request timed out".into()))
             .map(|response| (response.status().as_u16(), response.into_body()))
@@ -246,7 +246,7 @@ async fn authorization(login: &Sasl) -> std::result::Result<String, String> {
     Ok(format!("Bearer {}", token.trim()))
 }
 
-fn read_refusal(registry: &str, status: u16, answer: &[u8]) -> Error {
+fn parse_error_response(registry: &str, status: u16, answer: &[u8]) -> Error {
     let told: Value = serde_json::from_slice(answer).unwrap_or_default();
     let message = match told.get("message").and_then(Value::as_str) {
         Some(message) => message.to_owned(),

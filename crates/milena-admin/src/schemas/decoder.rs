@@ -17,14 +17,14 @@ use super::{Registry, SchemaText, client::if_found};
 use crate::{Cluster, Error, Header, Record, Result, record::put_bytes};
 
 /// Maximum total size of the cached schema texts, in bytes. Parsed schemas take about 20 times as much.
-const MAX_KEPT_SCHEMA_BYTES: usize = 1 << 20;
+const MAX_CACHED_SCHEMA_BYTES: usize = 1 << 20;
 /// Number of unknown schema ids after which lookups stop. Binary numbers also start with a zero byte, and
 /// look like ids.
 const MAX_FAILED_IDS: usize = 32;
 /// Maximum number of schemas to fetch in one round.
-const MAX_WANTED_SCHEMAS: usize = 256;
+const MAX_QUEUED_SCHEMAS: usize = 256;
 /// Time after which failed lookups are retried.
-const FAILURE_MEMORY: Duration = Duration::from_secs(30);
+const FAILURE_CACHE_TTL: Duration = Duration::from_secs(30);
 
 /// The key or the value of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -245,7 +245,7 @@ impl Decoder {
                 json.map(|json| Decoded { json, schema: id, format: schema.format().name() })
                     .map_err(|error| format!("the data does not match its schema: {error}"))
             }
-            None => match self.failure_or_want(part, id)? {
+            None => match self.cached_failure_or_queue(part, id)? {
                 // Keys are often binary numbers that only look like they have a schema id.
                 Error::Missing(_) if part == Part::Key => return None,
                 error => Err(error.to_string()),
@@ -255,8 +255,8 @@ impl Decoder {
     }
 
     /// Returns the cached failure for a schema. If there is none, queues the schema to be fetched.
-    fn failure_or_want(&mut self, part: Part, id: SchemaId) -> Option<Error> {
-        self.failures.take_if(|failures| failures.since.elapsed() > FAILURE_MEMORY);
+    fn cached_failure_or_queue(&mut self, part: Part, id: SchemaId) -> Option<Error> {
+        self.failures.take_if(|failures| failures.since.elapsed() > FAILURE_CACHE_TTL);
         if let Some(failures) = &self.failures {
             if let Some(failure) = &failures.registry {
                 return failure.clone();
@@ -268,7 +268,7 @@ impl Decoder {
                 return None;
             }
         }
-        if self.wanted.len() < MAX_WANTED_SCHEMAS && !self.wanted.contains(&(part, id)) {
+        if self.wanted.len() < MAX_QUEUED_SCHEMAS && !self.wanted.contains(&(part, id)) {
             self.wanted.push((part, id));
         }
         None
@@ -288,14 +288,14 @@ impl Decoder {
                 Ok(None) => failures.registry = Some(None),
                 Err(error) => failures.registry = Some(Some(error)),
             }
-            // Restart the timer now, because the failed request may have taken longer than `FAILURE_MEMORY`.
+            // Restart the timer now, because the failed request may have taken longer than `FAILURE_CACHE_TTL`.
             self.failures = Some(Failures { since: Instant::now(), ..failures });
             !self.lacks_registry()
         })
     }
 
     async fn fetch(&mut self, registry: &Registry, wanted: Vec<(Part, SchemaId)>, failures: &mut Failures) {
-        if self.kept_bytes > MAX_KEPT_SCHEMA_BYTES {
+        if self.kept_bytes > MAX_CACHED_SCHEMA_BYTES {
             self.schemas.clear();
             self.kept_bytes = 0;
         }

@@ -6,11 +6,11 @@ use serde_json::Value;
 use super::Registry;
 use crate::{
     Cluster, Endpoint, Error, Resource, Result, Topics,
-    config::{RegistrySettings, RegistryUrl},
+    config::{RegistryConfig, RegistryUrl},
 };
 
 /// The read-only broker config in which Milena describes its built-in registry.
-const SCHEMAS_SETTING: &str = "milena.schemas";
+const SCHEMAS_CONFIG: &str = "milena.schemas";
 
 /// A broker's description of the registry that it serves to this client.
 #[derive(Deserialize)]
@@ -48,7 +48,7 @@ impl Cluster {
                 Some(named) => Some(named),
                 None => match self.served_registry().await? {
                     Some(served) if served.is_used || even_if_unused => {
-                        Some(self.reach_registry(&served).await?)
+                        Some(self.connect_registry(&served).await?)
                     }
                     _ => None,
                 },
@@ -58,7 +58,7 @@ impl Cluster {
     }
 
     async fn served_registry(&self) -> Result<Option<ServedRegistry>> {
-        match self.json_lists(None, vec![Resource::Brokers], SCHEMAS_SETTING).await {
+        match self.json_lists(None, vec![Resource::Brokers], SCHEMAS_CONFIG).await {
             Ok(lists) => Ok(lists.into_values().flatten().next()),
             // Milena responds to every client, so this is another broker implementation.
             Err(Error::Refused { .. } | Error::Unsupported { .. }) => Ok(None),
@@ -67,22 +67,17 @@ impl Cluster {
     }
 
     /// Connects to the registry on the broker's host, with the client's credentials and TLS config.
-    async fn reach_registry(&self, served: &ServedRegistry) -> Result<Registry> {
+    async fn connect_registry(&self, served: &ServedRegistry) -> Result<Registry> {
         let cluster_id = self.metadata(&Topics::None).await?.cluster_id.map(|id| id.to_string());
         let entrance =
-            self.entrance_endpoint().ok_or_else(|| Error::Missing("reachable broker".to_owned()))?;
+            self.any_broker_endpoint().ok_or_else(|| Error::Missing("reachable broker".to_owned()))?;
         let config = self.config();
-        let registry_at = |host: &str, settings: RegistrySettings| {
+        let registry_at = |host: &str, settings: RegistryConfig| {
             let endpoint = Endpoint { broker: entrance.broker, host: host.to_owned(), port: served.port };
             let urls = vec![RegistryUrl { endpoint, path: String::new(), has_tls: config.tls.is_some() }];
-            Registry::new(
-                RegistrySettings { urls, ..settings },
-                config.dial.clone(),
-                self.encryption(),
-                config,
-            )
+            Registry::new(RegistryConfig { urls, ..settings }, config.dial.clone(), self.encryption(), config)
         };
-        let anonymous = || RegistrySettings { urls: Vec::new(), login: None, headers: Vec::new() };
+        let anonymous = || RegistryConfig { urls: Vec::new(), login: None, headers: Vec::new() };
         let mut host = entrance.host.as_str();
         if let Err(error) = check_cluster(&registry_at(host, anonymous()), cluster_id.as_deref()).await {
             // In standalone mode, the registry listens on the loopback address even if the broker does not.
@@ -93,7 +88,7 @@ impl Cluster {
                 return Err(error);
             }
         }
-        let mut settings = RegistrySettings::from_properties(&config.properties)?;
+        let mut settings = RegistryConfig::from_properties(&config.properties)?;
         settings.login = settings.login.or_else(|| config.sasl.clone());
         Ok(registry_at(host, settings))
     }

@@ -10,7 +10,7 @@ use super::{
     client::percent_encoded,
     subjects::{split_context, version_route},
 };
-use crate::{Cluster, GroupDetails, Place, Record, Result, Span, Topic};
+use crate::{Cluster, GroupDetails, OffsetSpec, Record, Result, Span, Topic};
 
 /// Number of a topic's newest records to sample for the versions in use.
 const SAMPLED_RECORDS: usize = 100;
@@ -124,7 +124,7 @@ impl SubjectUses {
                 *records_by_version.entry(found.version).or_default() += 1;
             }
         };
-        let sampled = see_newest(cluster, topic, count).await.ok().map(|()| seen);
+        let sampled = sample_newest_records(cluster, topic, count).await.ok().map(|()| seen);
         let reads = |group: &&GroupDetails| group.progress.iter().any(|progress| progress.topic == name);
         let groups: BTreeSet<String> = groups.iter().filter(reads).map(|group| group.name.clone()).collect();
         let groups = groups.into_iter().collect();
@@ -142,12 +142,12 @@ fn topic_of<'a>(subject: &'a str, record_name: Option<&str>) -> Option<(&'a str,
     }
 }
 
-async fn see_newest(cluster: &Cluster, topic: &Topic, see: impl FnMut(Record)) -> Result<()> {
+async fn sample_newest_records(cluster: &Cluster, topic: &Topic, see: impl FnMut(Record)) -> Result<()> {
     let mut topic = topic.clone();
     topic.partitions.retain(|partition| partition.leader.is_some());
     topic.partitions.truncate(SAMPLED_RECORDS);
     let each = i64::try_from(SAMPLED_RECORDS / topic.partitions.len().max(1)).unwrap_or(1);
-    let ends = cluster.offsets(std::slice::from_ref(&topic), Place::Latest, true).await?;
+    let ends = cluster.offsets(std::slice::from_ref(&topic), OffsetSpec::Latest, true).await?;
     let spans = ends
         .into_iter()
         .map(|((_, partition), to)| Span { partition, from: (to - each).max(0), to })

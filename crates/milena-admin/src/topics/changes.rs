@@ -12,7 +12,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 
-use crate::{Cluster, Error, Kafka, Result};
+use crate::{Cluster, Error, KafkaError, Result};
 
 /// Broker-side timeout for a topic change, in milliseconds. It is shorter than the default response timeout.
 const TOPIC_CHANGE_TIMEOUT_MS: i32 = 30_000;
@@ -65,19 +65,19 @@ impl Cluster {
                 .with_validate_only(only_check);
             let response = self.ask_controller(&request, i16::MAX).await?;
             let answer = |topic: kafka_protocol::messages::create_topics_response::CreatableTopicResult| {
-                (topic.name.to_string(), Kafka::new(topic.error_code, topic.error_message.as_deref()))
+                (topic.name.to_string(), KafkaError::new(topic.error_code, topic.error_message.as_deref()))
             };
             Ok(response.topics.into_iter().map(answer).collect())
         });
         let outcomes = outcomes.await?;
         let made = outcomes.iter().filter(|(_, outcome)| outcome.is_ok() && !only_check);
-        self.wait_until_shown(&made.map(|(name, _)| name.as_str()).collect::<Vec<_>>()).await;
+        self.wait_for_metadata(&made.map(|(name, _)| name.as_str()).collect::<Vec<_>>()).await;
         Ok(outcomes)
     }
 
     /// Waits until new topics appear in metadata. Apache Kafka responds before its brokers know them, so a
     /// script's next command could miss them.
-    async fn wait_until_shown(&self, names: &[&str]) {
+    async fn wait_for_metadata(&self, names: &[&str]) {
         let mut backoff = self.backoff();
         while !names.is_empty()
             && let Err(missing @ Error::Missing(_)) = self.topics_named(names).await
@@ -103,7 +103,7 @@ impl Cluster {
             let response = controller.ask(&request, i16::MAX).await?;
             let answer = |topic: kafka_protocol::messages::delete_topics_response::DeletableTopicResult| {
                 let name = topic.name.map(|name| name.to_string()).unwrap_or_default();
-                (name, Kafka::new(topic.error_code, topic.error_message.as_deref()))
+                (name, KafkaError::new(topic.error_code, topic.error_message.as_deref()))
             };
             Ok(response.responses.into_iter().map(answer).collect())
         })
@@ -130,7 +130,10 @@ impl Cluster {
             let response = self.ask_controller(&request, i16::MAX).await?;
             let answer =
                 |topic: kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult| {
-                    (topic.name.to_string(), Kafka::new(topic.error_code, topic.error_message.as_deref()))
+                    (
+                        topic.name.to_string(),
+                        KafkaError::new(topic.error_code, topic.error_message.as_deref()),
+                    )
                 };
             Ok(response.results.into_iter().map(answer).collect())
         });
@@ -141,7 +144,7 @@ impl Cluster {
     async fn change(
         &self,
         names: Vec<String>,
-        ask: impl AsyncFn(&[String]) -> Result<Vec<(String, Option<Kafka>)>>,
+        ask: impl AsyncFn(&[String]) -> Result<Vec<(String, Option<KafkaError>)>>,
     ) -> Result<Outcomes> {
         let mut done: HashMap<String, Result<()>> = HashMap::new();
         let mut left = names.clone();

@@ -6,13 +6,13 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::NewTopic;
-use crate::{Cluster, Error, Place, Resource, Result};
+use crate::{Cluster, Error, OffsetSpec, Resource, Result};
 
 /// The read-only broker config that lists the soft-deleted topics.
-const DELETED_TOPICS_SETTING: &str = "milena.deleted.topics";
+const DELETED_TOPICS_CONFIG: &str = "milena.deleted.topics";
 /// Topic configs that, on creation, give the id of the topic to restore and of the topic that it replaces.
-const TOPIC_ID_SETTING: &str = "milena.topic.id";
-const TOPIC_REPLACES_SETTING: &str = "milena.topic.replaces";
+const TOPIC_ID_CONFIG: &str = "milena.topic.id";
+const TOPIC_REPLACES_CONFIG: &str = "milena.topic.replaces";
 
 /// A soft-deleted topic, which can be restored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +39,7 @@ impl Cluster {
     /// # Errors
     /// Fails if no broker responds, or the cluster does not support soft deletion (such as Apache Kafka).
     pub async fn deleted_topics(&self) -> Result<Vec<DeletedTopic>> {
-        Ok(all(self.deleted_topics_by_broker().await?.into_values().flatten()))
+        Ok(merge_reports(self.deleted_topics_by_broker().await?.into_values().flatten()))
     }
 
     /// Returns the soft-deleted topics of each broker, with their size on that broker.
@@ -50,12 +50,11 @@ impl Cluster {
         let brokers = self.brokers().await?;
         let ask = async |broker: i32| {
             let resource = Resource::Broker(broker);
-            let told =
-                self.settings(std::slice::from_ref(&resource), Some(&[DELETED_TOPICS_SETTING])).await?;
-            let setting = told.into_values().flatten().find(|setting| setting.name == DELETED_TOPICS_SETTING);
+            let told = self.settings(std::slice::from_ref(&resource), Some(&[DELETED_TOPICS_CONFIG])).await?;
+            let setting = told.into_values().flatten().find(|setting| setting.name == DELETED_TOPICS_CONFIG);
             let value = setting.and_then(|setting| setting.value).ok_or_else(unknown)?;
             let unreadable = |error: serde_json::Error| Error::Malformed {
-                what: DELETED_TOPICS_SETTING.to_owned(),
+                what: DELETED_TOPICS_CONFIG.to_owned(),
                 reason: error.to_string(),
             };
             serde_json::from_str(&value).map(|topics| (broker, topics)).map_err(unreadable)
@@ -79,13 +78,13 @@ impl Cluster {
     /// # Errors
     /// Fails if the deleted topic no longer exists, or a topic named `name` has records.
     pub async fn restore_topic(&self, topic: &DeletedTopic, name: &str) -> Result<()> {
-        let mut config = BTreeMap::from([(TOPIC_ID_SETTING.to_owned(), topic.id.clone())]);
+        let mut config = BTreeMap::from([(TOPIC_ID_CONFIG.to_owned(), topic.id.clone())]);
         if let Some(there) = self.topics_that_exist(&[name]).await?.pop() {
-            let ends = self.offsets(std::slice::from_ref(&there), Place::Latest, false).await?;
+            let ends = self.offsets(std::slice::from_ref(&there), OffsetSpec::Latest, false).await?;
             if ends.values().any(|end| *end > 0) {
                 return Err(Error::Setting(format!("another topic named {name} exists and has records")));
             }
-            config.extend(there.id.map(|id| (TOPIC_REPLACES_SETTING.to_owned(), id)));
+            config.extend(there.id.map(|id| (TOPIC_REPLACES_CONFIG.to_owned(), id)));
         }
         let new = NewTopic { name: name.to_owned(), config, ..NewTopic::default() };
         self.create_topics(&[new], false).await?.into_iter().try_for_each(|(_, outcome)| outcome)
@@ -99,7 +98,7 @@ fn unknown() -> Error {
 }
 
 /// Merges the brokers' reports into one entry per topic, and sums the sizes.
-fn all(told: impl Iterator<Item = DeletedTopic>) -> Vec<DeletedTopic> {
+fn merge_reports(told: impl Iterator<Item = DeletedTopic>) -> Vec<DeletedTopic> {
     let mut topics: BTreeMap<String, DeletedTopic> = BTreeMap::new();
     for topic in told {
         let bytes = topic.bytes;
@@ -127,6 +126,6 @@ mod tests {
         };
         let (old, new) = ("2026-03-01T14:30:00Z", "2026-03-02T14:30:00Z");
         let told = [topic("1", old, 3), topic("2", new, 1), topic("1", old, 4)];
-        assert_eq!(all(told.into_iter()), [topic("2", new, 1), topic("1", old, 7)]);
+        assert_eq!(merge_reports(told.into_iter()), [topic("2", new, 1), topic("1", old, 7)]);
     }
 }

@@ -7,7 +7,7 @@ use milena_archive::{
 };
 
 use crate::{
-    Done, Stop,
+    CommandError, CommandResult,
     input::confirm,
     output::{Out, Table},
 };
@@ -22,24 +22,24 @@ Credentials come from the environment, as for the cloud provider's tools (AWS_AC
 on). In a broker pod, the cluster's URL and credentials are already set:
   kubectl exec demo-0 -- milena backup list";
 
-const READS_AT_A_TIME: usize = 16;
+const CONCURRENT_READS: usize = 16;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(subcommand)]
     action: Option<Action>,
     #[command(flatten)]
-    place: Place,
+    place: BucketArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
     /// List a cluster's restore points
-    List(Place),
+    List(BucketArgs),
     /// Delete the objects that a cluster copy wrote. Refuses to delete any other cluster's prefix
     Delete {
         #[command(flatten)]
-        place: Place,
+        place: BucketArgs,
         /// Do not prompt for confirmation
         #[arg(short, long)]
         yes: bool,
@@ -47,7 +47,7 @@ enum Action {
 }
 
 #[derive(Debug, clap::Args)]
-struct Place {
+struct BucketArgs {
     /// The cluster's objectStorage.url: s3://bucket/prefix, gs://…, az://… or file:///directory
     #[arg(env = "MILENA_OBJECT_STORAGE")]
     url: Option<Location>,
@@ -62,26 +62,26 @@ struct Place {
     credentials: Option<std::path::PathBuf>,
 }
 
-impl Place {
-    fn open(self) -> Result<Bucket, Stop> {
-        let Place { url, endpoint, region, credentials } = self;
+impl BucketArgs {
+    fn open(self) -> Result<Bucket, CommandError> {
+        let BucketArgs { url, endpoint, region, credentials } = self;
         let url = url.ok_or_else(|| {
-            Stop::advise(
+            CommandError::new_with_advice(
                 "no bucket URL given",
                 "Pass the cluster's objectStorage.url, for example: milena backup list s3://bucket/prefix",
             )
         })?;
-        Bucket::open(&url, &Options { endpoint, region, credentials }).map_err(Stop::because)
+        Bucket::open(&url, &Options { endpoint, region, credentials }).map_err(CommandError::new)
     }
 }
 
-pub async fn run(args: Args, out: &mut Out) -> Done {
+pub async fn run(args: Args, out: &mut Out) -> CommandResult {
     match args.action.unwrap_or(Action::List(args.place)) {
         Action::List(place) => list(&place.open()?.read_only(), out).await,
         Action::Delete { place, yes } => {
             let bucket = place.open()?;
             let url = bucket.location();
-            let claim = Claim::read(&bucket).await.map_err(|error| Stop::because(error).about(url))?;
+            let claim = Claim::read(&bucket).await.map_err(|error| CommandError::new(error).context(url))?;
             if claim.is_some_and(|(claim, _)| claim.is_copy()) {
                 confirm(
                     yes,
@@ -90,15 +90,15 @@ pub async fn run(args: Args, out: &mut Out) -> Done {
                     ),
                 )?;
             }
-            let objects = delete_copy(&bucket, None).await.map_err(Stop::because)?;
-            Ok(out.say(&format!("{url} deleted ({objects} objects)"))?)
+            let objects = delete_copy(&bucket, None).await.map_err(CommandError::new)?;
+            Ok(out.message(&format!("{url} deleted ({objects} objects)"))?)
         }
     }
 }
 
-async fn list(bucket: &Bucket, out: &mut Out) -> Done {
+async fn list(bucket: &Bucket, out: &mut Out) -> CommandResult {
     let url = bucket.location();
-    let times = list_restore_points(bucket).await.map_err(|error| Stop::because(error).about(url))?;
+    let times = list_restore_points(bucket).await.map_err(|error| CommandError::new(error).context(url))?;
     if times.is_empty() {
         let folders = bucket.folders("").await.unwrap_or_default();
         let advice = match folders.first() {
@@ -108,10 +108,10 @@ async fn list(bucket: &Bucket, out: &mut Out) -> Done {
                     .to_owned()
             }
         };
-        return Err(Stop::advise(format!("there is no restore point in {url}"), advice));
+        return Err(CommandError::new_with_advice(format!("there is no restore point in {url}"), advice));
     }
     let mut reads =
-        stream::iter(times).map(|time_ms| read_summary(bucket, time_ms)).buffered(READS_AT_A_TIME);
+        stream::iter(times).map(|time_ms| read_summary(bucket, time_ms)).buffered(CONCURRENT_READS);
     let mut moments = Vec::new();
     while let Some(read) = reads.next().await {
         match read {
@@ -121,11 +121,11 @@ async fn list(bucket: &Bucket, out: &mut Out) -> Done {
             Err(error @ BucketError::Denied(_)) => {
                 eprintln!("warning: {}", crate::output::escape::line(&error.to_string()))
             }
-            Err(error) => return Err(Stop::because(error).about(url)),
+            Err(error) => return Err(CommandError::new(error).context(url)),
         }
     }
     if moments.is_empty() {
-        return Err(Stop::because(format!("no restore point in {url} can be read")));
+        return Err(CommandError::new(format!("no restore point in {url} can be read")));
     }
     let table = |moments: &[Summary], _| {
         let mut table = Table::new(&[

@@ -5,11 +5,11 @@ use std::collections::HashMap;
 use milena_admin::{Broker, Cluster};
 
 use crate::{
-    Done,
+    CommandResult,
     output::{Cell, Out, Style, Table},
 };
 
-pub async fn run(cluster: &Cluster, out: &mut Out) -> Done {
+pub async fn run(cluster: &Cluster, out: &mut Out) -> CommandResult {
     let brokers = cluster.brokers().await?;
     let (mut leads, mut holds) = (HashMap::new(), HashMap::new());
     let topics = cluster.topics().await?;
@@ -21,7 +21,7 @@ pub async fn run(cluster: &Cluster, out: &mut Out) -> Done {
             *holds.entry(*broker).or_insert(0) += 1;
         }
     }
-    let away = cluster.brokers_away(&topics, &brokers).await;
+    let away = cluster.down_brokers(&topics, &brokers).await;
     let table = |brokers: &[Broker], _| {
         let mut table = Table::new(&[">ID", "ADDRESS", "RACK", ">LEADERS", ">REPLICAS"]);
         let mut row = |id, address: Cell, rack| {

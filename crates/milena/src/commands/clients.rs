@@ -4,7 +4,7 @@ use milena_admin::{Cluster, ConnectedClient, Member};
 use serde::Serialize;
 
 use crate::{
-    Done,
+    CommandResult,
     output::{Cell, Out, Table, template::time_and_zone},
 };
 
@@ -16,7 +16,7 @@ struct GroupMember {
     member: Member,
 }
 
-pub async fn run(cluster: &Cluster, out: &mut Out) -> Done {
+pub async fn run(cluster: &Cluster, out: &mut Out) -> CommandResult {
     let Some(clients) = cluster.connected_clients().await? else {
         eprintln!("This cluster does not report its connections. Showing only the members of groups.");
         return list_members(cluster, out).await;
@@ -42,7 +42,7 @@ pub async fn run(cluster: &Cluster, out: &mut Out) -> Done {
     Ok(out.show(&clients, |client| client.client.clone().unwrap_or_default(), table)?)
 }
 
-async fn list_members(cluster: &Cluster, out: &mut Out) -> Done {
+async fn list_members(cluster: &Cluster, out: &mut Out) -> CommandResult {
     let described = cluster.describe_listed(&cluster.groups().await?).await?;
     let of_group = described.into_iter().flat_map(|group| {
         let name = group.name;

@@ -7,13 +7,13 @@ use std::io::{self, IsTerminal as _, Write as _};
 use milena_admin::{
     Cluster, Query, Record, Start,
     schemas::{DecodedRecord, Decoder, Part},
-    typed,
+    user_input,
 };
 use regex_lite::Regex;
 use serde::Serialize;
 
 use crate::{
-    Done, Stop,
+    CommandError, CommandResult,
     args::Output,
     input::{
         filter::{Filter, HeaderFilter, header, pattern},
@@ -55,13 +55,13 @@ pub struct Args {
     topics: Vec<String>,
     /// Where to start: beginning, end, an offset or a time ('10 minutes ago'). -N starts N offsets before the
     /// end of each partition
-    #[arg(long, visible_alias = "since", value_name = "POSITION", value_parser = typed::place, allow_hyphen_values = true, conflicts_with = "tail")]
+    #[arg(long, visible_alias = "since", value_name = "POSITION", value_parser = user_input::position, allow_hyphen_values = true, conflicts_with = "tail")]
     from: Option<Start>,
     /// The default behavior. Accepted for compatibility with kafka-console-consumer.sh
     #[arg(long, hide = true, conflicts_with_all = ["from", "tail"])]
     from_beginning: bool,
     /// Read only records from before this time
-    #[arg(long, visible_alias = "until", value_name = "TIME", value_parser = typed::time, conflicts_with_all = ["follow", "tail"])]
+    #[arg(long, visible_alias = "until", value_name = "TIME", value_parser = user_input::time, conflicts_with_all = ["follow", "tail"])]
     to: Option<i64>,
     /// Read the last N records. Filters apply afterward
     #[arg(long, value_name = "N")]
@@ -114,13 +114,13 @@ struct Printer<'a> {
 
 /// A record with its topic name, for output that mixes several topics.
 #[derive(Serialize)]
-struct OfTopic<'a> {
+struct RecordWithTopic<'a> {
     topic: &'a str,
     #[serde(flatten)]
     record: &'a DecodedRecord<'a>,
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
+pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let topics = topics(&args.topics, cluster).await?;
     let start = args.from.filter(|_| !args.from_beginning).unwrap_or(Start::Earliest);
     let query = |topic: &String| Query {
@@ -147,7 +147,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     };
     let mut source = match args.tail {
         Some(tail) => {
-            let (newest, source) = RecordSource::behind_newest(cluster, queries, tail).await?;
+            let (newest, source) = RecordSource::open_after_newest(cluster, queries, tail).await?;
             printer.print(&newest, out).await?;
             source
         }
@@ -160,7 +160,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
         let next = tokio::select! {
             next = source.next() => next?,
             // `milena consume … -f | head -1` must exit without waiting for another record.
-            () = out.closed() => return Err(Stop::Quietly),
+            () = out.closed() => return Err(CommandError::QuietExit),
         };
         match next {
             Some(records) => printer.print(&records, out).await?,
@@ -169,14 +169,14 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     }
     drop(printer.progress);
     if printer.shown == 0 && io::stderr().is_terminal() {
-        eprintln!("{}", nothing(printer.seen, printer.oldest, start, args.to));
+        eprintln!("{}", no_records_message(printer.seen, printer.oldest, start, args.to));
     }
     Ok(())
 }
 
 /// Expands patterns to topic names. A name without `*` is not checked here, because the reader reports a
 /// missing topic.
-async fn topics(patterns: &[String], cluster: &Cluster) -> Result<Vec<String>, Stop> {
+async fn topics(patterns: &[String], cluster: &Cluster) -> Result<Vec<String>, CommandError> {
     if !patterns.iter().any(|pattern| pattern.contains('*')) {
         return Ok(glob::select(patterns, &[]));
     }
@@ -189,7 +189,7 @@ async fn topics(patterns: &[String], cluster: &Cluster) -> Result<Vec<String>, S
 }
 
 /// Returns the message to show when no record was printed.
-fn nothing(seen: usize, oldest: Option<i64>, start: Start, before: Option<i64>) -> String {
+fn no_records_message(seen: usize, oldest: Option<i64>, start: Start, before: Option<i64>) -> String {
     match (seen, start) {
         (0, _) if before.is_some() => {
             format!("There are no records between the start position and {}.", time_and_zone(before))
@@ -229,7 +229,7 @@ impl Printer<'_> {
         decoded
     }
 
-    async fn print(&mut self, records: &[(usize, Record)], out: &mut Out) -> Done {
+    async fn print(&mut self, records: &[(usize, Record)], out: &mut Out) -> CommandResult {
         for (place, record) in records {
             if self.left == 0 {
                 break;
@@ -250,23 +250,26 @@ impl Printer<'_> {
                     template.write(out, topic, record, people)?;
                 }
                 (None, Output::Json) if among_others.is_some() => {
-                    out.json_line(&OfTopic { topic, record: decoded })?
+                    out.json_line(&RecordWithTopic { topic, record: decoded })?
                 }
                 (None, Output::Json) => out.json_line(decoded)?,
                 (None, Output::Yaml) => {
                     out.write_all(b"---\n")?;
                     let json = match among_others {
-                        Some(topic) => serde_json::to_string(&OfTopic { topic, record: decoded }),
+                        Some(topic) => serde_json::to_string(&RecordWithTopic { topic, record: decoded }),
                         None => serde_json::to_string(decoded),
                     };
                     // Convert through JSON, because decoded keys and values are raw JSON.
                     let yaml = json.and_then(|json| serde_json::from_str::<serde_yaml::Value>(&json));
-                    out.value(&yaml.map_err(Stop::because)?)?
+                    out.value(&yaml.map_err(CommandError::new)?)?
                 }
                 (None, Output::Table | Output::Wide) => write_line(out, among_others, record)?,
                 (None, Output::Name) => {
                     let advice = "To print only keys, use --template '{key}\\n'.";
-                    return Err(Stop::advise("-o name is not supported for records", advice));
+                    return Err(CommandError::new_with_advice(
+                        "-o name is not supported for records",
+                        advice,
+                    ));
                 }
             }
         }
@@ -274,7 +277,7 @@ impl Printer<'_> {
         self.seen += records.len();
         self.oldest = records.iter().filter_map(|(_, record)| record.timestamp).chain(self.oldest).min();
         let seen = self.seen;
-        self.progress.tell(|| format!("{seen} records read"));
+        self.progress.update(|| format!("{seen} records read"));
         Ok(())
     }
 }

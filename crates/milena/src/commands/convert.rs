@@ -10,7 +10,7 @@ use milena_convert::{Converted, Input, Options, convert, yaml};
 use serde_json::{Value, json};
 
 use crate::{
-    Done, Stop,
+    CommandError, CommandResult,
     args::{Connect, Output},
     output::{Out, count, escape},
 };
@@ -31,7 +31,7 @@ that they need, to standard output, and lists every omitted field on standard er
 /// Maximum size of an input file, in bytes.
 const MAX_FILE_BYTES: u64 = 256 << 20;
 /// Extensions of the files that are read from a directory.
-const ENDINGS: &[&str] = &["yaml", "yml", "json", "properties"];
+const FILE_EXTENSIONS: &[&str] = &["yaml", "yml", "json", "properties"];
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -46,7 +46,7 @@ pub struct Args {
     user: Option<String>,
 }
 
-pub fn run(args: &Args, connect: &Connect, out: &mut Out) -> Done {
+pub fn run(args: &Args, connect: &Connect, out: &mut Out) -> CommandResult {
     let mut client =
         connect.command_config.iter().map(|file| read_file(file)).collect::<Result<Vec<_>, _>>()?;
     let line = |(name, value): &(String, String)| {
@@ -73,13 +73,13 @@ pub fn run(args: &Args, connect: &Connect, out: &mut Out) -> Done {
     if args.files.is_empty() && args.named.is_empty() && !io::stdin().is_terminal() {
         read_path(Path::new("-"), &mut inputs)?;
     }
-    let Converted { objects, notes } = convert(&inputs, &options).map_err(Stop::because)?;
+    let Converted { objects, notes } = convert(&inputs, &options).map_err(CommandError::new)?;
     print(&objects, out)?;
     out.flush()?;
     notes.iter().for_each(|note| eprintln!("{}", escape::line(&note.to_string())));
     if objects.is_empty() {
         let advice = "Pass Strimzi YAML, server.properties or mm2.properties. Run `milena convert --help` for examples.";
-        return Err(Stop::advise("there is nothing to convert", advice));
+        return Err(CommandError::new_with_advice("there is nothing to convert", advice));
     }
     let left_out = notes.iter().filter(|note| note.is_left_out).count();
     let has_secrets = objects.iter().any(|object| object.get("kind").is_some_and(|kind| kind == "Secret"));
@@ -94,14 +94,14 @@ fn print(objects: &[Value], out: &mut Out) -> io::Result<()> {
         Output::Json => out.value(&json!({ "apiVersion": "v1", "kind": "List", "items": objects })),
         Output::Name => objects.iter().try_for_each(|object| {
             let text = |field| object.pointer(field).and_then(Value::as_str).unwrap_or_default();
-            out.say(&format!("{}/{}", text("/kind").to_lowercase(), text("/metadata/name")))
+            out.message(&format!("{}/{}", text("/kind").to_lowercase(), text("/metadata/name")))
         }),
         _ => out.write_all(yaml(objects).as_bytes()),
     }
 }
 
 /// Reads a file, standard input, or a directory recursively.
-fn read_path(path: &Path, inputs: &mut Vec<Input>) -> Done {
+fn read_path(path: &Path, inputs: &mut Vec<Input>) -> CommandResult {
     if path == Path::new("-") {
         inputs.push(read("standard input".to_owned(), Ok(io::stdin().lock()))?);
         return Ok(());
@@ -112,13 +112,13 @@ fn read_path(path: &Path, inputs: &mut Vec<Input>) -> Done {
     }
     let entries = fs::read_dir(path).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
     let mut entries: Vec<PathBuf> =
-        entries.map_err(|error| Stop::because(format!("{}: {error}", path.display())))?;
+        entries.map_err(|error| CommandError::new(format!("{}: {error}", path.display())))?;
     entries.sort();
     for entry in entries {
         let is_hidden = entry.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
         let is_read = entry
             .extension()
-            .is_some_and(|ending| ENDINGS.iter().any(|known| ending.eq_ignore_ascii_case(known)));
+            .is_some_and(|ending| FILE_EXTENSIONS.iter().any(|known| ending.eq_ignore_ascii_case(known)));
         // Skip symlinked directories, which could form a cycle.
         if !is_hidden && (if entry.is_dir() { !entry.is_symlink() } else { is_read }) {
             read_path(&entry, inputs)?;
@@ -127,15 +127,17 @@ fn read_path(path: &Path, inputs: &mut Vec<Input>) -> Done {
     Ok(())
 }
 
-fn read_file(path: &Path) -> Result<Input, Stop> {
+fn read_file(path: &Path) -> Result<Input, CommandError> {
     read(path.display().to_string(), File::open(path))
 }
 
-fn read(name: String, from: io::Result<impl Read>) -> Result<Input, Stop> {
+fn read(name: String, from: io::Result<impl Read>) -> Result<Input, CommandError> {
     let mut bytes = Vec::new();
     match from.and_then(|from| from.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)) {
         Ok(length) if length as u64 <= MAX_FILE_BYTES => Ok(Input { name, bytes }),
-        Ok(_) => Err(Stop::because(format!("{name} exceeds the size limit of {} MiB", MAX_FILE_BYTES >> 20))),
-        Err(error) => Err(Stop::because(format!("{name} cannot be read: {error}"))),
+        Ok(_) => {
+            Err(CommandError::new(format!("{name} exceeds the size limit of {} MiB", MAX_FILE_BYTES >> 20)))
+        }
+        Err(error) => Err(CommandError::new(format!("{name} cannot be read: {error}"))),
     }
 }

@@ -8,12 +8,12 @@ mod streams;
 use std::collections::HashMap;
 
 use clap::Subcommand;
-use milena_admin::{Cluster, Group, GroupWatch, Standing, units::duration};
+use milena_admin::{Cluster, Group, GroupWatch, LagSummary, units::duration};
 use serde::Serialize;
 
 use crate::{
-    Done,
-    args::{Leave, Output, StillAfter},
+    CommandResult,
+    args::{ConfirmArgs, Output, StallThreshold},
     input::{confirm, glob},
     output::{Cell, Out, Style, Table, count, escape},
 };
@@ -35,7 +35,7 @@ pub struct Args {
     #[arg(value_name = "GROUP")]
     groups: Vec<String>,
     #[command(flatten)]
-    still_after: StillAfter,
+    still_after: StallThreshold,
     #[command(subcommand)]
     action: Option<Action>,
 }
@@ -52,7 +52,7 @@ enum Action {
         #[arg(required = true, value_name = "GROUP")]
         groups: Vec<String>,
         #[command(flatten)]
-        leave: Leave,
+        confirmation: ConfirmArgs,
     },
 }
 
@@ -63,19 +63,24 @@ pub struct ListedGroup {
     #[serde(flatten)]
     pub group: Group,
     #[serde(flatten)]
-    pub standing: Standing,
+    pub standing: LagSummary,
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
+pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     match args.action {
         None => list(&args.groups, args.still_after, cluster, out).await,
         Some(Action::Describe(args)) => describe::run(args, cluster, out).await,
         Some(Action::Reset(args)) => reset::run(args, cluster, out).await,
-        Some(Action::Delete { groups, leave }) => delete(&groups, leave, cluster, out).await,
+        Some(Action::Delete { groups, confirmation }) => delete(&groups, confirmation, cluster, out).await,
     }
 }
 
-async fn list(patterns: &[String], still_after: StillAfter, cluster: &Cluster, out: &mut Out) -> Done {
+async fn list(
+    patterns: &[String],
+    still_after: StallThreshold,
+    cluster: &Cluster,
+    out: &mut Out,
+) -> CommandResult {
     let mut groups = cluster.groups().await?;
     for name in patterns.iter().filter(|pattern| !pattern.contains('*')) {
         if !groups.iter().any(|group| group.name == *name) {
@@ -95,18 +100,18 @@ async fn list(patterns: &[String], still_after: StillAfter, cluster: &Cluster, o
     }
     let groups = match out.format() == Output::Name && !out.needs_all_columns() {
         true => {
-            groups.into_iter().map(|group| ListedGroup { group, standing: Standing::default() }).collect()
+            groups.into_iter().map(|group| ListedGroup { group, standing: LagSummary::default() }).collect()
         }
-        false => with_standing(groups, still_after, cluster).await,
+        false => with_lag_summary(groups, still_after, cluster).await,
     };
     Ok(out.show(&groups, |listed| listed.group.name.clone(), groups_table)?)
 }
 
 /// Adds the lag to each group. If that fails, for example because the user may list groups but not read their
 /// offsets, warns and returns the groups without lag.
-pub async fn with_standing(
+pub async fn with_lag_summary(
     groups: Vec<Group>,
-    still_after: StillAfter,
+    still_after: StallThreshold,
     cluster: &Cluster,
 ) -> Vec<ListedGroup> {
     let mut described = Vec::new();
@@ -118,7 +123,7 @@ pub async fn with_standing(
         eprintln!("warning: cannot determine group lag: {}", escape::line(&error.to_string()));
     }
     let mut standings: HashMap<_, _> =
-        described.into_iter().map(|it| (it.name, Standing::of(&it.progress))).collect();
+        described.into_iter().map(|it| (it.name, LagSummary::of(&it.progress))).collect();
     let listed =
         |group: Group| ListedGroup { standing: standings.remove(&group.name).unwrap_or_default(), group };
     groups.into_iter().map(listed).collect()
@@ -126,7 +131,7 @@ pub async fn with_standing(
 
 /// Builds the table of groups. The BEHIND and NOTE columns appear only if a group needs attention.
 pub fn groups_table(groups: &[ListedGroup], wide: bool) -> Table {
-    let note = |standing: &Standing| {
+    let note = |standing: &LagSummary| {
         let still =
             standing.reason.as_ref().filter(|_| standing.stands_still).map(|why| format!("stalled in {why}"));
         let begun = standing.begun.is_partly().then(|| standing.begun.to_string());
@@ -161,7 +166,12 @@ fn state(state: &str) -> Cell {
     Cell::styled(state, style)
 }
 
-async fn delete(patterns: &[String], leave: Leave, cluster: &Cluster, out: &mut Out) -> Done {
+async fn delete(
+    patterns: &[String],
+    confirmation: ConfirmArgs,
+    cluster: &Cluster,
+    out: &mut Out,
+) -> CommandResult {
     let known: Vec<String> = cluster.groups().await?.into_iter().map(|group| group.name).collect();
     let names = glob::select(patterns, &known);
     if !names.iter().any(|name| known.contains(name))
@@ -175,8 +185,8 @@ async fn delete(patterns: &[String], leave: Leave, cluster: &Cluster, out: &mut 
     }
     let shown = names.join(", ");
     confirm(
-        leave.yes,
+        confirmation.yes,
         &format!("Delete {} and all committed offsets: {shown}?", count(names.len(), "group")),
     )?;
-    super::tell(out, cluster.delete_groups(&names).await?, "group", "deleted")
+    super::report_outcomes(out, cluster.delete_groups(&names).await?, "group", "deleted")
 }

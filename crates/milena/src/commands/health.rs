@@ -1,24 +1,24 @@
 //! `milena health`
 
-use milena_admin::{Ailing, BrokerCondition, Cluster, Condition, Health};
+use milena_admin::{BrokerCondition, Cluster, Condition, Health, UnhealthyPartition};
 use serde::Serialize;
 
 use super::{
     NO_TOPICS_ALLOWED,
-    groups::{ListedGroup, groups_table, with_standing},
+    groups::{ListedGroup, groups_table, with_lag_summary},
     ids,
     mirror::problems::{MirrorProblem, find_problems},
 };
 use crate::{
-    Done, Stop,
-    args::{Output, StillAfter},
+    CommandError, CommandResult,
+    args::{Output, StallThreshold},
     output::{Cell, Out, Style, Table, count},
 };
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
-    still_after: StillAfter,
+    still_after: StallThreshold,
 }
 
 #[derive(Serialize)]
@@ -35,13 +35,13 @@ struct HealthReport {
     conditions: Vec<BrokerCondition>,
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
+pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let health = cluster.health().await?;
     let topics_hidden = health.partitions == 0 && cluster.hides_topics().await;
     // Group coordinators may be offline too, and the report must not wait for them.
     let is_offline = health.ailing.iter().any(|ailing| ailing.condition == Condition::Offline);
     let groups = if is_offline { Vec::new() } else { cluster.groups().await.unwrap_or_default() };
-    let mut standing_still = with_standing(groups, args.still_after, cluster).await;
+    let mut standing_still = with_lag_summary(groups, args.still_after, cluster).await;
     standing_still.retain(|group| group.standing.stands_still);
     let conditions = cluster.broker_conditions(&health.brokers).await;
     let mirrors = find_problems(cluster).await;
@@ -56,9 +56,9 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
             tables.extend((!still.is_empty()).then(|| groups_table(still, false)));
             let mut lines = vec![report.verdict()];
             lines.extend(report.conditions.iter().map(ToString::to_string));
-            out.say(&(lines.join("\n") + if tables.is_empty() { "" } else { "\n" }))?;
+            out.message(&(lines.join("\n") + if tables.is_empty() { "" } else { "\n" }))?;
             out.tables(&tables, usize::MAX)?;
-            report.mirrors.iter().try_for_each(|problem| out.say(&problem.to_string()))?;
+            report.mirrors.iter().try_for_each(|problem| out.message(&problem.to_string()))?;
         }
     }
     // Scripts wait for success before they restart a broker, so a stalled consumer group does not fail the
@@ -66,7 +66,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     if ailing.is_empty() && report.mirrors.is_empty() && report.conditions.is_empty() {
         Ok(())
     } else {
-        Err(Stop::Unwell)
+        Err(CommandError::CheckFailed)
     }
 }
 
@@ -101,11 +101,11 @@ impl HealthReport {
     }
 }
 
-fn name(ailing: &Ailing) -> String {
+fn name(ailing: &UnhealthyPartition) -> String {
     format!("{}-{}", ailing.topic, ailing.partition.partition)
 }
 
-fn table(ailing: &[Ailing]) -> Table {
+fn table(ailing: &[UnhealthyPartition]) -> Table {
     let mut table = Table::new(&["TOPIC", ">PARTITION", "STATE", ">LEADER", "REPLICAS", "ISR", "REASON"]);
     for ailing in ailing {
         let state = match ailing.condition {

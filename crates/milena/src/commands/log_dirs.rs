@@ -6,7 +6,7 @@ use milena_admin::{Cluster, LogDir};
 use serde::Serialize;
 
 use crate::{
-    Done,
+    CommandResult,
     output::{Cell, Out, Style, Table, bytes},
 };
 
@@ -26,7 +26,7 @@ struct Topic {
     replicas: usize,
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
+pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let dirs = cluster.log_dirs().await?;
     if args.by_topic {
         return by_topic(&dirs, out);
@@ -35,7 +35,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     let deleted = cluster.deleted_topics_by_broker().await.unwrap_or_default();
     // Brokers that are down also get a row.
     let (topics, brokers) = (cluster.topics().await?, cluster.brokers().await?);
-    let away = cluster.brokers_away(&topics, &brokers).await;
+    let away = cluster.down_brokers(&topics, &brokers).await;
     let table = |dirs: &[LogDir], _| {
         let mut table =
             Table::new(&[">BROKER", "DIRECTORY", "STATE", ">REPLICAS", ">USED", ">FREE", ">TOTAL"]);
@@ -82,7 +82,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     Ok(out.show(&dirs, |dir| format!("{}:{}", dir.broker, dir.path), table)?)
 }
 
-fn by_topic(dirs: &[LogDir], out: &mut Out) -> Done {
+fn by_topic(dirs: &[LogDir], out: &mut Out) -> CommandResult {
     let mut sizes: BTreeMap<&str, (i64, usize)> = BTreeMap::new();
     for replica in dirs.iter().flat_map(|dir| &dir.replicas) {
         let (size, replicas) = sizes.entry(&replica.topic).or_default();

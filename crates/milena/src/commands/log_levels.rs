@@ -6,7 +6,7 @@ use milena_admin::{Cluster, Resource};
 use serde::Serialize;
 
 use crate::{
-    Done,
+    CommandResult,
     args::{Connect, pair},
     kubernetes::{api_server, operator},
     output::{Cell, Out, Table},
@@ -62,7 +62,7 @@ fn module_level(text: &str) -> Result<(String, String), String> {
     Ok((module, (*level.ok_or("the level must be error, warn, info, debug or trace")?).to_owned()))
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
+pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let changes = args.changes();
     let brokers = match args.broker.is_empty() {
         true => cluster.brokers().await?.iter().map(|broker| broker.id).collect(),
@@ -73,13 +73,13 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     }
     for levels in brokers.into_iter().map(Resource::LogLevels) {
         cluster.change_settings(&levels, &changes).await?;
-        out.say(&format!("{levels} changed"))?;
+        out.message(&format!("{levels} changed"))?;
     }
     Ok(())
 }
 
 /// Changes the operator's log levels, and prints those that override its startup levels.
-pub async fn run_for_operator(args: &Args, connect: &Connect, out: &mut Out) -> Done {
+pub async fn run_for_operator(args: &Args, connect: &Connect, out: &mut Out) -> CommandResult {
     let levels =
         operator::change_levels(&api_server(connect)?, connect.namespace.as_deref(), args.changes()).await?;
     let levels: Vec<(String, String)> = levels.into_iter().collect();
@@ -93,7 +93,7 @@ pub async fn run_for_operator(args: &Args, connect: &Connect, out: &mut Out) -> 
     Ok(out.show(&levels, |(module, _)| module.clone(), table)?)
 }
 
-async fn list(brokers: Vec<i32>, cluster: &Cluster, out: &mut Out) -> Done {
+async fn list(brokers: Vec<i32>, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let mut levels = Vec::new();
     for broker in brokers {
         let settings = cluster.settings(&[Resource::LogLevels(broker)], None).await?.into_values().flatten();

@@ -1,14 +1,14 @@
 //! `milena mirror`
 
-mod cut;
 mod describe;
 pub mod problems;
+mod switch;
 
-use milena_admin::{Cluster, Mirror, MirrorOrder, units::duration};
+use milena_admin::{Cluster, Mirror, MirrorSwitch, units::duration};
 
 use crate::{
-    Done, Stop,
-    args::Leave,
+    CommandError, CommandResult,
+    args::ConfirmArgs,
     output::{Cell, Out, Style, Table, escape},
 };
 
@@ -48,40 +48,42 @@ enum Action {
     #[command(alias = "cut")]
     Cutover {
         #[command(flatten)]
-        order: cut::Args,
+        order: switch::Args,
         /// For disaster recovery: do not wait for records that only the source has
         #[arg(long)]
         without_source: bool,
         #[command(flatten)]
-        leave: Leave,
+        confirmation: ConfirmArgs,
     },
     /// Switch writes back to the source, and wait for completion
     #[command(alias = "back")]
-    Failback(cut::Args),
+    Failback(switch::Args),
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
+pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     match args.action {
         None => list(args.name.as_deref(), cluster, out).await,
         Some(Action::Describe { name, watch }) => describe::run(name.as_deref(), watch, cluster, out).await,
-        Some(Action::Cutover { order, without_source, leave }) => {
-            let kind = if without_source { MirrorOrder::CutWithoutSource } else { MirrorOrder::Cut };
-            cut::run(&order, kind, leave.yes, cluster, out).await
+        Some(Action::Cutover { order, without_source, confirmation }) => {
+            let kind = if without_source { MirrorSwitch::CutWithoutSource } else { MirrorSwitch::Cut };
+            switch::run(&order, kind, confirmation.yes, cluster, out).await
         }
-        Some(Action::Failback(order)) => cut::run(&order, MirrorOrder::Back, true, cluster, out).await,
+        Some(Action::Failback(order)) => switch::run(&order, MirrorSwitch::Back, true, cluster, out).await,
     }
 }
 
 const NO_MIRRORS: &str = "There is no mirror. Create a KafkaMirror; `milena convert` can generate one.";
 
 /// Returns the mirror with this name, or all mirrors if `name` is `None`.
-async fn find(name: Option<&str>, cluster: &Cluster) -> Result<Vec<Mirror>, Stop> {
+async fn find(name: Option<&str>, cluster: &Cluster) -> Result<Vec<Mirror>, CommandError> {
     let all = cluster.mirrors().await?;
     let Some(name) = name else { return Ok(all) };
     match all.iter().find(|mirror| mirror.name == name) {
         Some(mirror) => Ok(vec![mirror.clone()]),
-        None if all.is_empty() => Err(Stop::advise(format!("there is no mirror {name}"), NO_MIRRORS)),
-        None => Err(Stop::advise(
+        None if all.is_empty() => {
+            Err(CommandError::new_with_advice(format!("there is no mirror {name}"), NO_MIRRORS))
+        }
+        None => Err(CommandError::new_with_advice(
             format!("there is no mirror {name}"),
             format!("Available mirrors: {}.", names(&all)),
         )),
@@ -92,7 +94,7 @@ fn names(mirrors: &[Mirror]) -> String {
     mirrors.iter().map(|mirror| mirror.name.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-async fn list(name: Option<&str>, cluster: &Cluster, out: &mut Out) -> Done {
+async fn list(name: Option<&str>, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let mirrors = find(name, cluster).await?;
     if mirrors.is_empty() && out.writes_tables() {
         eprintln!("{NO_MIRRORS}");
@@ -107,10 +109,10 @@ async fn list(name: Option<&str>, cluster: &Cluster, out: &mut Out) -> Done {
         for warning in
             mirror.conditions.iter().filter(|one| !matches!(one.kind.as_str(), "Ready" | "CaughtUp"))
         {
-            out.say(&format!("\n{}: {}: {}", mirror.name, warning.kind, warning.message))?;
+            out.message(&format!("\n{}: {}: {}", mirror.name, warning.kind, warning.message))?;
         }
         if let Some(ready) = mirror.ready().filter(|_| mirror.wanted != mirror.serving) {
-            out.say(&escape::line(&format!("mirror/{} is waiting: {}", mirror.name, ready.message)))?;
+            out.message(&escape::line(&format!("mirror/{} is waiting: {}", mirror.name, ready.message)))?;
         }
     }
     Ok(())

@@ -13,7 +13,7 @@ use milena_admin::{Cluster, Error, Header, NewRecord, Options, Writer, Written};
 use milena_records::Compression;
 
 use crate::{
-    Done, Stop,
+    CommandError, CommandResult,
     args::{Output, pair},
     input::{
         json_line::{self, Line},
@@ -83,12 +83,13 @@ fn codec(name: &str) -> Result<Compression, String> {
 }
 
 /// Runs the command. `names_registry` is true if the command line sets `schema.registry.url`.
-pub async fn run(args: Args, cluster: &Cluster, names_registry: bool, out: &mut Out) -> Done {
+pub async fn run(args: Args, cluster: &Cluster, names_registry: bool, out: &mut Out) -> CommandResult {
     let options = Options { leader_only: args.leader_only, codec: args.compression.into() };
     let mut writer = Writer::new(cluster, &args.topic, options).await.map_err(|error| match error {
-        Error::Missing(_) => {
-            Stop::advise(error, format!("Create it with `milena topics create {}`.", args.topic))
-        }
+        Error::Missing(_) => CommandError::new_with_advice(
+            error,
+            format!("Create it with `milena topics create {}`.", args.topic),
+        ),
         error => error.into(),
     })?;
     let mut written = Vec::new();
@@ -96,9 +97,9 @@ pub async fn run(args: Args, cluster: &Cluster, names_registry: bool, out: &mut 
     if args.whole {
         for file in &args.files {
             let value =
-                fs::read(file).map_err(|error| Stop::because(format!("{}: {error}", file.display())))?;
+                fs::read(file).map_err(|error| CommandError::new(format!("{}: {error}", file.display())))?;
             let record = encoding.encode(args.record(None, Some(value.into()))).await;
-            writer.add(&record.map_err(|stop| stop.about(file.display()))?).await?;
+            writer.add(&record.map_err(|stop| stop.context(file.display()))?).await?;
         }
         written.extend(writer.flush().await?);
     } else {
@@ -113,7 +114,7 @@ impl Args {
         encoding: &mut Encoding<'_>,
         writer: &mut Writer,
         written: &mut Vec<Written>,
-    ) -> Done {
+    ) -> CommandResult {
         if self.files.is_empty() && io::stdin().is_terminal() {
             eprintln!("Each line becomes a record. Press Ctrl-D to finish.");
         }
@@ -126,13 +127,13 @@ impl Args {
                 Ok(line) if self.json && line.trim_ascii().is_empty() => Ok(None),
                 Ok(line) => match self.parse(&line) {
                     Ok(line) => encoding.encode(line).await.map(Some).map_err(|stop| stop.at_line(number)),
-                    Err(error) => Err(Stop::because(error).at_line(number)),
+                    Err(error) => Err(CommandError::new(error).at_line(number)),
                 },
                 Err(error) => Err(error.into()),
             };
             match record {
                 Ok(Some(record)) => {
-                    writer.add(&record).await.map_err(|error| self.explain_refusal(error).at_line(number))?;
+                    writer.add(&record).await.map_err(|error| self.explain_error(error).at_line(number))?;
                 }
                 Ok(None) => {}
                 Err(stop) if number == 1 => return Err(stop),
@@ -145,17 +146,20 @@ impl Args {
             // Flush when no input is waiting, so that typed or slow input is written immediately.
             if lines.is_empty() {
                 written.extend(writer.flush().await?);
-                progress.tell(|| format!("{number} records written"));
+                progress.update(|| format!("{number} records written"));
             }
         }
         written.extend(writer.flush().await?);
         Ok(())
     }
 
-    fn explain_refusal(&self, error: Error) -> Stop {
+    fn explain_error(&self, error: Error) -> CommandError {
         match error {
             Error::Missing(_) if self.json && self.partition.is_none() && !self.by_key => {
-                Stop::advise(error, "Use --by-key to ignore the partition field and partition by key.")
+                CommandError::new_with_advice(
+                    error,
+                    "Use --by-key to ignore the partition field and partition by key.",
+                )
             }
             error => error.into(),
         }
@@ -201,7 +205,7 @@ impl Args {
 }
 
 /// Prints the offsets of the written records as JSON or YAML, or their count on a terminal.
-fn report(topic: &str, written: &[Written], out: &mut Out) -> Done {
+fn report(topic: &str, written: &[Written], out: &mut Out) -> CommandResult {
     if matches!(out.format(), Output::Json | Output::Yaml) {
         return Ok(out.show(written, |_| String::new(), |_, _| Table::new(&[]))?);
     }

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use clap::Subcommand;
-use milena_admin::{Cluster, QuotaOwner, Quotas, parse_limit};
+use milena_admin::{Cluster, QuotaEntity, Quotas, parse_limit};
 
 use crate::{
-    Done,
+    CommandResult,
     args::{Output, pair},
     output::{Cell, Out, Table, bytes},
 };
@@ -34,7 +34,7 @@ enum Action {
     Set {
         /// Quota entity: user/NAME, client/NAME, or both separated by a comma
         #[arg(value_name = "ENTITY")]
-        of: QuotaOwner,
+        of: QuotaEntity,
         /// Quotas and their values
         #[arg(required = true, value_name = "NAME=VALUE", value_parser = limit)]
         limits: Vec<(String, f64)>,
@@ -43,7 +43,7 @@ enum Action {
     Unset {
         /// Quota entity: user/NAME, client/NAME, or both separated by a comma
         #[arg(value_name = "ENTITY")]
-        of: QuotaOwner,
+        of: QuotaEntity,
         /// Quotas to remove
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
@@ -56,7 +56,7 @@ fn limit(text: &str) -> Result<(String, f64), String> {
     Ok((name, number))
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
+pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let (of, changes): (_, BTreeMap<String, Option<f64>>) = match args.action {
         None => return list(cluster, out).await,
         Some(Action::Set { of, limits }) => {
@@ -65,10 +65,10 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
         Some(Action::Unset { of, names }) => (of, names.into_iter().map(|name| (name, None)).collect()),
     };
     cluster.change_quotas(&of, &changes).await?;
-    Ok(out.say(&format!("quotas of {of} changed"))?)
+    Ok(out.message(&format!("quotas of {of} changed"))?)
 }
 
-async fn list(cluster: &Cluster, out: &mut Out) -> Done {
+async fn list(cluster: &Cluster, out: &mut Out) -> CommandResult {
     let quotas = cluster.quotas().await?;
     if quotas.is_empty() && matches!(out.format(), Output::Table | Output::Wide) {
         eprintln!("No quotas are set.");

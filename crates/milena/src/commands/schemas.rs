@@ -15,9 +15,9 @@ use milena_schemas::Level;
 use serde_json::json;
 
 use crate::{
-    Done, Stop,
-    args::{Connect, Leave},
-    connect::{connect_by, named_registry, read_properties},
+    CommandError, CommandResult,
+    args::{ConfirmArgs, Connect},
+    connect::{configured_registry, connect_with, read_properties},
     input::{confirm, glob},
     output::{Cell, Out, Table, escape},
 };
@@ -106,7 +106,7 @@ enum Action {
         #[arg(long)]
         permanent: bool,
         #[command(flatten)]
-        leave: Leave,
+        confirmation: ConfirmArgs,
     },
 }
 
@@ -132,9 +132,9 @@ pub fn version(text: &str) -> Result<i32, String> {
     }
 }
 
-pub async fn run(args: Args, place: &Connect, out: &mut Out) -> Done {
+pub async fn run(args: Args, place: &Connect, out: &mut Out) -> CommandResult {
     let is_described = matches!(args.action, Some(Action::Describe { .. }));
-    let (registry, cluster) = reach_registry(place, is_described).await?;
+    let (registry, cluster) = connect_registry(place, is_described).await?;
     match args.action {
         None => list(&registry, &args.subjects, out).await,
         Some(Action::Describe { subject }) => {
@@ -151,29 +151,36 @@ pub async fn run(args: Args, place: &Connect, out: &mut Out) -> Done {
         Some(Action::Check(args)) => check::run(args, &registry, out).await,
         Some(Action::Compatibility(args)) => policy(&registry, Policy::Compatibility, args, out).await,
         Some(Action::Mode(args)) => policy(&registry, Policy::Mode, args, out).await,
-        Some(Action::Delete { subjects, version, permanent, leave }) => {
-            delete(&registry, &subjects, version, permanent, leave, out).await
+        Some(Action::Delete { subjects, version, permanent, confirmation }) => {
+            delete(&registry, &subjects, version, permanent, confirmation, out).await
         }
     }
 }
 
 /// Returns the registry and its cluster. If `schema.registry.url` is set, connects to a cluster only if the
 /// command uses one and the user named one.
-async fn reach_registry(place: &Connect, wants_cluster: bool) -> Result<(Registry, Option<Cluster>), Stop> {
+async fn connect_registry(
+    place: &Connect,
+    wants_cluster: bool,
+) -> Result<(Registry, Option<Cluster>), CommandError> {
     let properties = read_properties(place)?;
-    if let Some(registry) = named_registry(&properties)? {
-        let names_cluster = place.names_object() || properties.get("bootstrap.servers").is_some();
+    if let Some(registry) = configured_registry(&properties)? {
+        let names_cluster = place.selects_kafka_cluster() || properties.get("bootstrap.servers").is_some();
         let cluster =
-            if wants_cluster && names_cluster { Some(connect_by(place, properties).await?) } else { None };
+            if wants_cluster && names_cluster { Some(connect_with(place, properties).await?) } else { None };
         return Ok((registry, cluster));
     }
-    let cluster = connect_by(place, properties).await?;
+    let cluster = connect_with(place, properties).await?;
     let registry = cluster.registry().await?.ok_or_else(|| Error::Missing("schema registry".to_owned()))?;
     Ok((registry, Some(cluster)))
 }
 
 /// Expands patterns to subject names. Fails if a pattern matches nothing.
-async fn select(registry: &Registry, patterns: &[String], deleted: bool) -> Result<Vec<String>, Stop> {
+async fn select(
+    registry: &Registry,
+    patterns: &[String],
+    deleted: bool,
+) -> Result<Vec<String>, CommandError> {
     let names = registry.subject_names(deleted).await?;
     let finds_none = |pattern: &&String| !names.iter().any(|name| glob::matches(pattern, name));
     match patterns.iter().find(finds_none) {
@@ -183,7 +190,7 @@ async fn select(registry: &Registry, patterns: &[String], deleted: bool) -> Resu
     }
 }
 
-async fn list(registry: &Registry, patterns: &[String], out: &mut Out) -> Done {
+async fn list(registry: &Registry, patterns: &[String], out: &mut Out) -> CommandResult {
     let subjects = registry.subjects(&select(registry, patterns, false).await?).await?;
     if subjects.is_empty() && out.writes_tables() {
         eprintln!(
@@ -208,7 +215,7 @@ async fn show(
     version: Option<i32>,
     id: Option<i32>,
     out: &mut Out,
-) -> Done {
+) -> CommandResult {
     let (whole, text) = match id {
         Some(id) => registry.schema_by_id(id, subject).await.map(|text| (json!(text), text))?,
         None => {
@@ -222,7 +229,7 @@ async fn show(
     Ok(writeln!(out, "{}", text.trim_end())?)
 }
 
-async fn policy(registry: &Registry, policy: Policy, args: PolicyArgs, out: &mut Out) -> Done {
+async fn policy(registry: &Registry, policy: Policy, args: PolicyArgs, out: &mut Out) -> CommandResult {
     let (name, known) = match policy {
         Policy::Compatibility => ("compatibility", Level::ALL.map(Level::name).to_vec()),
         Policy::Mode => ("mode", MODES.to_vec()),
@@ -232,7 +239,7 @@ async fn policy(registry: &Registry, policy: Policy, args: PolicyArgs, out: &mut
     let (subject, value) = match (args.subject.as_deref(), args.value.as_deref()) {
         (subject, Some(typed)) => {
             let wrong = || {
-                Stop::advise(
+                CommandError::new_with_advice(
                     format!("invalid {name}: {typed}"),
                     format!("Valid values: {}.", known.join(", ")),
                 )
@@ -255,7 +262,7 @@ async fn policy(registry: &Registry, policy: Policy, args: PolicyArgs, out: &mut
         return Ok(out.value(&now)?);
     }
     let whose = subject.map_or_else(|| "the registry".to_owned(), |subject| format!("subject/{subject}"));
-    Ok(out.say(&if changes { format!("{whose} has {name} {}", now.value) } else { now.value })?)
+    Ok(out.message(&if changes { format!("{whose} has {name} {}", now.value) } else { now.value })?)
 }
 
 async fn delete(
@@ -263,9 +270,9 @@ async fn delete(
     patterns: &[String],
     version: Option<i32>,
     permanent: bool,
-    leave: Leave,
+    confirmation: ConfirmArgs,
     out: &mut Out,
-) -> Done {
+) -> CommandResult {
     let mut doomed = Vec::new();
     for subject in select(registry, patterns, permanent).await? {
         // Resolve `latest` to a number first, because a soft delete changes which version is the latest.
@@ -282,10 +289,13 @@ async fn delete(
     } else {
         "(soft delete)? Existing records can still be decoded."
     };
-    confirm(leave.yes, &format!("Delete {} {effect}", names.join(", ")))?;
+    confirm(confirmation.yes, &format!("Delete {} {effect}", names.join(", ")))?;
     for (name, subject, number) in doomed {
-        registry.delete(&subject, number, permanent).await.map_err(|error| Stop::from(error).about(&name))?;
-        out.say(&format!("{name} deleted"))?;
+        registry
+            .delete(&subject, number, permanent)
+            .await
+            .map_err(|error| CommandError::from(error).context(&name))?;
+        out.message(&format!("{name} deleted"))?;
     }
     Ok(())
 }

@@ -6,11 +6,11 @@ mod describe;
 use std::collections::{BTreeMap, HashMap};
 
 use clap::Subcommand;
-use milena_admin::{Cluster, NewTopic, Place, Resource, Topic};
+use milena_admin::{Cluster, NewTopic, OffsetSpec, Resource, Topic};
 
 use crate::{
-    Done, Stop,
-    args::{Leave, setting},
+    CommandError, CommandResult,
+    args::{ConfirmArgs, setting},
     input::{confirm, glob},
     output::{Cell, Out, Progress, Style, Table, bytes, count, escape},
 };
@@ -88,7 +88,7 @@ enum Action {
         #[arg(required = true, value_name = "TOPIC")]
         topics: Vec<String>,
         #[command(flatten)]
-        leave: Leave,
+        confirmation: ConfirmArgs,
     },
     /// List soft-deleted topics, which were deleted through Kubernetes or by a mirror and can be restored
     Deleted,
@@ -103,7 +103,7 @@ enum Action {
     },
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
+pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     match args.action {
         None => list(&args.topics, args.internal, cluster, out).await,
         Some(Action::Describe { topics }) => describe::run(&topics, cluster, out).await,
@@ -115,12 +115,17 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
             let mut progress = Progress::new(true);
             for some in topics.chunks(TOPICS_PER_REQUEST) {
                 outcomes.extend(cluster.create_topics(some, dry_run).await?);
-                progress.tell(|| format!("{} of {} topics created", outcomes.len(), topics.len()));
+                progress.update(|| format!("{} of {} topics created", outcomes.len(), topics.len()));
             }
             drop(progress);
             let refusal = outcomes.iter().find_map(|(_, outcome)| outcome.as_ref().err()?.kafka());
             let is_about_setting = refusal.is_some_and(|refusal| refusal.name() == "INVALID_CONFIG");
-            match super::tell(out, outcomes, "topic", if dry_run { "can be created" } else { "created" }) {
+            match super::report_outcomes(
+                out,
+                outcomes,
+                "topic",
+                if dry_run { "can be created" } else { "created" },
+            ) {
                 // The usual hint names this topic, which does not exist yet.
                 Err(stop) if is_about_setting => Err(stop.with_advice(
                     "To list the valid config keys, run `milena configs topic/NAME` on any existing topic.",
@@ -131,17 +136,17 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
         Some(Action::Alter { topic, partitions, set, unset }) => {
             alter(&topic, partitions, set, unset, cluster, out).await
         }
-        Some(Action::Delete { topics, leave }) => delete(&topics, leave, cluster, out).await,
+        Some(Action::Delete { topics, confirmation }) => delete(&topics, confirmation, cluster, out).await,
         Some(Action::Deleted) => deleted::list(cluster, out).await,
         Some(Action::Restore { topic, name }) => deleted::restore(&topic, name, cluster, out).await,
     }
 }
 
-async fn list(patterns: &[String], internal: bool, cluster: &Cluster, out: &mut Out) -> Done {
+async fn list(patterns: &[String], internal: bool, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let mut topics = cluster.topics().await?;
     if topics.is_empty() && cluster.hides_topics().await {
         if patterns.iter().any(|pattern| !pattern.contains('*')) {
-            return Err(Stop::because(super::NO_TOPICS_ALLOWED));
+            return Err(CommandError::new(super::NO_TOPICS_ALLOWED));
         }
         eprintln!("{}", super::NO_TOPICS_ALLOWED);
         if out.writes_tables() {
@@ -200,10 +205,10 @@ fn state(topic: &Topic) -> Cell {
 
 /// Returns the offset range of each topic, summed over its partitions. This is the record count unless
 /// compaction or transactions left gaps.
-async fn records(topics: &[Topic], cluster: &Cluster) -> Result<HashMap<String, i64>, Stop> {
-    let earliest = cluster.offsets(topics, Place::Earliest, false).await?;
+async fn records(topics: &[Topic], cluster: &Cluster) -> Result<HashMap<String, i64>, CommandError> {
+    let earliest = cluster.offsets(topics, OffsetSpec::Earliest, false).await?;
     let mut records = HashMap::new();
-    for (place, end) in cluster.offsets(topics, Place::Latest, false).await? {
+    for (place, end) in cluster.offsets(topics, OffsetSpec::Latest, false).await? {
         let first = earliest.get(&place).copied().unwrap_or(end);
         *records.entry(place.0).or_default() += end - first;
     }
@@ -229,11 +234,14 @@ async fn alter(
     unset: Vec<String>,
     cluster: &Cluster,
     out: &mut Out,
-) -> Done {
+) -> CommandResult {
     let set = set.into_iter().map(|(name, value)| (name, Some(value)));
     let changes: BTreeMap<_, _> = set.chain(unset.into_iter().map(|name| (name, None))).collect();
     if changes.is_empty() && partitions.is_none() {
-        return Err(Stop::advise("no change requested", "Pass --partitions, --set or --unset."));
+        return Err(CommandError::new_with_advice(
+            "no change requested",
+            "Pass --partitions, --set or --unset.",
+        ));
     }
     // Change the configs first, because the cluster validates them as a whole.
     if !changes.is_empty() {
@@ -247,10 +255,15 @@ async fn alter(
             escape::line(topic)
         );
     }
-    Ok(out.say(&format!("topic/{topic} altered"))?)
+    Ok(out.message(&format!("topic/{topic} altered"))?)
 }
 
-async fn delete(patterns: &[String], leave: Leave, cluster: &Cluster, out: &mut Out) -> Done {
+async fn delete(
+    patterns: &[String],
+    confirmation: ConfirmArgs,
+    cluster: &Cluster,
+    out: &mut Out,
+) -> CommandResult {
     let topics = cluster.topics().await?;
     let known: Vec<String> =
         topics.iter().filter(|topic| !topic.internal).map(|topic| topic.name.clone()).collect();
@@ -266,13 +279,16 @@ async fn delete(patterns: &[String], leave: Leave, cluster: &Cluster, out: &mut 
     }
     let shown = names.iter().take(10).map(String::as_str).collect::<Vec<_>>().join(", ");
     let more = if names.len() > 10 { ", …" } else { "" };
-    confirm(leave.yes, &format!("Delete {} and all records: {shown}{more}?", count(names.len(), "topic")))?;
+    confirm(
+        confirmation.yes,
+        &format!("Delete {} and all records: {shown}{more}?", count(names.len(), "topic")),
+    )?;
     let mut outcomes = Vec::new();
     let mut progress = Progress::new(true);
     for some in names.chunks(TOPICS_PER_REQUEST) {
         outcomes.extend(cluster.delete_topics(some).await?);
-        progress.tell(|| format!("{} of {} topics deleted", outcomes.len(), names.len()));
+        progress.update(|| format!("{} of {} topics deleted", outcomes.len(), names.len()));
     }
     drop(progress);
-    super::tell(out, outcomes, "topic", "deleted")
+    super::report_outcomes(out, outcomes, "topic", "deleted")
 }

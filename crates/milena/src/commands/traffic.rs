@@ -5,7 +5,7 @@ use std::time::Duration;
 use milena_admin::{Cluster, TrafficBy, TrafficCounts, TrafficRow, ZoneBytes, units};
 
 use crate::{
-    Done, Stop,
+    CommandError, CommandResult,
     input::glob::matches,
     output::{Cell, Out, Table, bytes},
 };
@@ -29,7 +29,7 @@ pub struct Args {
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
     /// Measure for this long, and show only that traffic
-    #[arg(long = "for", value_name = "DURATION", value_parser = measuring_time)]
+    #[arg(long = "for", value_name = "DURATION", value_parser = parse_sample_duration)]
     time: Option<Duration>,
 }
 
@@ -41,16 +41,16 @@ enum By {
     Topic,
 }
 
-fn measuring_time(text: &str) -> Result<Duration, &'static str> {
+fn parse_sample_duration(text: &str) -> Result<Duration, &'static str> {
     let milliseconds = units::parse_duration(text).and_then(|time| u64::try_from(time).ok());
     milliseconds.map(Duration::from_millis).ok_or("expected a duration such as 30s or 10m")
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
-    let mut counts = ask(cluster).await?;
+pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
+    let mut counts = fetch_counts(cluster).await?;
     if let Some(time) = args.time {
         tokio::time::sleep(time).await;
-        counts = ask(cluster).await?.since(&counts);
+        counts = fetch_counts(cluster).await?.since(&counts);
     }
     let by = match args.by {
         None => TrafficBy::Both,
@@ -68,15 +68,15 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     }
     out.show(&rows, |row| names(row).collect::<Vec<_>>().join(" "), |rows, wide| table(rows, by, wide))?;
     if out.writes_tables() {
-        out.say(&summary(rows.iter().fold(ZoneBytes::default(), |sum, row| sum.plus(row.both_ways()))))?;
+        out.message(&summary(rows.iter().fold(ZoneBytes::default(), |sum, row| sum.plus(row.both_ways()))))?;
     }
     Ok(())
 }
 
-async fn ask(cluster: &Cluster) -> Result<TrafficCounts, Stop> {
+async fn fetch_counts(cluster: &Cluster) -> Result<TrafficCounts, CommandError> {
     let counts = cluster.traffic().await?;
     counts.ok_or_else(|| {
-        Stop::because(
+        CommandError::new(
             "this cluster does not report traffic by application: it runs Apache Kafka or an older version of Milena",
         )
     })

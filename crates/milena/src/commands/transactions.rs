@@ -4,12 +4,12 @@ use jiff::Timestamp;
 use milena_admin::{Cluster, Transaction, units::duration};
 
 use crate::{
-    Done,
+    CommandResult,
     args::Output,
     output::{Cell, Out, Style, Table},
 };
 
-pub async fn run(cluster: &Cluster, out: &mut Out) -> Done {
+pub async fn run(cluster: &Cluster, out: &mut Out) -> CommandResult {
     let open = cluster.open_transactions().await?;
     if open.is_empty() && matches!(out.format(), Output::Table | Output::Wide) {
         eprintln!("No transaction is open.");

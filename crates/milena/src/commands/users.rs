@@ -11,8 +11,8 @@ use rustix::termios::{self, LocalModes, OptionalActions};
 use tokio::sync::oneshot;
 
 use crate::{
-    Done, Stop,
-    args::{Leave, Output},
+    CommandError, CommandResult,
+    args::{ConfirmArgs, Output},
     input::confirm,
     output::{Out, Table},
 };
@@ -44,27 +44,27 @@ enum Action {
         /// Username
         name: String,
         #[command(flatten)]
-        leave: Leave,
+        confirmation: ConfirmArgs,
     },
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
+pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     match args.action {
         None => list(cluster, out).await,
         Some(Action::Set { name }) => {
             let password = password(&name).await?;
             cluster.set_password(&name, &password).await?;
-            Ok(out.say(&format!("user/{name} set"))?)
+            Ok(out.message(&format!("user/{name} set"))?)
         }
-        Some(Action::Delete { name, leave }) => {
-            confirm(leave.yes, &format!("Delete user {name}?"))?;
+        Some(Action::Delete { name, confirmation }) => {
+            confirm(confirmation.yes, &format!("Delete user {name}?"))?;
             cluster.delete_user(&name).await?;
-            Ok(out.say(&format!("user/{name} deleted"))?)
+            Ok(out.message(&format!("user/{name} deleted"))?)
         }
     }
 }
 
-async fn list(cluster: &Cluster, out: &mut Out) -> Done {
+async fn list(cluster: &Cluster, out: &mut Out) -> CommandResult {
     let users = cluster.users().await?;
     if users.is_empty() && matches!(out.format(), Output::Table | Output::Wide) {
         eprintln!("There are no SCRAM users.");
@@ -82,7 +82,7 @@ async fn list(cluster: &Cluster, out: &mut Out) -> Done {
 }
 
 /// Reads a password from standard input, with echo disabled on a terminal.
-async fn password(name: &str) -> Result<String, Stop> {
+async fn password(name: &str) -> Result<String, CommandError> {
     let stdin = io::stdin();
     let mut password = String::new();
     if stdin.is_terminal() {
@@ -103,13 +103,13 @@ async fn password(name: &str) -> Result<String, Stop> {
         };
         termios::tcsetattr(&stdin, OptionalActions::Flush, &before).map_err(io::Error::from)?;
         eprintln!();
-        password = read.ok_or(Stop::Quietly)??;
+        password = read.ok_or(CommandError::QuietExit)??;
     } else {
         stdin.lock().read_line(&mut password)?;
     }
     let password = password.trim_end_matches(['\r', '\n']);
     if password.is_empty() {
-        Err(Stop::because("the password must not be empty"))
+        Err(CommandError::new("the password must not be empty"))
     } else {
         Ok(password.to_owned())
     }

@@ -52,13 +52,13 @@ struct HeaderLine<'a> {
 #[derive(Debug)]
 pub struct Line {
     pub record: NewRecord,
-    pub key: Given,
-    pub value: Given,
+    pub key: InputForm,
+    pub value: InputForm,
 }
 
 /// The form in which the input provides a key or value.
 #[derive(Debug, PartialEq)]
-pub enum Given {
+pub enum InputForm {
     /// Text or JSON, with the schema id if the line has one.
     Text(Option<i32>),
     /// Base64.
@@ -70,12 +70,16 @@ pub enum Given {
 
 impl From<NewRecord> for Line {
     fn from(record: NewRecord) -> Line {
-        Line { record, key: Given::Text(None), value: Given::Text(None) }
+        Line { record, key: InputForm::Text(None), value: InputForm::Text(None) }
     }
 }
 
-impl Given {
-    fn read(json: Option<&RawValue>, has_base64: bool, schema: Option<&RawValue>) -> Result<Given, String> {
+impl InputForm {
+    fn read(
+        json: Option<&RawValue>,
+        has_base64: bool,
+        schema: Option<&RawValue>,
+    ) -> Result<InputForm, String> {
         let id = match schema.map(RawValue::get) {
             // A schema GUID, which is also in one of the record's headers.
             Some(guid) if has_base64 && guid.starts_with('"') => None,
@@ -85,9 +89,9 @@ impl Given {
                 .map_err(|_| "keySchema and valueSchema must be numeric schema ids")?,
         };
         Ok(match (has_base64, schema) {
-            (false, _) => Given::Text(id),
-            (true, None) => Given::Bytes,
-            (true, Some(_)) => Given::Both { text: bytes(json, None, "")?, schema: id },
+            (false, _) => InputForm::Text(id),
+            (true, None) => InputForm::Bytes,
+            (true, Some(_)) => InputForm::Both { text: bytes(json, None, "")?, schema: id },
         })
     }
 }
@@ -106,20 +110,20 @@ pub fn parse(line: &str) -> Result<Line, String> {
         // The caller adds the real line number.
         false => error.to_string().replace("at line 1 column", "at column"),
     })?;
-    let key = Given::read(line.key, line.key_base64.is_some(), line.key_schema)?;
-    let value = Given::read(line.value, line.value_base64.is_some(), line.value_schema)?;
+    let key = InputForm::read(line.key, line.key_base64.is_some(), line.key_schema)?;
+    let value = InputForm::read(line.value, line.value_base64.is_some(), line.value_schema)?;
     let record = NewRecord {
         partition: line.partition,
-        timestamp: line.timestamp.and_then(given).map(timestamp).transpose()?,
+        timestamp: line.timestamp.and_then(non_null).map(timestamp).transpose()?,
         key: bytes(line.key, line.key_base64, "keyBase64")?,
         value: bytes(line.value, line.value_base64, "valueBase64")?,
-        headers: line.headers.and_then(given).map(headers).transpose()?.unwrap_or_default(),
+        headers: line.headers.and_then(non_null).map(headers).transpose()?.unwrap_or_default(),
     };
     Ok(Line { record, key, value })
 }
 
 /// Maps JSON `null` to `None`.
-fn given(json: &RawValue) -> Option<&RawValue> {
+fn non_null(json: &RawValue) -> Option<&RawValue> {
     (json.get() != "null").then_some(json)
 }
 
@@ -130,7 +134,7 @@ fn bytes(json: Option<&RawValue>, base64: Option<String>, name: &str) -> Result<
             .map(|bytes| Some(bytes.into()))
             .map_err(|error| format!("{name}: {error}"));
     }
-    let Some(json) = json.and_then(given) else { return Ok(None) };
+    let Some(json) = json.and_then(non_null) else { return Ok(None) };
     let text = match json.get().starts_with('"') {
         true => serde_json::from_str::<String>(json.get()).map_err(|error| error.to_string())?,
         false => json.get().to_owned(),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use milena_admin::Properties;
 use serde::Deserialize;
 
-use crate::Stop;
+use crate::CommandError;
 
 /// The fields of a `spec.listeners` entry that the CLI needs.
 #[derive(Clone, Debug, Deserialize)]
@@ -26,9 +26,9 @@ struct Authentication {
 
 /// Client properties that each provide a token. The next two lists do the same for passwords and
 /// certificates.
-const TOKEN_SETTINGS: [&str; 2] = ["sasl.oauthbearer.token", "sasl.oauthbearer.token.endpoint.url"];
-const PASSWORD_SETTINGS: [&str; 2] = ["sasl.username", "sasl.jaas.config"];
-const CERTIFICATE_SETTINGS: [&str; 3] =
+const TOKEN_PROPERTIES: [&str; 2] = ["sasl.oauthbearer.token", "sasl.oauthbearer.token.endpoint.url"];
+const PASSWORD_PROPERTIES: [&str; 2] = ["sasl.username", "sasl.jaas.config"];
+const CERTIFICATE_PROPERTIES: [&str; 3] =
     ["ssl.keystore.location", "ssl.keystore.certificate.chain", "ssl.certificate.location"];
 
 impl Listener {
@@ -57,17 +57,17 @@ impl Listener {
     }
 
     /// Returns true if a client with these properties can use the listener.
-    fn takes(&self, properties: &Properties) -> bool {
+    fn accepts(&self, properties: &Properties) -> bool {
         let says = |name, own: &str| properties.get(name).is_none_or(|said| said.eq_ignore_ascii_case(own));
         let has = |names: &[&str]| names.iter().any(|name| properties.get(name).is_some());
-        let is_known = match self.authentication.as_ref().map(|way| way.kind.as_str()) {
+        let is_configured = match self.authentication.as_ref().map(|way| way.kind.as_str()) {
             None => true,
-            Some("tls") => has(&CERTIFICATE_SETTINGS),
-            Some("serviceaccount" | "oauth") => has(&TOKEN_SETTINGS),
-            Some(_) => has(&PASSWORD_SETTINGS) && !has(&TOKEN_SETTINGS),
+            Some("tls") => has(&CERTIFICATE_PROPERTIES),
+            Some("serviceaccount" | "oauth") => has(&TOKEN_PROPERTIES),
+            Some(_) => has(&PASSWORD_PROPERTIES) && !has(&TOKEN_PROPERTIES),
         };
         let mechanism = self.mechanism().is_none_or(|own| says("sasl.mechanism", &own));
-        is_known && mechanism && says("security.protocol", self.protocol())
+        is_configured && mechanism && says("security.protocol", self.protocol())
     }
 
     /// Returns a hint with the flags that authenticate on this listener.
@@ -93,9 +93,9 @@ pub fn choose<'a>(
     listeners: &'a [Listener],
     properties: &mut Properties,
     namespace: &str,
-) -> Result<&'a Listener, Stop> {
+) -> Result<&'a Listener, CommandError> {
     // Prefer an authenticated listener, because a user who passes credentials wants to use them.
-    let mut fitting = listeners.iter().filter(|listener| listener.takes(properties));
+    let mut fitting = listeners.iter().filter(|listener| listener.accepts(properties));
     let anonymous = fitting.clone().find(|listener| listener.authentication.is_none());
     let Some(listener) = fitting.find(|listener| listener.authentication.is_some()).or(anonymous) else {
         let mut hints: Vec<String> =
@@ -105,8 +105,8 @@ pub fn choose<'a>(
         let protocols = Vec::from_iter(protocols).join(", ");
         let error = format!("no listener matches the client properties (available protocols: {protocols})");
         return Err(match hints.is_empty() {
-            true => Stop::because(error),
-            false => Stop::advise(error, format!("Authenticate {}", hints.join("\nor "))),
+            true => CommandError::new(error),
+            false => CommandError::new_with_advice(error, format!("Authenticate {}", hints.join("\nor "))),
         });
     };
     properties.set("security.protocol", listener.protocol());
@@ -138,7 +138,7 @@ mod tests {
                 let protocol = properties.get("security.protocol").unwrap_or_default();
                 Ok((listener.port, format!("{protocol} {mechanism}")))
             }
-            Err(Stop::Failed { advice, .. }) => Err(advice.unwrap_or_default()),
+            Err(CommandError::Failed { advice, .. }) => Err(advice.unwrap_or_default()),
             Err(_) => Err(String::new()),
         }
     }

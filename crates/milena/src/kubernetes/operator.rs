@@ -10,7 +10,7 @@ use kube::{
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::Stop;
+use crate::CommandError;
 
 const LEVELS_ANNOTATION: &str = "milena.dev/log-levels";
 /// Label of the operator's Deployment. The Helm chart gives the Lease the same name as the Deployment.
@@ -32,16 +32,16 @@ pub async fn change_levels(
     client: &Client,
     namespace: Option<&str>,
     changes: BTreeMap<String, Option<String>>,
-) -> Result<BTreeMap<String, String>, Stop> {
+) -> Result<BTreeMap<String, String>, CommandError> {
     let (namespace, name) = find_operator(client, namespace).await?;
     let leases = Request::new(format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"));
     let failed = |error| {
-        Stop::because(format!(
+        CommandError::new(format!(
             "cannot access the operator's Lease {name} in namespace {namespace}: {}",
             super::cause(&error)
         ))
     };
-    let request = leases.get(&name, &Default::default()).map_err(Stop::because)?;
+    let request = leases.get(&name, &Default::default()).map_err(CommandError::new)?;
     let lease: Object = client.request(request).await.map_err(failed)?;
     let annotations = lease.metadata.annotations.unwrap_or_default();
     let mut levels = read_levels(annotations.get(LEVELS_ANNOTATION).map_or("", String::as_str));
@@ -57,29 +57,30 @@ pub async fn change_levels(
     }
     let patch =
         Patch::Merge(json!({ "metadata": { "annotations": { LEVELS_ANNOTATION: write_levels(&levels) } } }));
-    let request = leases.patch(&name, &PatchParams::default(), &patch).map_err(Stop::because)?;
+    let request = leases.patch(&name, &PatchParams::default(), &patch).map_err(CommandError::new)?;
     client.request::<Object>(request).await.map_err(failed)?;
     Ok(levels)
 }
 
 /// Returns the namespace and name of the operator's Deployment. Fails unless there is exactly one.
-async fn find_operator(client: &Client, namespace: Option<&str>) -> Result<(String, String), Stop> {
+async fn find_operator(client: &Client, namespace: Option<&str>) -> Result<(String, String), CommandError> {
     let advice = "Pass the namespace of the Helm release, such as -n milena-system.";
     let place = namespace.map(|namespace| format!("/namespaces/{namespace}")).unwrap_or_default();
     let request = Request::new(format!("/apis/apps/v1{place}/deployments"))
         .list(&ListParams::default().labels(OPERATOR_LABEL));
     let found: Objects =
-        client.request(request.map_err(Stop::because)?).await.map_err(|error| match &error {
-            kube::Error::Api(status) if status.code != 401 => Stop::advise(error, advice),
-            _ => Stop::because(super::cause(&error)),
+        client.request(request.map_err(CommandError::new)?).await.map_err(|error| match &error {
+            kube::Error::Api(status) if status.code != 401 => CommandError::new_with_advice(error, advice),
+            _ => CommandError::new(super::cause(&error)),
         })?;
     match <[Object; 1]>::try_from(found.items) {
         Ok([Object { metadata }]) => {
             Ok((metadata.namespace.unwrap_or_default(), metadata.name.unwrap_or_default()))
         }
-        Err(all) => {
-            Err(Stop::advise(format!("expected one operator Deployment, but found {}", all.len()), advice))
-        }
+        Err(all) => Err(CommandError::new_with_advice(
+            format!("expected one operator Deployment, but found {}", all.len()),
+            advice,
+        )),
     }
 }
 

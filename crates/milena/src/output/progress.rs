@@ -23,7 +23,7 @@ impl Progress {
     }
 
     /// Updates the line, at most once per `PROGRESS_INTERVAL`.
-    pub fn tell(&mut self, text: impl FnOnce() -> String) {
+    pub fn update(&mut self, text: impl FnOnce() -> String) {
         if self.next.is_some_and(|next| Instant::now() >= next) {
             eprint!("\r{}\x1b[K", text());
             let _ = io::stderr().flush();

@@ -160,7 +160,7 @@ impl Table {
     }
 
     /// Truncates the table to `rows` rows, the last of which says how many were omitted.
-    pub fn cut(&mut self, rows: usize) {
+    pub fn truncate(&mut self, rows: usize) {
         let more = self.rows.len().saturating_sub(rows);
         if more > 0 {
             self.rows.truncate(rows.saturating_sub(1));

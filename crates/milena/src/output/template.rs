@@ -121,8 +121,8 @@ impl Template {
                     let header = record.headers.iter().find(|header| header.key == *name);
                     put(header.and_then(|header| header.value.as_deref()).unwrap_or_default())?;
                 }
-                Field::KeyPath(path) => put(within(record.key.as_deref(), path).as_bytes())?,
-                Field::ValuePath(path) => put(within(record.value.as_deref(), path).as_bytes())?,
+                Field::KeyPath(path) => put(json_field(record.key.as_deref(), path).as_bytes())?,
+                Field::ValuePath(path) => put(json_field(record.value.as_deref(), path).as_bytes())?,
             }
         }
         Ok(())
@@ -182,7 +182,7 @@ pub fn headers(record: &Record) -> String {
 
 /// Returns the JSON field at `path`: a string without quotes, any other value as JSON, or an empty string if
 /// it is missing.
-fn within(bytes: Option<&[u8]>, path: &[String]) -> String {
+fn json_field(bytes: Option<&[u8]>, path: &[String]) -> String {
     let Some(whole) = bytes.and_then(|bytes| serde_json::from_slice::<Value>(bytes).ok()) else {
         return String::new();
     };

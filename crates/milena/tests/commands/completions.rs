@@ -2,7 +2,7 @@
 
 use std::{path::Path, process::Command};
 
-use super::{Broker, done};
+use super::{Broker, run_ok};
 
 /// A script that simulates pressing Tab after `$LINE` in bash, and prints the completions.
 const PRESS_TAB: &str = r#"
@@ -18,9 +18,9 @@ echo "${COMPREPLY[@]}"
 #[test]
 fn bash_completes_names_from_the_cluster() {
     let broker = Broker::start(1, &[]);
-    done(&broker, &["topics", "create", "orders", "other", "-p", "1"], "");
+    run_ok(&broker, &["topics", "create", "orders", "other", "-p", "1"], "");
     for group in ["billing", "x $(echo ran)", "shop:eu"] {
-        done(&broker, &["groups", "reset", group, "--topic", "orders", "--to", "0", "--yes"], "");
+        run_ok(&broker, &["groups", "reset", group, "--topic", "orders", "--to", "0", "--yes"], "");
     }
     let folder = Path::new(env!("CARGO_BIN_EXE_milena")).parent().unwrap();
     let path = format!("{}:{}", folder.display(), std::env::var("PATH").unwrap());
@@ -54,10 +54,10 @@ fn bash_completes_names_from_the_cluster() {
 #[test]
 fn zsh_and_fish_complete_names() {
     let broker = Broker::start(1, &[]);
-    done(&broker, &["topics", "create", "orders"], "");
+    run_ok(&broker, &["topics", "create", "orders"], "");
     for (shell, call) in [("zsh", "_milena() {\n    _milena_names\n"), ("fish", "(__milena_names)")] {
-        assert!(done(&broker, &["completions", shell], "").contains(call), "{shell}");
-        assert_eq!(done(&broker, &["completions", shell, "--", "milena", "consume"], ""), "orders\n");
+        assert!(run_ok(&broker, &["completions", shell], "").contains(call), "{shell}");
+        assert_eq!(run_ok(&broker, &["completions", shell, "--", "milena", "consume"], ""), "orders\n");
     }
-    assert!(done(&broker, &["completions", "zsh", "--", "milena", "topics"], "").starts_with("describe\n"));
+    assert!(run_ok(&broker, &["completions", "zsh", "--", "milena", "topics"], "").starts_with("describe\n"));
 }

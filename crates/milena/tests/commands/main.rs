@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 mod completions;
-mod daily;
+mod operations;
 mod schemas;
 
 use std::{
@@ -14,20 +14,20 @@ use std::{
 use milena_test_support::standalone::{Broker, until};
 
 /// The exit status and output of a command.
-struct Said {
+struct CommandOutput {
     ok: bool,
     out: String,
     error: String,
 }
 
 /// Runs `milena` with these arguments and standard input against a broker.
-fn milena(broker: &Broker, words: &[&str], input: &str) -> Said {
+fn milena(broker: &Broker, words: &[&str], input: &str) -> CommandOutput {
     let mut child = command(broker, words).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     // A command that fails immediately does not read its input.
     let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
     let output = child.wait_with_output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
-    Said { ok: output.status.success(), out: text(output.stdout), error: text(output.stderr) }
+    CommandOutput { ok: output.status.success(), out: text(output.stdout), error: text(output.stderr) }
 }
 
 fn command(broker: &Broker, words: &[&str]) -> Command {
@@ -41,7 +41,7 @@ fn command(broker: &Broker, words: &[&str]) -> Command {
 }
 
 /// Runs a command that must succeed, and returns its stdout.
-fn done(broker: &Broker, words: &[&str], input: &str) -> String {
+fn run_ok(broker: &Broker, words: &[&str], input: &str) -> String {
     let said = milena(broker, words, input);
     assert!(said.ok, "{words:?}: {}", said.error);
     said.out
@@ -55,7 +55,7 @@ fn columns(text: &str) -> Vec<String> {
 /// Broker arguments that keep retention from deleting records with old timestamps during a test.
 const KEEP_OLD_RECORDS: [&str; 2] = ["--config", "log.retention.ms=-1"];
 /// The topic config that allows the future timestamps of [`four_records`].
-const TAKE_FUTURE: &str = "--set=message.timestamp.after.max.ms=999999d";
+const ALLOW_FUTURE_TIMESTAMPS: &str = "--set=message.timestamp.after.max.ms=999999d";
 
 /// Returns four records with future timestamps, so that no group has a time lag however slow the test is.
 fn four_records() -> String {
@@ -65,14 +65,17 @@ fn four_records() -> String {
 #[test]
 fn topics_are_created_altered_and_deleted() {
     let broker = Broker::start(1, &[]);
-    let said = done(&broker, &["topics", "create", "orders", "-p", "2", "--set", "retention.ms=60000"], "");
+    let said = run_ok(&broker, &["topics", "create", "orders", "-p", "2", "--set", "retention.ms=60000"], "");
     assert_eq!(said, "topic/orders created\n");
-    assert_eq!(columns(&done(&broker, &["topics"], "")), ["NAME PARTITIONS REPLICAS STATE", "orders 2 1 ok"]);
+    assert_eq!(
+        columns(&run_ok(&broker, &["topics"], "")),
+        ["NAME PARTITIONS REPLICAS STATE", "orders 2 1 ok"]
+    );
     let again = milena(&broker, &["topics", "create", "orders"], "");
     assert!(!again.ok && again.error.contains("TOPIC_ALREADY_EXISTS"), "{}", again.error);
     assert!(again.error.contains("milena topics alter"), "{}", again.error);
 
-    done(
+    run_ok(
         &broker,
         &[
             "topics",
@@ -87,15 +90,15 @@ fn topics_are_created_altered_and_deleted() {
         ],
         "",
     );
-    let described = done(&broker, &["topics", "describe", "orders"], "");
+    let described = run_ok(&broker, &["topics", "describe", "orders"], "");
     assert!(
         described.contains("cleanup.policy=compact") && !described.contains("retention.ms"),
         "{described}"
     );
-    let settings = done(&broker, &["configs", "topic/orders", "--changed"], "");
+    let settings = run_ok(&broker, &["configs", "topic/orders", "--changed"], "");
     assert_eq!(columns(&settings)[1], "cleanup.policy compact delete topic");
-    done(&broker, &["configs", "unset", "topic/orders", "cleanup.policy"], "");
-    assert_eq!(done(&broker, &["configs", "topic/orders", "--changed", "-o", "name"], ""), "");
+    run_ok(&broker, &["configs", "unset", "topic/orders", "cleanup.policy"], "");
+    assert_eq!(run_ok(&broker, &["configs", "topic/orders", "--changed", "-o", "name"], ""), "");
 
     let missing = milena(&broker, &["topics", "describe", "order"], "");
     assert!(!missing.ok && missing.error.contains("there is no topic order"), "{}", missing.error);
@@ -103,24 +106,24 @@ fn topics_are_created_altered_and_deleted() {
     assert!(!missing.ok && missing.error.contains("UNKNOWN_TOPIC_OR_PARTITION"), "{}", missing.error);
     let missing = milena(&broker, &["topics", "delete", "order"], "");
     assert!(missing.error.contains("there is no topic order"), "fails before prompting: {}", missing.error);
-    assert_eq!(done(&broker, &["get", "topics", "-o", "name"], ""), "orders\n");
+    assert_eq!(run_ok(&broker, &["get", "topics", "-o", "name"], ""), "orders\n");
     let asked = milena(&broker, &["topics", "delete", "ord*"], "");
     assert!(!asked.ok && asked.error.contains("--yes"), "{}", asked.error);
-    assert_eq!(done(&broker, &["topics", "delete", "ord*", "--yes"], ""), "topic/orders deleted\n");
-    assert_eq!(done(&broker, &["topics", "-o", "json"], ""), "[]\n");
+    assert_eq!(run_ok(&broker, &["topics", "delete", "ord*", "--yes"], ""), "topic/orders deleted\n");
+    assert_eq!(run_ok(&broker, &["topics", "-o", "json"], ""), "[]\n");
 }
 
 #[test]
 fn produce_and_consume_round_trip() {
     let broker = Broker::start(1, &KEEP_OLD_RECORDS);
-    done(&broker, &["topics", "create", "sample", "-p", "3"], "");
+    run_ok(&broker, &["topics", "create", "sample", "-p", "3"], "");
     let json = r#"{"key":"k","value":{"a":{"b":4}},"headers":{"t":"y"},"timestamp":"2001-01-01T00:00:00Z"}"#;
-    done(&broker, &["produce", "sample", "--json"], &format!("{json}\n"));
-    done(&broker, &["produce", "sample", "--compression", "zstd"], "one\ntwo\x1b[31m\n");
-    done(&broker, &["produce", "sample", "-K", ":", "--header", "h=x"], "k:three:3\n");
+    run_ok(&broker, &["produce", "sample", "--json"], &format!("{json}\n"));
+    run_ok(&broker, &["produce", "sample", "--compression", "zstd"], "one\ntwo\x1b[31m\n");
+    run_ok(&broker, &["produce", "sample", "-K", ":", "--header", "h=x"], "k:three:3\n");
 
     let template = |words: &[&str]| {
-        done(&broker, &[&["consume", "sample", "--template", r"{key}={value}\n"], words].concat(), "")
+        run_ok(&broker, &[&["consume", "sample", "--template", r"{key}={value}\n"], words].concat(), "")
     };
     let sorted = |text: String| {
         let mut lines: Vec<_> = text.lines().map(ToOwned::to_owned).collect();
@@ -136,27 +139,27 @@ fn produce_and_consume_round_trip() {
     assert_eq!(sorted(template(&["--from", "1 hour ago"])).len(), 3);
     assert_eq!(template(&["--limit", "2"]).lines().count(), 2);
     assert_eq!(
-        done(&broker, &["consume", "sample", "--from-beginning", "--template", "{value.a.b}"], "").trim(),
+        run_ok(&broker, &["consume", "sample", "--from-beginning", "--template", "{value.a.b}"], "").trim(),
         "4"
     );
     // The default format escapes terminal control sequences.
-    let people = done(&broker, &["consume", "sample", "--value", "two"], "");
+    let people = run_ok(&broker, &["consume", "sample", "--value", "two"], "");
     assert!(people.ends_with(" two\\u{1b}[31m\n"), "{people:?}");
 
     // JSON output is valid input for `produce --json`.
-    done(&broker, &["topics", "create", "copy", "-p", "3"], "");
-    let read = done(&broker, &["consume", "sample", "-o", "json"], "");
-    done(&broker, &["produce", "copy", "--json"], &read);
-    assert_eq!(sorted(done(&broker, &["consume", "copy", "-o", "json"], "")), sorted(read));
+    run_ok(&broker, &["topics", "create", "copy", "-p", "3"], "");
+    let read = run_ok(&broker, &["consume", "sample", "-o", "json"], "");
+    run_ok(&broker, &["produce", "copy", "--json"], &read);
+    assert_eq!(sorted(run_ok(&broker, &["consume", "copy", "-o", "json"], "")), sorted(read));
 
     // A byte order mark and CRLF are accepted. Lines before an invalid line are written.
-    done(&broker, &["topics", "create", "typed", "-p", "1"], "");
+    run_ok(&broker, &["topics", "create", "typed", "-p", "1"], "");
     let typed = "\u{feff}{\"value\":\"one\"}\r\n\r\n{\"value\":\"two\"}\r\n{\"valu\":1}\n{}\n";
     let wrong = milena(&broker, &["produce", "typed", "--json"], typed);
     assert!(!wrong.ok && wrong.error.contains("line 4") && wrong.error.contains("valu"), "{}", wrong.error);
-    assert_eq!(done(&broker, &["consume", "typed", "--template", "{value} "], ""), "one two ");
-    done(&broker, &["produce", "typed", "-K", r"\t"], "a\tb\n");
-    assert_eq!(done(&broker, &["consume", "typed", "--key", "^a$", "--template", "{value}"], ""), "b");
+    assert_eq!(run_ok(&broker, &["consume", "typed", "--template", "{value} "], ""), "one two ");
+    run_ok(&broker, &["produce", "typed", "-K", r"\t"], "a\tb\n");
+    assert_eq!(run_ok(&broker, &["consume", "typed", "--key", "^a$", "--template", "{value}"], ""), "b");
     let missing = milena(&broker, &["produce", "other"], "x\n");
     assert!(missing.error.contains("milena topics create other"), "{}", missing.error);
 }
@@ -164,14 +167,14 @@ fn produce_and_consume_round_trip() {
 #[test]
 fn follow_prints_new_records() {
     let broker = Broker::start(1, &[]);
-    done(&broker, &["topics", "create", "sample", "-p", "2"], "");
-    done(&broker, &["produce", "sample"], "old\nlast\n");
+    run_ok(&broker, &["topics", "create", "sample", "-p", "2"], "");
+    run_ok(&broker, &["produce", "sample"], "old\nlast\n");
     let words = ["consume", "sample", "--tail", "1", "-f", "--template", r"{value}\n"];
     let mut child = command(&broker, &words).spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let first = lines.next().unwrap().unwrap();
     assert!(["old", "last"].contains(&first.as_str()), "{first}");
-    done(&broker, &["produce", "sample"], "new\n");
+    run_ok(&broker, &["produce", "sample"], "new\n");
     assert_eq!(lines.next().unwrap().unwrap(), "new");
     child.kill().unwrap();
     child.wait().unwrap();
@@ -180,8 +183,8 @@ fn follow_prints_new_records() {
 #[test]
 fn follow_exits_when_stdout_closes() {
     let broker = Broker::start(1, &[]);
-    done(&broker, &["topics", "create", "sample", "-p", "1"], "");
-    done(&broker, &["produce", "sample"], "only\n");
+    run_ok(&broker, &["topics", "create", "sample", "-p", "1"], "");
+    run_ok(&broker, &["produce", "sample"], "only\n");
     let mut child = command(&broker, &["consume", "sample", "-f"]).spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     assert!(lines.next().unwrap().unwrap().ends_with(" only"));
@@ -207,21 +210,21 @@ fn flags_override_the_environment() {
 #[test]
 fn group_reset_previews_and_applies_changes() {
     let broker = Broker::start(1, &[]);
-    done(&broker, &["topics", "create", "sample", "-p", "1", TAKE_FUTURE], "");
-    done(&broker, &["produce", "sample", "--json"], &four_records());
+    run_ok(&broker, &["topics", "create", "sample", "-p", "1", ALLOW_FUTURE_TIMESTAMPS], "");
+    run_ok(&broker, &["produce", "sample", "--json"], &four_records());
     let reset = |words: &[&str]| milena(&broker, &[&["groups", "reset", "billing"], words].concat(), "");
     let shown = reset(&["--topic", "sample", "--to", "beginning", "--dry-run"]);
     assert_eq!(columns(&shown.out)[1], "sample 0 - 0 -");
-    assert_eq!(done(&broker, &["groups", "-o", "name"], ""), "");
+    assert_eq!(run_ok(&broker, &["groups", "-o", "name"], ""), "");
     let nowhere = reset(&["--to", "beginning", "--yes"]);
     assert!(!nowhere.ok && nowhere.error.contains("--topic"), "{}", nowhere.error);
     assert!(reset(&["--topic", "sample", "--to", "1"]).error.contains("--yes"));
     assert!(reset(&["--topic", "sample", "--to", "1", "--yes"]).ok);
-    assert_eq!(columns(&done(&broker, &["groups"], "")), ["NAME STATE LAG", "billing Empty 3"]);
+    assert_eq!(columns(&run_ok(&broker, &["groups"], "")), ["NAME STATE LAG", "billing Empty 3"]);
     assert!(reset(&["--by", "2", "--yes"]).ok);
-    let described = done(&broker, &["groups", "describe", "billing"], "");
+    let described = run_ok(&broker, &["groups", "describe", "billing"], "");
     assert!(columns(&described).contains(&"sample 0 3 4 1 -".to_owned()), "{described}");
-    assert_eq!(done(&broker, &["groups", "delete", "billing", "-y"], ""), "group/billing deleted\n");
+    assert_eq!(run_ok(&broker, &["groups", "delete", "billing", "-y"], ""), "group/billing deleted\n");
     let missing = milena(&broker, &["groups", "describe", "billing"], "");
     assert!(missing.error.contains("no group billing"), "{}", missing.error);
 }
@@ -229,14 +232,14 @@ fn group_reset_previews_and_applies_changes() {
 #[test]
 fn single_partition_reset_and_uncommitted_partitions() {
     let broker = Broker::start(1, &[]);
-    done(&broker, &["topics", "create", "sample", "empty", "-p", "3", TAKE_FUTURE], "");
+    run_ok(&broker, &["topics", "create", "sample", "empty", "-p", "3", ALLOW_FUTURE_TIMESTAMPS], "");
     for partition in ["0", "1", "2"] {
-        done(&broker, &["produce", "sample", "-p", partition, "--json"], &four_records());
+        run_ok(&broker, &["produce", "sample", "-p", partition, "--json"], &four_records());
     }
     let reset =
         |words: &[&str]| milena(&broker, &[&["groups", "reset", "billing", "--yes"], words].concat(), "");
     let state = |group: &str| -> Vec<String> {
-        let described = columns(&done(&broker, &["groups", "describe", group], ""));
+        let described = columns(&run_ok(&broker, &["groups", "describe", group], ""));
         described.into_iter().filter(|line| line.starts_with("sample ") || line.starts_with("Lag")).collect()
     };
     // The group has an offset only in partition 1.
@@ -248,16 +251,16 @@ fn single_partition_reset_and_uncommitted_partitions() {
         "sample 2 - 4 - -",
     ];
     assert_eq!(state("billing"), begun);
-    let groups = done(&broker, &["groups"], "");
+    let groups = run_ok(&broker, &["groups"], "");
     assert_eq!(
         columns(&groups),
         ["NAME STATE LAG NOTE", "billing Empty 3 2 of 3 partitions have no committed offset"]
     );
-    let json = done(&broker, &["groups", "-o", "json"], "");
+    let json = run_ok(&broker, &["groups", "-o", "json"], "");
     assert!(json.contains("\"begunPartitions\": 1") && json.contains("\"unread\": 8"), "{json}");
 
     assert!(reset(&["--topic", "sample", "--topic", "empty", "--to", "0"]).ok);
-    assert_eq!(columns(&done(&broker, &["groups"], "")), ["NAME STATE LAG", "billing Empty 12"]);
+    assert_eq!(columns(&run_ok(&broker, &["groups"], "")), ["NAME STATE LAG", "billing Empty 12"]);
     for words in
         [&["--topic", "sample:2", "--by", "1"][..], &["--topic", "sample", "--partition", "2", "--by", "1"]]
     {
@@ -275,7 +278,7 @@ fn single_partition_reset_and_uncommitted_partitions() {
 #[test]
 fn limit_and_tail_merge_partitions_by_timestamp() {
     let broker = Broker::start(1, &KEEP_OLD_RECORDS);
-    done(&broker, &["topics", "create", "one", "two", "-p", "3"], "");
+    run_ok(&broker, &["topics", "create", "one", "two", "-p", "3"], "");
     let line = |time: i64, partition: i64| {
         format!(
             "{{\"value\":\"{time:03}\",\"partition\":{partition},\"timestamp\":{}}}\n",
@@ -285,10 +288,10 @@ fn limit_and_tail_merge_partitions_by_timestamp() {
     // Partition 0 has the most records, and partition 2 has the last one.
     let times =
         |from: i64, to: i64| (from..to).map(|time| line(time, if time % 3 == 1 { 1 } else { time % 2 * 2 }));
-    done(&broker, &["produce", "one", "--json"], &times(0, 300).collect::<String>());
-    done(&broker, &["produce", "two", "--json"], &times(300, 320).collect::<String>());
+    run_ok(&broker, &["produce", "one", "--json"], &times(0, 300).collect::<String>());
+    run_ok(&broker, &["produce", "two", "--json"], &times(300, 320).collect::<String>());
     let read =
-        |words: &[&str]| done(&broker, &[&["consume"], words, &["--template", "{value} "]].concat(), "");
+        |words: &[&str]| run_ok(&broker, &[&["consume"], words, &["--template", "{value} "]].concat(), "");
     let from_to = |from: i64, to: i64| (from..to).map(|time| format!("{time:03} ")).collect::<String>();
     assert_eq!(read(&["one", "--limit", "50"]), from_to(0, 50));
     assert_eq!(read(&["one", "--limit", "50", "--from", "2026-03-01 14:31:00"]), from_to(60, 110));
@@ -296,27 +299,27 @@ fn limit_and_tail_merge_partitions_by_timestamp() {
     assert_eq!(read(&["t*", "one", "--tail", "25"]), from_to(295, 320));
     assert_eq!(read(&["one", "--limit", "2", "--value", "9$"]), "009 019 ");
 
-    let lines = columns(&done(&broker, &["consume", "one", "two", "--limit", "1"], ""));
+    let lines = columns(&run_ok(&broker, &["consume", "one", "two", "--limit", "1"], ""));
     assert_eq!(lines, ["2026-03-01 14:30:00.000+00:00 one 0:0 000"]);
-    let json = done(&broker, &["consume", "one", "two", "--tail", "1", "-o", "json"], "");
+    let json = run_ok(&broker, &["consume", "one", "two", "--tail", "1", "-o", "json"], "");
     assert!(json.starts_with("{\"topic\":\"two\",\"partition\":"), "{json}");
 
     // Copying to a topic with fewer partitions requires `--by-key`.
-    done(&broker, &["topics", "create", "copy", "-p", "1"], "");
-    let all = done(&broker, &["consume", "one", "-o", "json"], "");
+    run_ok(&broker, &["topics", "create", "copy", "-p", "1"], "");
+    let all = run_ok(&broker, &["consume", "one", "-o", "json"], "");
     assert!(milena(&broker, &["produce", "copy", "--json"], &all).error.contains("--by-key"));
-    done(&broker, &["topics", "delete", "copy", "--yes"], "");
-    done(&broker, &["topics", "create", "copy", "-p", "1"], "");
-    done(&broker, &["produce", "copy", "--json", "--by-key"], &all);
+    run_ok(&broker, &["topics", "delete", "copy", "--yes"], "");
+    run_ok(&broker, &["topics", "create", "copy", "-p", "1"], "");
+    run_ok(&broker, &["produce", "copy", "--json", "--by-key"], &all);
     assert_eq!(read(&["copy"]).split_whitespace().count(), 300);
 }
 
 #[test]
 fn configs_accept_and_show_units() {
     let broker = Broker::start(1, &[]);
-    done(&broker, &["topics", "create", "sample", "other", "--set", "retention.ms=1d"], "");
-    done(&broker, &["configs", "set", "topic/sample", "segment.bytes=512MiB"], "");
-    let settings = columns(&done(&broker, &["configs", "topic/sample"], ""));
+    run_ok(&broker, &["topics", "create", "sample", "other", "--set", "retention.ms=1d"], "");
+    run_ok(&broker, &["configs", "set", "topic/sample", "segment.bytes=512MiB"], "");
+    let settings = columns(&run_ok(&broker, &["configs", "topic/sample"], ""));
     assert_eq!(
         settings[1..3],
         [
@@ -325,11 +328,11 @@ fn configs_accept_and_show_units() {
         ]
     );
     assert!(settings.len() > 10, "the others follow: {settings:?}");
-    let json = done(&broker, &["configs", "topic/sample", "segment.bytes", "-o", "json"], "");
+    let json = run_ok(&broker, &["configs", "topic/sample", "segment.bytes", "-o", "json"], "");
     assert!(json.contains("\"value\": \"536870912\""), "{json}");
     let grown = milena(&broker, &["topics", "alter", "sample", "-p", "4"], "");
     assert!(grown.ok && grown.error.contains("map to a different partition"), "{}", grown.error);
-    let sorted = |by: &str| done(&broker, &["topics", "--sort", by, "-o", "wide"], "");
+    let sorted = |by: &str| run_ok(&broker, &["topics", "--sort", by, "-o", "wide"], "");
     assert!(columns(&sorted("partitions"))[1].starts_with("sample 4"));
     assert!(columns(&sorted("-partitions"))[1].starts_with("other 1"));
     let wrong = milena(&broker, &["topics", "--sort", "lag"], "");
@@ -339,14 +342,14 @@ fn configs_accept_and_show_units() {
 #[test]
 fn health_explains_under_replication() {
     let broker = Broker::start(3, &[]);
-    done(
+    run_ok(
         &broker,
         &["topics", "create", "sample", "-p", "1", "-r", "3", "--set", "min.insync.replicas=2"],
         "",
     );
-    assert_eq!(columns(&done(&broker, &["brokers"], "")).len(), 4);
-    assert!(done(&broker, &["log-dirs"], "").contains("ok"));
-    assert_eq!(done(&broker, &["health"], ""), "Healthy: 3 brokers, 1 partition.\n");
+    assert_eq!(columns(&run_ok(&broker, &["brokers"], "")).len(), 4);
+    assert!(run_ok(&broker, &["log-dirs"], "").contains("ok"));
+    assert_eq!(run_ok(&broker, &["health"], ""), "Healthy: 3 brokers, 1 partition.\n");
     broker.order(&["stop", "2"]);
     until("the stopped broker is reported", || {
         let said = milena(&broker, &["health"], "");
@@ -354,21 +357,21 @@ fn health_explains_under_replication() {
     });
     let said = milena(&broker, &["health"], "").out;
     assert!(said.starts_with("Unhealthy: 1 of 1 partition; 2 brokers running, down: 2."), "{said}");
-    assert_eq!(columns(&done(&broker, &["brokers"], ""))[3], "2 down - 0 1");
-    assert!(columns(&done(&broker, &["log-dirs"], "")).contains(&"2 - down - - - -".to_owned()));
+    assert_eq!(columns(&run_ok(&broker, &["brokers"], ""))[3], "2 down - 0 1");
+    assert!(columns(&run_ok(&broker, &["log-dirs"], "")).contains(&"2 - down - - - -".to_owned()));
 }
 
 #[test]
 fn quotas_and_transactions_are_listed() {
     let broker = Broker::start(1, &[]);
     assert!(milena(&broker, &["quotas"], "").error.contains("No quotas are set"));
-    done(
+    run_ok(
         &broker,
         &["quotas", "set", "user/alice,client/app", "producer_byte_rate=1MiB", "request_percentage=12.5"],
         "",
     );
-    done(&broker, &["quotas", "set", "client/*", "consumer_byte_rate=2048"], "");
-    let mut quotas = columns(&done(&broker, &["quotas"], ""));
+    run_ok(&broker, &["quotas", "set", "client/*", "consumer_byte_rate=2048"], "");
+    let mut quotas = columns(&run_ok(&broker, &["quotas"], ""));
     quotas.sort_unstable();
     let expected = [
         "ENTITY QUOTA VALUE",
@@ -377,8 +380,8 @@ fn quotas_and_transactions_are_listed() {
         "user/alice,client/app request_percentage 12.5",
     ];
     assert_eq!(quotas, expected);
-    done(&broker, &["quotas", "unset", "client/*", "consumer_byte_rate"], "");
-    assert_eq!(done(&broker, &["get", "quotas", "-o", "name"], ""), "user/alice,client/app\n");
+    run_ok(&broker, &["quotas", "unset", "client/*", "consumer_byte_rate"], "");
+    assert_eq!(run_ok(&broker, &["get", "quotas", "-o", "name"], ""), "user/alice,client/app\n");
     assert!(!milena(&broker, &["quotas", "set", "alice", "producer_byte_rate=1"], "").ok);
     assert!(milena(&broker, &["transactions"], "").error.contains("No transaction is open"));
 }
@@ -387,7 +390,7 @@ fn quotas_and_transactions_are_listed() {
 #[test]
 fn empty_result_is_explained_on_a_terminal() {
     let broker = Broker::start(1, &[]);
-    done(&broker, &["topics", "create", "sample", "-p", "1"], "");
+    run_ok(&broker, &["topics", "create", "sample", "-p", "1"], "");
     let said = |words: &[&str]| {
         let ours = rustix::pty::openpt(rustix::pty::OpenptFlags::RDWR).unwrap();
         rustix::pty::grantpt(&ours).unwrap();
@@ -402,7 +405,7 @@ fn empty_result_is_explained_on_a_terminal() {
         said
     };
     assert!(said(&["consume", "sample"]).contains("There are no records."));
-    done(&broker, &["produce", "sample"], "one\ntwo\n");
+    run_ok(&broker, &["produce", "sample"], "one\ntwo\n");
     assert!(
         said(&["consume", "sample", "--value", "x"]).contains("No match in 2 records, searched back to 20")
     );

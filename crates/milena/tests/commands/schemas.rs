@@ -5,7 +5,7 @@ use std::fs;
 use milena_test_support::standalone::free_ports;
 use serde_json::{Value, json};
 
-use super::{Broker, columns, done, milena};
+use super::{Broker, columns, milena, run_ok};
 
 const TOTAL: &str = r#"{"name": "total", "type": "int"}"#;
 const NOTE: &str = r#"{"name": "note", "type": ["null", "string"], "default": null}"#;
@@ -25,18 +25,18 @@ fn start() -> (Broker, String) {
 }
 
 fn run(broker: &Broker, line: &str, input: &str) -> String {
-    done(broker, &line.split(' ').collect::<Vec<_>>(), input)
+    run_ok(broker, &line.split(' ').collect::<Vec<_>>(), input)
 }
 
 /// Runs a command line that must fail, and returns its stdout and stderr.
-fn refusal(broker: &Broker, line: &str, input: &str) -> String {
+fn run_failing(broker: &Broker, line: &str, input: &str) -> String {
     let said = milena(broker, &line.split(' ').collect::<Vec<_>>(), input);
     assert!(!said.ok, "{line}: {}", said.out);
     said.out + &said.error
 }
 
 #[track_caller]
-fn assert_says(text: &str, parts: &[&str]) {
+fn assert_contains_all(text: &str, parts: &[&str]) {
     assert!(parts.iter().all(|part| text.contains(part)), "{parts:?} in {text}");
 }
 
@@ -52,17 +52,23 @@ fn subjects_are_registered_compared_and_deleted() {
         run(&broker, register, &order(&[TOTAL])),
         "subject/orders-value registered: version 1, id 1\n"
     );
-    assert_says(&run(&broker, register, &order(&[TOTAL])), &["unchanged: version 1"]);
-    assert_says(
-        &refusal(&broker, register, &order(&[TOTAL, CITY])),
+    assert_contains_all(&run(&broker, register, &order(&[TOTAL])), &["unchanged: version 1"]);
+    assert_contains_all(
+        &run_failing(&broker, register, &order(&[TOTAL, CITY])),
         &["is incompatible with", "city", "default"],
     );
-    assert_says(
-        &refusal(&broker, "schemas check orders-value -", &order(&[TOTAL, CITY])),
+    assert_contains_all(
+        &run_failing(&broker, "schemas check orders-value -", &order(&[TOTAL, CITY])),
         &["rejected", "city"],
     );
-    assert_says(&refusal(&broker, "schemas check orders-value -", "{\"type\": \"recrod\"}"), &["recrod"]);
-    assert_says(&run(&broker, "schemas check orders-value -", &order(&[TOTAL, NOTE])), &["is compatible"]);
+    assert_contains_all(
+        &run_failing(&broker, "schemas check orders-value -", "{\"type\": \"recrod\"}"),
+        &["recrod"],
+    );
+    assert_contains_all(
+        &run(&broker, "schemas check orders-value -", &order(&[TOTAL, NOTE])),
+        &["is compatible"],
+    );
     run(&broker, "produce orders", "{\"total\": 1}\n");
     run(&broker, register, &order(&[TOTAL, NOTE]));
     run(&broker, "produce orders", "{\"total\": 2}\n{\"total\": 3}\n");
@@ -76,32 +82,32 @@ fn subjects_are_registered_compared_and_deleted() {
     assert_eq!(shown, serde_json::from_str::<Value>(&order(&[TOTAL])).unwrap());
 
     run(&broker, "groups reset billing --topic orders --to beginning --yes", "");
-    assert_says(&run(&broker, "groups describe billing --stalled-after 0s", ""), &["{\"total\":1}"]);
+    assert_contains_all(&run(&broker, "groups describe billing --stalled-after 0s", ""), &["{\"total\":1}"]);
     let basket = r#"{"type": "record", "name": "Basket", "fields": [{"name": "order", "type": "Order"}]}"#;
     run(&broker, "schemas register a/basket --reference Order=orders-value:1", basket);
     let described = columns(&run(&broker, "describe schema orders-value", "")).join("\n");
-    assert_says(
+    assert_contains_all(
         &described,
         &["Topic: orders, read by billing", "1 1 AVRO 1 of 3 - a/basket:1", "2 2 AVRO 2 of 3 - -"],
     );
 
-    assert_says(
+    assert_contains_all(
         &run(&broker, "schemas compatibility orders-value full-transitive", ""),
         &["FULL_TRANSITIVE"],
     );
     assert_eq!(run(&broker, "schemas compatibility", ""), "BACKWARD\n");
-    assert_says(&run(&broker, "schemas compatibility orders-value --unset", ""), &["BACKWARD"]);
-    assert_says(&refusal(&broker, "schemas compatibility orders-value ful", ""), &["FULL, "]);
-    assert_says(&refusal(&broker, "schemas compatibility ful", ""), &["there is no subject ful"]);
+    assert_contains_all(&run(&broker, "schemas compatibility orders-value --unset", ""), &["BACKWARD"]);
+    assert_contains_all(&run_failing(&broker, "schemas compatibility orders-value ful", ""), &["FULL, "]);
+    assert_contains_all(&run_failing(&broker, "schemas compatibility ful", ""), &["there is no subject ful"]);
     run(&broker, "schemas mode orders-value readonly", "");
-    assert_says(&refusal(&broker, register, &order(&[NOTE])), &["read-only"]);
+    assert_contains_all(&run_failing(&broker, register, &order(&[NOTE])), &["read-only"]);
     run(&broker, "schemas mode orders-value --unset", "");
 
-    assert_says(
-        &refusal(&broker, "schemas show orders", ""),
+    assert_contains_all(
+        &run_failing(&broker, "schemas show orders", ""),
         &["there is no subject orders", "`milena schemas`"],
     );
-    assert_says(&refusal(&broker, "schemas delete a/*", ""), &["a/basket", "--yes"]);
+    assert_contains_all(&run_failing(&broker, "schemas delete a/*", ""), &["a/basket", "--yes"]);
     run(&broker, "schemas delete a/* --permanent --yes", "");
     assert_eq!(
         run(&broker, "schemas delete orders-value --version latest --yes", ""),
@@ -126,14 +132,17 @@ fn records_are_written_and_read_by_schema() {
     let bytes = "\0\0\0\0\x02\x06k-7=\0\0\0\0\x01\x2a\x02\x0aKöln";
     assert_eq!(run(&broker, "consume orders --tail 1 --raw --template {key}={value}", ""), bytes);
     let lines = run(&broker, "consume orders", "");
-    assert_says(&lines, &[" plain\n", " k-7 {\"total\":21,\"note\":\"Köln\"}\n"]);
+    assert_contains_all(&lines, &[" plain\n", " k-7 {\"total\":21,\"note\":\"Köln\"}\n"]);
     assert_eq!(
         run(&broker, "consume orders --key ^k-7$ --value total.:21 --template {value.note}", ""),
         "Köln"
     );
-    assert_says(&run(&broker, "consume orders -o yaml", ""), &["value: plain\n", "value:\n  total: 21\n"]);
-    let misfit = refusal(&broker, "produce orders", "{\"total\": \"many\"}\n");
-    assert_says(&misfit, &["line 1", "version 1 of subject orders-value", "total", "--raw"]);
+    assert_contains_all(
+        &run(&broker, "consume orders -o yaml", ""),
+        &["value: plain\n", "value:\n  total: 21\n"],
+    );
+    let misfit = run_failing(&broker, "produce orders", "{\"total\": \"many\"}\n");
+    assert_contains_all(&misfit, &["line 1", "version 1 of subject orders-value", "total", "--raw"]);
     run(&broker, "produce orders --json", "{\"key\": \"k-7\", \"value\": null}\n");
     assert_eq!(last_record(&broker, "orders")["value"], Value::Null);
 
@@ -156,8 +165,8 @@ fn records_are_written_and_read_by_schema() {
         "orders-key\norders-value\n"
     );
     let gone = format!("-X schema.registry.url=http://127.0.0.1:{}", free_ports(1));
-    assert_says(
-        &refusal(&other, &format!("produce orders {gone}"), "{}\n"),
+    assert_contains_all(
+        &run_failing(&other, &format!("produce orders {gone}"), "{}\n"),
         &["schema registry at", "cannot be reached"],
     );
     let said = milena(&other, &format!("consume orders {gone}").split(' ').collect::<Vec<_>>(), "");
@@ -178,13 +187,16 @@ fn protobuf_json_schema_and_schemas_in_headers() {
         r#"{"total":{"cents":7}}{"why":"late"}"#
     );
     let edited = last_record(&broker, "orders").to_string().replace("late", "lost");
-    assert_says(&refusal(&broker, "produce orders --json", &edited), &["--value-message"]);
+    assert_contains_all(&run_failing(&broker, "produce orders --json", &edited), &["--value-message"]);
 
     let schema = r#"{"type": "object", "properties": {"n": {"type": "integer"}}, "required": ["n"]}"#;
     run(&broker, "schemas register counts", schema);
     run(&broker, "produce orders --value-schema counts:1", "{\"n\": 1}\n");
     assert_eq!(last_record(&broker, "orders")["valueSchema"], 3);
-    assert_says(&refusal(&broker, "produce orders --value-schema 3", "{}\n"), &["schema with id 3"]);
+    assert_contains_all(
+        &run_failing(&broker, "produce orders --value-schema 3", "{}\n"),
+        &["schema with id 3"],
+    );
 
     let shown: Value = serde_json::from_str(&run(&broker, "schemas show orders-value -o json", "")).unwrap();
     let guid = u128::from_str_radix(&shown["guid"].as_str().unwrap().replace('-', ""), 16).unwrap();
@@ -195,7 +207,7 @@ fn protobuf_json_schema_and_schemas_in_headers() {
         json!({ "value": "\n\u{2}no", "headers": [{ "key": "__value_schema_id", "valueBase64": header }] });
     run(&broker, "produce orders --json", &line.to_string());
     assert_eq!(last_record(&broker, "orders")["value"], json!({ "why": "no" }));
-    assert_says(&run(&broker, "schemas describe orders-value", ""), &["3 of 4"]);
+    assert_contains_all(&run(&broker, "schemas describe orders-value", ""), &["3 of 4"]);
 }
 
 #[test]
@@ -204,7 +216,10 @@ fn produce_does_not_change_the_type_of_a_value() {
     let schema = r#"{"properties": {"id": {"type": "integer"}}, "required": ["id"]}"#;
     run(&broker, "schemas register untyped", schema);
     for line in ["{\"id\": \"seven\"}\n", "{\"di\": 2}\n", "id: 2\n"] {
-        assert_says(&refusal(&broker, "produce orders --value-schema untyped", line), &["line 1"]);
+        assert_contains_all(
+            &run_failing(&broker, "produce orders --value-schema untyped", line),
+            &["line 1"],
+        );
     }
 
     let union = format!("[{}, {}]", order(&[TOTAL]), order(&[TOTAL]).replace("Order", "Refund"));
@@ -226,21 +241,24 @@ fn kafka_schema_manifests_are_checked() {
     let of_orders = |level: Option<&str>, fields: &[&str]| {
         object("o", json!({ "topic": "orders", "compatibility": level }), &order(fields))
     };
-    assert_says(&run(&broker, "schemas check -", &of_orders(None, &[TOTAL])), &["unchanged"]);
-    assert_says(
-        &refusal(&broker, "schemas check -", &of_orders(None, &[TOTAL, CITY])),
+    assert_contains_all(&run(&broker, "schemas check -", &of_orders(None, &[TOTAL])), &["unchanged"]);
+    assert_contains_all(
+        &run_failing(&broker, "schemas check -", &of_orders(None, &[TOTAL, CITY])),
         &["orders-value", "city"],
     );
-    assert_says(
+    assert_contains_all(
         &run(&broker, "schemas check -", &of_orders(Some("FORWARD"), &[TOTAL, CITY])),
         &["is compatible"],
     );
-    assert_says(&refusal(&broker, "schemas check -", &of_orders(Some("FULL"), &[NOTE])), &["total"]);
+    assert_contains_all(
+        &run_failing(&broker, "schemas check -", &of_orders(Some("FULL"), &[NOTE])),
+        &["total"],
+    );
 
     let spec = json!({ "topic": "orders", "references": [{ "name": "Place", "subject": "place" }] });
     let user =
         object("o", spec, &order(&[TOTAL, r#"{"name": "to", "type": ["null", "Place"], "default": null}"#]));
-    assert_says(&refusal(&broker, "schemas check -", &user), &["there is no subject place"]);
+    assert_contains_all(&run_failing(&broker, "schemas check -", &user), &["there is no subject place"]);
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("a.yaml"), user).unwrap();
     fs::write(
@@ -248,8 +266,8 @@ fn kafka_schema_manifests_are_checked() {
         object("place", json!({}), &order(&[CITY]).replace("Order", "Place")),
     )
     .unwrap();
-    let said = done(&broker, &["schemas", "check", folder.path().to_str().unwrap()], "");
+    let said = run_ok(&broker, &["schemas", "check", folder.path().to_str().unwrap()], "");
     assert_eq!(said, "subject/place is new\nsubject/orders-value is compatible\n");
-    assert_says(&refusal(&broker, "schemas check -", &order(&[TOTAL])), &["check SUBJECT FILE"]);
+    assert_contains_all(&run_failing(&broker, "schemas check -", &order(&[TOTAL])), &["check SUBJECT FILE"]);
     assert_eq!(columns(&run(&broker, "schemas", ""))[1..], ["orders-value AVRO 1 1 BACKWARD"]);
 }

@@ -30,7 +30,7 @@ impl RecordSource {
     }
 
     /// Returns the newest `limit` records across all topics, and a source that continues after them.
-    pub async fn behind_newest(
+    pub async fn open_after_newest(
         cluster: &Cluster,
         queries: Vec<Query>,
         limit: usize,

@@ -2,19 +2,19 @@
 
 use std::{cmp::Reverse, time::Duration};
 
-use milena_admin::{Cluster, GroupDetails, Progress, Standing, Waiting, units::duration};
+use milena_admin::{Cluster, GroupDetails, LagSummary, PendingRecord, Progress, units::duration};
 use tokio::time::sleep;
 
 use crate::{
-    Done,
-    args::{Output, StillAfter},
+    CommandResult,
+    args::{Output, StallThreshold},
     output::{Cell, Out, Style, Table, count, escape, template::time_and_zone, terminal_size},
 };
 
 /// Refresh interval of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of pending records shown in detail. `-o wide` shows all.
-const SHOWN_WAITING: usize = 3;
+const SHOWN_PENDING_RECORDS: usize = 3;
 /// Terminal lines that `--watch` needs in addition to the partition rows.
 const WATCH_HEAD_LINES: usize = 9;
 
@@ -27,22 +27,22 @@ pub struct Args {
     #[arg(short, long)]
     watch: bool,
     #[command(flatten)]
-    still_after: StillAfter,
+    still_after: StallThreshold,
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
+pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let mut group_watch = args.still_after.group_watch();
     loop {
         let mut groups = cluster.describe_groups(&args.groups).await?;
         group_watch.explain(cluster, &mut groups).await?;
         if args.watch {
-            out.new_page()?;
+            out.clear_screen()?;
         }
         match out.format() {
             Output::Table | Output::Wide => {
                 for (index, group) in groups.iter().enumerate() {
                     if index > 0 {
-                        out.say("")?;
+                        out.message("")?;
                     }
                     show(group, args.watch, out)?;
                 }
@@ -59,22 +59,22 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     }
 }
 
-fn show(group: &GroupDetails, watch: bool, out: &mut Out) -> Done {
-    out.say(&format!("Name:     {}", escape::line(&group.name)))?;
+fn show(group: &GroupDetails, watch: bool, out: &mut Out) -> CommandResult {
+    out.message(&format!("Name:     {}", escape::line(&group.name)))?;
     let assignor = if group.assignor.is_empty() { String::new() } else { format!(", {}", group.assignor) };
-    out.say(&format!("State:    {} ({}{assignor})", group.state, group.kind))?;
-    out.say(&format!("Members:  {}", group.members.len()))?;
+    out.message(&format!("State:    {} ({}{assignor})", group.state, group.kind))?;
+    out.message(&format!("Members:  {}", group.members.len()))?;
     let lag = group.lag().map_or_else(|| "-".to_owned(), |lag| lag.to_string());
-    let Standing { begun, behind_ms, .. } = Standing::of(&group.progress);
+    let LagSummary { begun, behind_ms, .. } = LagSummary::of(&group.progress);
     let rest = match begun.is_partly() {
         true => format!(" ({begun}; they hold {})", count(begun.unread, "record")),
         false => String::new(),
     };
-    out.say(&format!("Lag:      {lag}{rest}"))?;
+    out.message(&format!("Lag:      {lag}{rest}"))?;
     if let Some(behind) = behind_ms {
-        out.say(&format!("Behind:   {}", duration(behind)))?;
+        out.message(&format!("Behind:   {}", duration(behind)))?;
     }
-    out.say("")?;
+    out.message("")?;
     let wide = out.format() == Output::Wide;
     let mut partitions: Vec<&Progress> = group.progress.iter().collect();
     let mut most_rows = usize::MAX;
@@ -84,7 +84,7 @@ fn show(group: &GroupDetails, watch: bool, out: &mut Out) -> Done {
             Reverse((it.waiting.as_ref().is_some_and(|it| it.stands_still), it.lag, it.unread))
         });
         if partitions.is_empty() {
-            return Ok(out.say("No partition has lag.")?);
+            return Ok(out.message("No partition has lag.")?);
         }
         if let Some((_, rows)) = terminal_size().filter(|_| out.is_terminal()) {
             // Rows that scroll off the terminal cannot be redrawn.
@@ -102,12 +102,12 @@ fn show(group: &GroupDetails, watch: bool, out: &mut Out) -> Done {
         super::streams::show(streams, out)?;
     }
     let waiting = Progress::worst_first(&group.progress);
-    let shown = if wide { waiting.len() } else { SHOWN_WAITING };
+    let shown = if wide { waiting.len() } else { SHOWN_PENDING_RECORDS };
     for (at, waiting) in waiting.iter().take(shown) {
-        show_waiting(group, at, waiting, out)?;
+        show_pending_record(group, at, waiting, out)?;
     }
     if waiting.len() > shown {
-        out.say(&format!(
+        out.message(&format!(
             "\nRecords are pending in {}. Use -o wide to show them.",
             count(waiting.len() - shown, "more partition")
         ))?;
@@ -117,13 +117,18 @@ fn show(group: &GroupDetails, watch: bool, out: &mut Out) -> Done {
 
 /// Prints the group's next record in a partition, how long and why it has waited, and the command that skips
 /// it.
-fn show_waiting(group: &GroupDetails, at: &Progress, waiting: &Waiting, out: &mut Out) -> Done {
+fn show_pending_record(
+    group: &GroupDetails,
+    at: &Progress,
+    waiting: &PendingRecord,
+    out: &mut Out,
+) -> CommandResult {
     let place = format!("{}:{}", at.topic, at.partition);
     let offset = waiting.record.as_ref().map(|record| record.offset).or(at.committed).unwrap_or_default();
     let stands = if waiting.stands_still { "Stalled" } else { "Next record" };
-    out.say(&format!("\n{stands} at offset {offset} of {}-{}", at.topic, at.partition))?;
+    out.message(&format!("\n{stands} at offset {offset} of {}-{}", at.topic, at.partition))?;
     let mut line = |title: &str, text: Option<String>| match text {
-        Some(text) => out.say(&format!("  {title:<9}{}", escape::line(&text))),
+        Some(text) => out.message(&format!("  {title:<9}{}", escape::line(&text))),
         None => Ok(()),
     };
     line("Reason:", waiting.reason.clone())?;

@@ -1,10 +1,10 @@
 //! `milena groups reset`
 
-use milena_admin::{Change, Cluster, Destination, Place, Start, typed};
+use milena_admin::{Change, Cluster, Destination, OffsetSpec, Start, user_input};
 
 use crate::{
-    Done, Stop,
-    args::Leave,
+    CommandError, CommandResult,
+    args::ConfirmArgs,
     input::confirm,
     output::{Cell, Out, Style, Table, count},
 };
@@ -20,8 +20,8 @@ pub struct Args {
     #[arg(long, value_name = "N", allow_negative_numbers = true, conflicts_with = "to")]
     by: Option<i64>,
     /// Topics, or partitions of them, to reset [default: all with committed offsets]
-    #[arg(long = "topic", value_name = "TOPIC[:N,N]", value_parser = part)]
-    topics: Vec<Part>,
+    #[arg(long = "topic", value_name = "TOPIC[:N,N]", value_parser = parse_topic_partitions)]
+    topics: Vec<TopicPartitions>,
     /// Reset only these partitions. Requires a single topic
     #[arg(short, long, value_name = "N", value_delimiter = ',')]
     partition: Vec<i32>,
@@ -32,30 +32,30 @@ pub struct Args {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    leave: Leave,
+    confirmation: ConfirmArgs,
 }
 
 /// A topic and a list of its partitions. An empty list means all partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Part {
+struct TopicPartitions {
     topic: String,
     partitions: Vec<i32>,
 }
 
 /// Parses `orders` or `orders:0,3`, the syntax of `kafka-consumer-groups.sh`.
-fn part(text: &str) -> Result<Part, String> {
+fn parse_topic_partitions(text: &str) -> Result<TopicPartitions, String> {
     let (topic, numbers) =
         text.split_once(':').map_or((text, None), |(topic, numbers)| (topic, Some(numbers)));
     let numbers =
         numbers.into_iter().flat_map(|numbers| numbers.split(',')).map(|number| number.trim().parse());
     let partitions =
         numbers.collect::<Result<_, _>>().map_err(|_| "expected TOPIC or TOPIC:0,3".to_owned())?;
-    Ok(Part { topic: topic.to_owned(), partitions })
+    Ok(TopicPartitions { topic: topic.to_owned(), partitions })
 }
 
 impl Args {
     /// Keeps only the changes to the partitions that `--topic` and `--partition` select.
-    fn retain_named(&self, changes: &mut Vec<Change>) -> Done {
+    fn retain_named(&self, changes: &mut Vec<Change>) -> CommandResult {
         let mut topics: Vec<&str> = changes.iter().map(|change| change.topic.as_str()).collect();
         topics.dedup();
         if !self.partition.is_empty() && topics.len() > 1 {
@@ -64,12 +64,12 @@ impl Args {
                 topics.first().unwrap_or(&"TOPIC"),
                 self.partition.first().unwrap_or(&0)
             );
-            return Err(Stop::advise(
+            return Err(CommandError::new_with_advice(
                 "--partition requires a single topic, but the group consumes several",
                 advice,
             ));
         }
-        let of_topic = |part: &Part, topic: &str| part.topic == topic;
+        let of_topic = |part: &TopicPartitions, topic: &str| part.topic == topic;
         let named = |topic: &str, partition: i32| {
             let mut parts = self.topics.iter().filter(|part| of_topic(part, topic)).peekable();
             let by_topic = parts.peek().is_none()
@@ -80,7 +80,7 @@ impl Args {
             let there = changes.iter().any(|change| change.topic == topic && change.partition == *partition);
             (!there).then(|| {
                 let error = format!("group {} has no committed offset in partition {partition} of topic {topic}", self.group);
-                Stop::advise(error, "If the partition exists, use --to to set an offset. Run `milena groups describe` to list the partitions.")
+                CommandError::new_with_advice(error, "If the partition exists, use --to to set an offset. Run `milena groups describe` to list the partitions.")
             })
         };
         let wanted =
@@ -96,10 +96,10 @@ impl Args {
 }
 
 fn destination(text: &str) -> Result<Destination, String> {
-    Ok(match typed::place(text)? {
-        Start::Earliest => Destination::Place(Place::Earliest),
-        Start::Latest => Destination::Place(Place::Latest),
-        Start::Time(time) => Destination::Place(Place::Time(time)),
+    Ok(match user_input::position(text)? {
+        Start::Earliest => Destination::Place(OffsetSpec::Earliest),
+        Start::Latest => Destination::Place(OffsetSpec::Latest),
+        Start::Time(time) => Destination::Place(OffsetSpec::Time(time)),
         Start::Offset(offset) => Destination::Offset(offset),
         Start::Last(offsets) => {
             return Err(format!("to move back by {offsets} offsets, use --by -{offsets}"));
@@ -107,7 +107,7 @@ fn destination(text: &str) -> Result<Destination, String> {
     })
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
+pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let Some(destination) = args.to.or(args.by.map(Destination::Shift)) else { return Ok(()) };
     let mut topics: Vec<&str> = args.topics.iter().map(|part| part.topic.as_str()).collect();
     topics.sort_unstable();
@@ -126,13 +126,16 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
                 (" in these topics", "--by requires a committed offset. Use --to to set one.")
             }
             (false, None) => {
-                return Err(Stop::advise(
+                return Err(CommandError::new_with_advice(
                     "all selected partitions are offline",
                     "Run `milena health` to see why.",
                 ));
             }
         };
-        return Err(Stop::advise(format!("group {} has no committed offsets{place}", args.group), advice));
+        return Err(CommandError::new_with_advice(
+            format!("group {} has no committed offsets{place}", args.group),
+            advice,
+        ));
     }
     out.show(
         &changes,
@@ -151,15 +154,15 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     if args.dry_run || moved == 0 {
         let text =
             if args.dry_run { "\nNothing was changed." } else { "\nThe group is already at these offsets." };
-        return Ok(out.say(text)?);
+        return Ok(out.message(text)?);
     }
     let question = format!("Reset the offsets of group {} in {}?", args.group, count(moved, "partition"));
-    confirm(args.leave.yes, &question)?;
+    confirm(args.confirmation.yes, &question)?;
     match args.share {
         true => cluster.reset_share_group(&args.group, &changes).await?,
         false => cluster.reset(&args.group, &changes).await?,
     }
-    Ok(out.say(&format!("group/{} reset", args.group))?)
+    Ok(out.message(&format!("group/{} reset", args.group))?)
 }
 
 fn table(changes: &[Change]) -> Table {

@@ -3,20 +3,20 @@
 use milena_admin::{DeadLetters, GroupDetails};
 
 use crate::{
-    Done,
+    CommandResult,
     output::{Cell, Out, Style, Table, escape, template::time_and_zone},
 };
 
 /// Maximum number of rows of in-flight records. `-o wide` shows all.
 const SHOWN_IN_FLIGHT: usize = 20;
 
-pub fn show(group: &GroupDetails, wide: bool, out: &mut Out) -> Done {
+pub fn show(group: &GroupDetails, wide: bool, out: &mut Out) -> CommandResult {
     show_in_flight(group, wide, out)?;
     group.dead_letters.as_ref().map_or(Ok(()), |letters| show_dead_letters(letters, out))
 }
 
 /// Prints the in-flight records, highest delivery count first.
-fn show_in_flight(group: &GroupDetails, wide: bool, out: &mut Out) -> Done {
+fn show_in_flight(group: &GroupDetails, wide: bool, out: &mut Out) -> CommandResult {
     let all = group.progress.iter().flat_map(|at| at.in_flight.iter().map(move |records| (at, records)));
     let mut rows: Vec<_> = all.filter(|(_, records)| wide || records.state != "acknowledged").collect();
     if rows.is_empty() {
@@ -36,18 +36,20 @@ fn show_in_flight(group: &GroupDetails, wide: bool, out: &mut Out) -> Done {
             Cell::maybe(holder.map(|member| &member.client).or(records.member.as_ref())),
         ]);
     }
-    out.say("\nIn flight:")?;
-    Ok(out.side_table(table, if wide { usize::MAX } else { SHOWN_IN_FLIGHT })?)
+    out.message("\nIn flight:")?;
+    Ok(out.secondary_table(table, if wide { usize::MAX } else { SHOWN_IN_FLIGHT })?)
 }
 
-fn show_dead_letters(letters: &DeadLetters, out: &mut Out) -> Done {
+fn show_dead_letters(letters: &DeadLetters, out: &mut Out) -> CommandResult {
     let head = format!("\nDead letters in topic {}", escape::line(&letters.topic));
     match &letters.problem {
-        Some(problem) => return Ok(out.say(&format!("{head} cannot be read: {}", escape::line(problem)))?),
-        None if letters.newest.is_empty() => {
-            return Ok(out.say(&format!("{head}: none among its newest records"))?);
+        Some(problem) => {
+            return Ok(out.message(&format!("{head} cannot be read: {}", escape::line(problem)))?);
         }
-        None => out.say(&format!("{head}, newest first:"))?,
+        None if letters.newest.is_empty() => {
+            return Ok(out.message(&format!("{head}: none among its newest records"))?);
+        }
+        None => out.message(&format!("{head}, newest first:"))?,
     }
     let mut table = Table::new(&["TOPIC", ">PARTITION", ">OFFSET", ">DELIVERIES", "TIME", "REASON"]);
     for letter in &letters.newest {
@@ -60,5 +62,5 @@ fn show_dead_letters(letters: &DeadLetters, out: &mut Out) -> Done {
             Cell::maybe(letter.reason.as_ref()),
         ]);
     }
-    Ok(out.side_table(table, usize::MAX)?)
+    Ok(out.secondary_table(table, usize::MAX)?)
 }

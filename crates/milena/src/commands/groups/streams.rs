@@ -3,14 +3,14 @@
 use milena_admin::StreamsDetails;
 
 use crate::{
-    Done,
+    CommandResult,
     output::{Cell, Out, Table, escape},
 };
 
-pub fn show(streams: &StreamsDetails, out: &mut Out) -> Done {
+pub fn show(streams: &StreamsDetails, out: &mut Out) -> CommandResult {
     if !streams.missing_topics.is_empty() {
         let names = streams.missing_topics.join(", ");
-        out.say(&format!("\nNo task is assigned until these topics exist: {}", escape::line(&names)))?;
+        out.message(&format!("\nNo task is assigned until these topics exist: {}", escape::line(&names)))?;
     }
     if streams.tasks.is_empty() {
         return Ok(());
@@ -27,6 +27,6 @@ pub fn show(streams: &StreamsDetails, out: &mut Out) -> Done {
             list(&task.warmup),
         ]);
     }
-    out.say("\nTasks:")?;
-    Ok(out.side_table(table, usize::MAX)?)
+    out.message("\nTasks:")?;
+    Ok(out.secondary_table(table, usize::MAX)?)
 }

@@ -7,7 +7,7 @@ use tokio::time::sleep;
 
 use super::{NO_MIRRORS, find, seconds, table};
 use crate::{
-    Done,
+    CommandResult,
     args::Output,
     output::{Out, Table, count, escape, terminal_size},
 };
@@ -16,18 +16,18 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 /// Terminal lines that `--watch` needs in addition to the topic rows.
 const WATCH_HEAD_LINES: usize = 14;
 
-pub async fn run(name: Option<&str>, watch: bool, cluster: &Cluster, out: &mut Out) -> Done {
+pub async fn run(name: Option<&str>, watch: bool, cluster: &Cluster, out: &mut Out) -> CommandResult {
     loop {
         let mirrors = find(name, cluster).await?;
         if watch {
-            out.new_page()?;
+            out.clear_screen()?;
         }
         match out.format() {
             Output::Table | Output::Wide if mirrors.is_empty() => eprintln!("{NO_MIRRORS}"),
             Output::Table | Output::Wide => {
                 for (index, mirror) in mirrors.iter().enumerate() {
                     if index > 0 {
-                        out.say("")?;
+                        out.message("")?;
                     }
                     show(mirror, watch, out)?;
                 }
@@ -43,7 +43,7 @@ pub async fn run(name: Option<&str>, watch: bool, cluster: &Cluster, out: &mut O
     }
 }
 
-fn show(mirror: &Mirror, watch: bool, out: &mut Out) -> Done {
+fn show(mirror: &Mirror, watch: bool, out: &mut Out) -> CommandResult {
     let wanted = if mirror.wanted == mirror.serving {
         String::new()
     } else {
@@ -58,13 +58,13 @@ fn show(mirror: &Mirror, watch: bool, out: &mut Out) -> Done {
         ("Lag:", count(mirror.records_behind, "record")),
         ("Behind:", seconds(mirror.seconds_behind)),
     ] {
-        out.say(&format!("{name:<10}{}", escape::line(&value)))?;
+        out.message(&format!("{name:<10}{}", escape::line(&value)))?;
     }
     // Not a table, because a table would truncate the message, which says what to do.
-    out.say("Conditions:")?;
+    out.message("Conditions:")?;
     for one in &mirror.conditions {
         let reason = if one.reason == one.kind { String::new() } else { format!(" ({})", one.reason) };
-        out.say(&escape::line(&format!("  {}={}{reason}: {}", one.kind, one.status, one.message)))?;
+        out.message(&escape::line(&format!("  {}={}{reason}: {}", one.kind, one.status, one.message)))?;
     }
     if !mirror.topics.is_empty() {
         let mut topics = Table::new(&["TOPIC", ">LAG", ">BEHIND"]);
@@ -78,10 +78,10 @@ fn show(mirror: &Mirror, watch: bool, out: &mut Out) -> Done {
         let rows = terminal_size()
             .filter(|_| watch && out.is_terminal())
             .map(|(_, rows)| rows.saturating_sub(WATCH_HEAD_LINES));
-        out.say("")?;
+        out.message("")?;
         out.tables(&[topics], rows.unwrap_or(usize::MAX))?;
         if let Some(more) = topics_not_listed(mirror) {
-            out.say(&format!("Not shown: {more} with at most that lag."))?;
+            out.message(&format!("Not shown: {more} with at most that lag."))?;
         }
     }
     show_missing(mirror, out)
@@ -94,11 +94,11 @@ pub fn topics_not_listed(mirror: &Mirror) -> Option<String> {
 }
 
 /// Prints the records that a cutover without the source may have left behind.
-pub fn show_missing(mirror: &Mirror, out: &mut Out) -> Done {
+pub fn show_missing(mirror: &Mirror, out: &mut Out) -> CommandResult {
     if mirror.may_be_missing.is_empty() {
         return Ok(());
     }
-    out.say("\nRecords that only the source may have:")?;
+    out.message("\nRecords that only the source may have:")?;
     for missing in &mirror.may_be_missing {
         let offsets = match missing.from_offsets.as_str() {
             "" => String::new(),
@@ -106,7 +106,7 @@ pub fn show_missing(mirror: &Mirror, out: &mut Out) -> Done {
         };
         let since = missing.since.as_deref().unwrap_or("the mirror's last contact");
         let known = count(missing.records, "record");
-        out.say(&escape::line(&format!(
+        out.message(&escape::line(&format!(
             "  {}: {known}, plus any that the source accepted after {since}{offsets}",
             missing.topic
         )))?;

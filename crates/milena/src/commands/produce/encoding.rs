@@ -9,9 +9,9 @@ use milena_schemas::wire;
 use serde_json::Value;
 
 use crate::{
-    Stop,
+    CommandError,
     commands::schemas::subject_and_version,
-    input::json_line::{Given, Line},
+    input::json_line::{InputForm, Line},
     output::escape,
 };
 
@@ -82,7 +82,7 @@ impl<'a> Encoding<'a> {
     }
 
     /// Returns the record with its key and value encoded.
-    pub async fn encode(&mut self, line: Line) -> Result<NewRecord, Stop> {
+    pub async fn encode(&mut self, line: Line) -> Result<NewRecord, CommandError> {
         let Line { mut record, key, value } = line;
         if self.args.raw {
             return Ok(record);
@@ -94,11 +94,11 @@ impl<'a> Encoding<'a> {
         ] {
             let mut old_payload = None;
             let schema = match given {
-                Given::Bytes => continue,
+                InputForm::Bytes => continue,
                 // These bytes are already encoded, and only happen to be valid text.
-                Given::Text(None) if names_schema(&mut record, part) => continue,
-                Given::Text(schema) => schema,
-                Given::Both { text, schema } => {
+                InputForm::Text(None) if has_schema_id(&mut record, part) => continue,
+                InputForm::Text(schema) => schema,
+                InputForm::Both { text, schema } => {
                     if chosen.is_none() && !self.is_edited(&mut record, part, text.as_deref()).await {
                         continue;
                     }
@@ -115,28 +115,32 @@ impl<'a> Encoding<'a> {
                 }
                 let error =
                     format!("the {} was edited, but the topic has no subject to encode it with", part.name());
-                return Err(Stop::advise(error, format!("Select a schema with --{}-schema.", part.name())));
+                return Err(CommandError::new_with_advice(
+                    error,
+                    format!("Select a schema with --{}-schema.", part.name()),
+                ));
             };
             // The first message type of a Protobuf file is encoded as the single index 0.
             let was_first = old_payload
                 .is_none_or(|old| wire::split(&old).is_some_and(|(_, rest)| rest.starts_with(&[0])));
             if encoder.is_protobuf() && message.is_none() && !was_first {
                 let error = format!("the {} may not be the first message type of its schema", part.name());
-                return Err(Stop::advise(
+                return Err(CommandError::new_with_advice(
                     error,
                     format!("Select the type with --{}-message NAME.", part.name()),
                 ));
             }
             let encoded = encoder.encode(&typed, message);
-            *part_of(&mut record, part) =
-                Some(encoded.map_err(|why| Stop::advise(format!("the {} {why}", part.name()), RAW_ADVICE))?);
+            *part_of(&mut record, part) = Some(encoded.map_err(|why| {
+                CommandError::new_with_advice(format!("the {} {why}", part.name()), RAW_ADVICE)
+            })?);
         }
         Ok(record)
     }
 
     /// Returns true if the JSON of a key or value differs from the base64 bytes in the same line.
     async fn is_edited(&mut self, record: &mut NewRecord, part: Part, text: Option<&[u8]>) -> bool {
-        let read = alone(record, part);
+        let read = record_with_only(record, part);
         let decoded = self.decoder.decode(&read).await;
         if let Some(decoded) = decoded.decoded(part) {
             return !is_same(decoded.text().as_bytes(), text.unwrap_or(b"null"));
@@ -148,7 +152,7 @@ impl<'a> Encoding<'a> {
         false
     }
 
-    async fn encoder(&mut self, part: Part, choice: SchemaChoice) -> Result<Option<&Encoder>, Stop> {
+    async fn encoder(&mut self, part: Part, choice: SchemaChoice) -> Result<Option<&Encoder>, CommandError> {
         let is_meant = |known: &(Part, SchemaChoice, Option<Encoder>)| known.0 == part && known.1 == choice;
         if !self.encoders.iter().any(is_meant) {
             let encoder = match Encoder::find(self.cluster, self.topic, part, &choice).await {
@@ -175,13 +179,13 @@ impl<'a> Encoding<'a> {
 }
 
 /// Returns a `Record` with only this part, as input for the decoder.
-fn alone(record: &mut NewRecord, part: Part) -> Record {
+fn record_with_only(record: &mut NewRecord, part: Part) -> Record {
     let bytes = part_of(record, part).clone();
     let (key, value) = if part == Part::Key { (bytes, None) } else { (None, bytes) };
     Record { partition: 0, offset: 0, timestamp: None, key, value, headers: record.headers.clone() }
 }
 
-fn names_schema(record: &mut NewRecord, part: Part) -> bool {
+fn has_schema_id(record: &mut NewRecord, part: Part) -> bool {
     record.headers.iter().any(|header| header.key == part.header())
         || part_of(record, part).as_deref().and_then(wire::split).is_some()
 }

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::files::{Candidate, SchemaOptions, read_objects, read_text};
 use crate::{
-    Done, Stop,
+    CommandError, CommandResult,
     output::{Out, escape::shell_word},
 };
 
@@ -32,7 +32,7 @@ pub struct Args {
 /// The result of checking one schema.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Verdict {
+struct CheckResult {
     subject: String,
     /// The version under which the schema is already registered.
     registered_as: Option<i32>,
@@ -42,13 +42,13 @@ struct Verdict {
     reasons: Vec<String>,
 }
 
-pub async fn run(args: Args, registry: &Registry, out: &mut Out) -> Done {
+pub async fn run(args: Args, registry: &Registry, out: &mut Out) -> CommandResult {
     let mut candidates = match args.words.as_slice() {
         [subject, file] if is_subject(subject) => {
             let text = args.options.read_schema(registry, Path::new(file)).await?;
             vec![Candidate { subject: subject.clone(), text, level: None, normalize: args.options.normalize }]
         }
-        places => read_places(places)?,
+        places => read_paths(places)?,
     };
     let (mut pending, mut verdicts) = (Vec::new(), Vec::new());
     while !candidates.is_empty() {
@@ -60,14 +60,14 @@ pub async fn run(args: Args, registry: &Registry, out: &mut Out) -> Done {
                 .any(|used| candidates.iter().any(|other| other.subject == used.subject))
         };
         let next = candidates.iter().position(|it| !waits(it)).unwrap_or(0);
-        verdicts.push(judge(registry, candidates.remove(next), &mut pending).await?);
+        verdicts.push(check_candidate(registry, candidates.remove(next), &mut pending).await?);
     }
     if out.writes_tables() {
-        verdicts.iter().try_for_each(|verdict| out.say(&verdict.in_words()))?;
+        verdicts.iter().try_for_each(|verdict| out.message(&verdict.summary()))?;
     } else {
         out.value(&verdicts)?;
     }
-    if verdicts.iter().all(|verdict| verdict.is_taken) { Ok(()) } else { Err(Stop::Unwell) }
+    if verdicts.iter().all(|verdict| verdict.is_taken) { Ok(()) } else { Err(CommandError::CheckFailed) }
 }
 
 /// Returns true if `word` is a subject rather than a path. A subject can be named like a file, such as an
@@ -81,7 +81,7 @@ fn is_manifest(file: &Path) -> bool {
     matches!(ending, Some("yaml" | "yml")) || (ending == Some("json") && file.exists())
 }
 
-fn read_places(places: &[String]) -> Result<Vec<Candidate>, Stop> {
+fn read_paths(places: &[String]) -> Result<Vec<Candidate>, CommandError> {
     const ADVICE: &str = "To check a plain schema file, pass its subject: milena schemas check SUBJECT FILE";
     let mut candidates = Vec::new();
     for place in places.iter().map(PathBuf::from) {
@@ -94,27 +94,30 @@ fn read_places(places: &[String]) -> Result<Vec<Candidate>, Stop> {
         files.sort_unstable();
         for file in files {
             let objects = read_objects(&read_text(&file)?).map_err(|why| match is_manifest(&file) {
-                true => Stop::because(why),
-                false => Stop::advise(why, ADVICE),
+                true => CommandError::new(why),
+                false => CommandError::new_with_advice(why, ADVICE),
             });
-            candidates.extend(objects.map_err(|stop| stop.about(file.display()))?);
+            candidates.extend(objects.map_err(|stop| stop.context(file.display()))?);
         }
     }
     if candidates.is_empty() {
-        return Err(Stop::advise(format!("there is no KafkaSchema in {}", places.join(", ")), ADVICE));
+        return Err(CommandError::new_with_advice(
+            format!("there is no KafkaSchema in {}", places.join(", ")),
+            ADVICE,
+        ));
     }
     Ok(candidates)
 }
 
 /// Checks one schema. `pending` holds the versions that earlier candidates would create, and an accepted
 /// candidate is appended to it.
-async fn judge(
+async fn check_candidate(
     registry: &Registry,
     mut it: Candidate,
     pending: &mut Vec<SubjectVersion>,
-) -> Result<Verdict, Stop> {
+) -> Result<CheckResult, CommandError> {
     let latest = registry.find_version(&it.subject, None).await?;
-    let mut verdict = Verdict {
+    let mut verdict = CheckResult {
         subject: it.subject.clone(),
         registered_as: None,
         is_new_subject: latest.is_none(),
@@ -139,7 +142,7 @@ async fn find_reasons(
     registry: &Registry,
     it: &mut Candidate,
     pending: &[SubjectVersion],
-    verdict: &mut Verdict,
+    verdict: &mut CheckResult,
 ) -> milena_admin::Result<()> {
     let mut waits_for_others = false;
     for reference in it.text.references.iter_mut().flatten() {
@@ -172,13 +175,14 @@ async fn find_reasons(
             reasons => return reasons.map(|reasons| verdict.reasons = reasons),
         }
     }
-    verdict.reasons = judge_here(registry, it, it.level.or(level_now).unwrap_or_default(), pending).await?;
+    verdict.reasons =
+        check_locally(registry, it, it.level.or(level_now).unwrap_or_default(), pending).await?;
     Ok(())
 }
 
 /// Checks compatibility locally. The registry cannot check against a different compatibility level, or with
 /// references that are not registered yet.
-async fn judge_here(
+async fn check_locally(
     registry: &Registry,
     it: &Candidate,
     level: Level,
@@ -199,8 +203,8 @@ async fn judge_here(
         .collect())
 }
 
-impl Verdict {
-    fn in_words(&self) -> String {
+impl CheckResult {
+    fn summary(&self) -> String {
         let words = match self.registered_as {
             _ if !self.is_taken => format!("would be rejected:{}", listed(&self.reasons)),
             Some(version) => format!("unchanged: already registered as version {version}"),
@@ -221,8 +225,8 @@ pub async fn register(
     text: &SchemaText,
     normalize: bool,
     out: &mut Out,
-) -> Done {
-    let about = |error: Error| Stop::from(error).about(format_args!("subject {subject}"));
+) -> CommandResult {
+    let about = |error: Error| CommandError::from(error).context(format_args!("subject {subject}"));
     let before = registry.look_up(subject, text, normalize).await.map_err(about)?;
     let id = match registry.register(subject, text, normalize).await {
         Ok(id) => id,
@@ -231,7 +235,7 @@ pub async fn register(
             if reasons.is_empty() {
                 return Err(about(error));
             }
-            return Err(Stop::advise(
+            return Err(CommandError::new_with_advice(
                 format!("the schema is incompatible with subject {subject}:{}", listed(&reasons)),
                 format!(
                     "Use `milena schemas compatibility {}` to show or change the compatibility level.",
@@ -248,5 +252,5 @@ pub async fn register(
     }
     let version = version.map(|version| format!("version {version}, ")).unwrap_or_default();
     let done = if before.is_some() { "unchanged" } else { "registered" };
-    Ok(out.say(&format!("subject/{subject} {done}: {version}id {id}"))?)
+    Ok(out.message(&format!("subject/{subject} {done}: {version}id {id}"))?)
 }

@@ -11,14 +11,19 @@ use unicode_width::UnicodeWidthStr as _;
 
 use super::files::{guess_format, read_text};
 use crate::{
-    Done, Stop,
+    CommandError, CommandResult,
     output::{Cell, Out, Style, Table, escape, terminal_size},
 };
 
 /// Width of the column between the two sides: a marker with a space on either side.
 const GUTTER_WIDTH: usize = 3;
 
-pub async fn describe(registry: &Registry, cluster: Option<&Cluster>, subject: &str, out: &mut Out) -> Done {
+pub async fn describe(
+    registry: &Registry,
+    cluster: Option<&Cluster>,
+    subject: &str,
+    out: &mut Out,
+) -> CommandResult {
     let mut uses = registry.uses(subject, usize::MAX).await?;
     if let Some(cluster) = cluster {
         let groups = cluster.describe_listed(&cluster.groups().await?).await?;
@@ -37,14 +42,14 @@ pub async fn describe(registry: &Registry, cluster: Option<&Cluster>, subject: &
         Some(PolicyValue { value, is_inherited: true }) => format!("{value} (registry default)"),
         policy => policy.map_or_else(|| "-".to_owned(), |policy| policy.value),
     };
-    out.say(&format!(
+    out.message(&format!(
         "Subject:       {subject}\nCompatibility: {}\nMode:          {}",
         told(compatibility),
         told(mode)
     ))?;
     for topic in &uses.topics {
         let groups = if topic.groups.is_empty() { "no group".to_owned() } else { topic.groups.join(", ") };
-        out.say(&format!("Topic:         {}, read by {groups}", topic.topic))?;
+        out.message(&format!("Topic:         {}, read by {groups}", topic.topic))?;
     }
     let mut table = Table::new(&[">VERSION", ">ID", "TYPE", "NEWEST RECORDS", "REFERENCES", "REFERENCED BY"]);
     for version in &uses.versions {
@@ -73,7 +78,11 @@ fn version_row(it: &SubjectVersion, uses: &SubjectUses) -> [Cell; 6] {
 }
 
 /// Returns the label and the text of one side of a diff, which is a version or a file.
-async fn read_side(registry: &Registry, subject: &str, typed: &str) -> Result<(String, String), Stop> {
+async fn read_side(
+    registry: &Registry,
+    subject: &str,
+    typed: &str,
+) -> Result<(String, String), CommandError> {
     if let Ok(version) = super::version(typed) {
         let found = registry.version(subject, Some(version)).await?;
         return Ok((format!("version {}", found.version), found.text.indented()));
@@ -89,7 +98,7 @@ async fn read_side(registry: &Registry, subject: &str, typed: &str) -> Result<(S
     Ok((typed.to_owned(), text.indented()))
 }
 
-pub async fn diff(registry: &Registry, subject: &str, sides: &[String], out: &mut Out) -> Done {
+pub async fn diff(registry: &Registry, subject: &str, sides: &[String], out: &mut Out) -> CommandResult {
     let latest = "latest".to_owned();
     let (old, new) = match sides {
         [old, new] => (old.clone(), new.clone()),
@@ -98,7 +107,7 @@ pub async fn diff(registry: &Registry, subject: &str, sides: &[String], out: &mu
         _ => match registry.version_numbers(subject, false).await?.as_slice() {
             [.., old, new] => (old.to_string(), new.to_string()),
             _ => {
-                return Err(Stop::advise(
+                return Err(CommandError::new_with_advice(
                     format!("subject {subject} has only one version"),
                     "Pass a file to compare it with.",
                 ));

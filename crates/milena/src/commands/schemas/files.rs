@@ -14,7 +14,7 @@ use milena_schemas::{Format, Level};
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use crate::Stop;
+use crate::CommandError;
 
 /// The fields of a KafkaSchema's spec.
 const SPEC_FIELDS: [&str; 9] =
@@ -69,13 +69,14 @@ pub fn subject_and_version(text: &str) -> (&str, Option<i32>) {
 }
 
 /// Reads a text file, or standard input for `-`.
-pub fn read_text(file: &Path) -> Result<String, Stop> {
+pub fn read_text(file: &Path) -> Result<String, CommandError> {
     let mut bytes = Vec::new();
     let read = match file == Path::new("-") {
         true => io::stdin().read_to_end(&mut bytes).map(|_| bytes),
         false => fs::read(file),
     };
-    let bytes = read.map_err(|error| Stop::because(format!("{} cannot be read: {error}", file.display())))?;
+    let bytes =
+        read.map_err(|error| CommandError::new(format!("{} cannot be read: {error}", file.display())))?;
     Ok(Properties::decode(&bytes))
 }
 
@@ -96,15 +97,15 @@ pub fn guess_format(file: &Path, text: &str) -> Format {
 
 impl SchemaOptions {
     /// Reads the schema in `file`, and resolves its references to their current version numbers.
-    pub async fn read_schema(&self, registry: &Registry, file: &Path) -> Result<SchemaText, Stop> {
+    pub async fn read_schema(&self, registry: &Registry, file: &Path) -> Result<SchemaText, CommandError> {
         let schema = read_text(file)?;
         if schema.trim().is_empty() {
-            return Err(Stop::because(format!("{} is empty; expected a schema", file.display())));
+            return Err(CommandError::new(format!("{} is empty; expected a schema", file.display())));
         }
         if read_objects(&schema).is_ok_and(|objects| !objects.is_empty()) {
             let advice =
                 "Check it with `milena schemas check FILE`, and register it with `kubectl apply -f FILE`.";
-            return Err(Stop::advise(
+            return Err(CommandError::new_with_advice(
                 format!("{} contains a KafkaSchema resource, not a plain schema", file.display()),
                 advice,
             ));

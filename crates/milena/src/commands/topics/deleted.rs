@@ -3,13 +3,13 @@
 use milena_admin::{Cluster, DeletedTopic, Error};
 
 use crate::{
-    Done, Stop,
+    CommandError, CommandResult,
     args::Output,
     output::{Out, Table, bytes},
 };
 
 /// Lists the soft-deleted topics, most recently deleted first.
-pub async fn list(cluster: &Cluster, out: &mut Out) -> Done {
+pub async fn list(cluster: &Cluster, out: &mut Out) -> CommandResult {
     let topics = cluster.deleted_topics().await?;
     if topics.is_empty() && matches!(out.format(), Output::Table | Output::Wide) {
         eprintln!("There are no soft-deleted topics to restore.");
@@ -33,7 +33,7 @@ pub async fn list(cluster: &Cluster, out: &mut Out) -> Done {
 }
 
 /// Restores the topic whose name or id is `wanted`.
-pub async fn restore(wanted: &str, name: Option<String>, cluster: &Cluster, out: &mut Out) -> Done {
+pub async fn restore(wanted: &str, name: Option<String>, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let topics = cluster.deleted_topics().await?;
     let topic = find(&topics, wanted)?;
     let name = name.unwrap_or_else(|| topic.name.clone());
@@ -41,26 +41,26 @@ pub async fn restore(wanted: &str, name: Option<String>, cluster: &Cluster, out:
         Err(Error::Setting(error)) => {
             let advice =
                 format!("To restore it under another name, run `milena topics restore {wanted} --as OTHER`.");
-            return Err(Stop::advise(error, &advice));
+            return Err(CommandError::new_with_advice(error, &advice));
         }
         restored => restored?,
     }
-    Ok(out.say(&format!("topic/{name} restored"))?)
+    Ok(out.message(&format!("topic/{name} restored"))?)
 }
 
-fn find<'a>(topics: &'a [DeletedTopic], wanted: &str) -> Result<&'a DeletedTopic, Stop> {
+fn find<'a>(topics: &'a [DeletedTopic], wanted: &str) -> Result<&'a DeletedTopic, CommandError> {
     let found: Vec<&DeletedTopic> =
         topics.iter().filter(|topic| topic.name == wanted || topic.id == wanted).collect();
     match found.as_slice() {
         [topic] => Ok(topic),
-        [] => Err(Stop::advise(
+        [] => Err(CommandError::new_with_advice(
             format!("there is no deleted topic {wanted} to restore"),
             "Run `milena topics deleted` to list the restorable topics. Topics that Kafka clients delete are removed immediately.",
         )),
         several => {
             let ids: Vec<String> =
                 several.iter().map(|topic| format!("{} (deleted {})", topic.id, topic.deleted)).collect();
-            Err(Stop::advise(
+            Err(CommandError::new_with_advice(
                 format!("{} deleted topics were named {wanted}: {}", several.len(), ids.join(", ")),
                 "Pass the id instead of the name.",
             ))
@@ -86,7 +86,7 @@ mod tests {
         assert_eq!(find(&topics, "b").ok().map(|topic| topic.id.as_str()), Some("3"));
         assert_eq!(find(&topics, "2").ok().map(|topic| topic.id.as_str()), Some("2"));
         let failed = |wanted| match find(&topics, wanted) {
-            Err(Stop::Failed { error, .. }) => error,
+            Err(CommandError::Failed { error, .. }) => error,
             _ => panic!("{wanted}"),
         };
         assert!(failed("a").contains("1 (deleted )") && failed("a").contains("2 (deleted )"));

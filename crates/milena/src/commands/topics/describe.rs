@@ -2,20 +2,20 @@
 
 use std::collections::HashMap;
 
-use milena_admin::{Cluster, Offsets, Partition, Place, Resource, Setting, Source, Topic};
+use milena_admin::{Cluster, OffsetSpec, Offsets, Partition, Resource, Setting, Source, Topic};
 use serde::Serialize;
 
 use crate::{
-    Done,
+    CommandResult,
     args::Output,
-    commands::{ids, settings::with_meaning},
+    commands::{configs::with_meaning, ids},
     output::{Cell, Out, Style, Table, bytes},
 };
 
 /// A topic with its offsets, sizes and config overrides.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Described {
+struct DescribedTopic {
     name: String,
     id: Option<String>,
     internal: bool,
@@ -35,11 +35,11 @@ struct DescribedPartition {
     size: Option<i64>,
 }
 
-pub async fn run(names: &[String], cluster: &Cluster, out: &mut Out) -> Done {
+pub async fn run(names: &[String], cluster: &Cluster, out: &mut Out) -> CommandResult {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let topics = cluster.topics_named(&names).await?;
-    let earliest = cluster.offsets(&topics, Place::Earliest, false).await?;
-    let latest = cluster.offsets(&topics, Place::Latest, false).await?;
+    let earliest = cluster.offsets(&topics, OffsetSpec::Earliest, false).await?;
+    let latest = cluster.offsets(&topics, OffsetSpec::Latest, false).await?;
     let mut sizes = HashMap::new();
     for dir in cluster.log_dirs().await.unwrap_or_default() {
         for replica in dir.replicas.into_iter().filter(|replica| !replica.moving) {
@@ -61,7 +61,7 @@ pub async fn run(names: &[String], cluster: &Cluster, out: &mut Out) -> Done {
                 .and_then(|leader| sizes.get(&(leader, topic.name.clone(), partition.partition)).copied()),
             partition,
         };
-        Described {
+        DescribedTopic {
             partitions: topic.partitions.into_iter().map(partition).collect(),
             name: topic.name.clone(),
             id: topic.id.clone(),
@@ -69,31 +69,31 @@ pub async fn run(names: &[String], cluster: &Cluster, out: &mut Out) -> Done {
             settings: changed,
         }
     };
-    let described: Vec<Described> = topics.into_iter().map(describe).collect();
+    let described: Vec<DescribedTopic> = topics.into_iter().map(describe).collect();
     if !matches!(out.format(), Output::Table | Output::Wide) {
         return Ok(out.show(&described, |topic| topic.name.clone(), |_, _| Table::new(&[]))?);
     }
     for (index, topic) in described.iter().enumerate() {
         if index > 0 {
-            out.say("")?;
+            out.message("")?;
         }
         show(topic, out)?;
     }
     Ok(())
 }
 
-fn show(topic: &Described, out: &mut Out) -> Done {
-    out.say(&format!("Name:      {}", topic.name))?;
+fn show(topic: &DescribedTopic, out: &mut Out) -> CommandResult {
+    out.message(&format!("Name:      {}", topic.name))?;
     if let Some(id) = &topic.id {
-        out.say(&format!("Id:        {id}"))?;
+        out.message(&format!("Id:        {id}"))?;
     }
     let mut title = "Configs:";
     for setting in &topic.settings {
         let value = with_meaning(setting, setting.value.as_deref().unwrap_or("(secret)"));
-        out.say(&format!("{title:<10} {}={value}", setting.name))?;
+        out.message(&format!("{title:<10} {}={value}", setting.name))?;
         title = "";
     }
-    out.say("")?;
+    out.message("")?;
     let mut table = Table::new(&[">PARTITION", ">LEADER", "REPLICAS", "ISR", ">FIRST", ">END", ">SIZE"]);
     for described in &topic.partitions {
         let partition = &described.partition;

@@ -5,15 +5,15 @@ use std::io::{BufRead as _, BufReader};
 
 use serde_json::{Value, json};
 
-use super::{Broker, KEEP_OLD_RECORDS, columns, command, done, milena, until};
+use super::{Broker, KEEP_OLD_RECORDS, columns, command, milena, run_ok, until};
 
 /// Runs a command line, split at spaces, and returns its stdout.
 fn run(broker: &Broker, line: &str) -> String {
-    done(broker, &line.split(' ').collect::<Vec<_>>(), "")
+    run_ok(broker, &line.split(' ').collect::<Vec<_>>(), "")
 }
 
 /// Runs a command line that must fail, and returns its stderr.
-fn refusal(broker: &Broker, line: &str) -> String {
+fn run_failing(broker: &Broker, line: &str) -> String {
     let said = milena(broker, &line.split(' ').collect::<Vec<_>>(), "");
     assert!(!said.ok, "{line}: {}", said.out);
     said.error
@@ -26,11 +26,11 @@ fn write(broker: &Broker, topic: &str, records: &[(i32, i64, &str)]) {
             .to_string()
             + "\n"
     });
-    done(broker, &["produce", topic, "--json"], &lines.collect::<String>());
+    run_ok(broker, &["produce", topic, "--json"], &lines.collect::<String>());
 }
 
 /// Starts a broker whose group `billing` has finished partition 0 of `orders` and is stalled in partition 1.
-fn with_stuck_group() -> Broker {
+fn with_stalled_group() -> Broker {
     let broker = Broker::start(1, &KEEP_OLD_RECORDS);
     run(&broker, "topics create orders -p 2");
     write(&broker, "orders", &[(0, 0, "a"), (1, 1, "b"), (1, 2, "broken\x1b[2J\n"), (1, 3, "good")]);
@@ -40,7 +40,7 @@ fn with_stuck_group() -> Broker {
 
 #[test]
 fn stalled_group_shows_its_record_and_a_skip_command() {
-    let broker = with_stuck_group();
+    let broker = with_stalled_group();
     let health = run(&broker, "health");
     assert!(health.starts_with("1 consumer group is stalled;") && health.contains("billing"), "{health}");
     let listed = columns(&run(&broker, "groups"));
@@ -68,7 +68,7 @@ fn stalled_group_shows_its_record_and_a_skip_command() {
 
 #[test]
 fn recommitting_an_offset_keeps_its_timestamp() {
-    let broker = with_stuck_group();
+    let broker = with_stalled_group();
     let since = || {
         let groups: Value = serde_json::from_str(&run(&broker, "groups describe billing -o json")).unwrap();
         groups[0]["progress"][1]["waiting"]["since"].as_i64().unwrap()
@@ -84,7 +84,7 @@ fn recommitting_an_offset_keeps_its_timestamp() {
 
 #[test]
 fn watch_shows_the_partitions_that_lag() {
-    let broker = with_stuck_group();
+    let broker = with_stalled_group();
     let mut child = command(&broker, &["groups", "describe", "billing", "--watch"]).spawn().unwrap();
     let lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
     let rows: Vec<String> = lines.filter(|line| line.starts_with("orders")).take(2).collect();
@@ -114,7 +114,7 @@ fn records_keep_the_order_of_their_partition_and_then_follow() {
 
 #[test]
 fn output_sorts_by_any_column() {
-    let broker = with_stuck_group();
+    let broker = with_stalled_group();
     run(&broker, "topics create empty");
     assert_eq!(run(&broker, "topics --sort records -o name"), "orders\nempty\n");
     assert!(columns(&run(&broker, "topics --sort size"))[1].starts_with("orders"));
@@ -124,7 +124,7 @@ fn output_sorts_by_any_column() {
 
 #[test]
 fn errors_come_with_matching_hints() {
-    let broker = with_stuck_group();
+    let broker = with_stalled_group();
     for (line, advice) in [
         ("topics create new --set retension=1", "on any existing topic"),
         ("topics alter orders --set retention.ms=6M", "retention.ms must be a number or a duration"),
@@ -132,7 +132,7 @@ fn errors_come_with_matching_hints() {
         ("configs broker/7", "`milena brokers`"),
         ("log-levels root=loud", "error, warn, info"),
     ] {
-        let error = refusal(&broker, line);
+        let error = run_failing(&broker, line);
         assert!(error.contains(advice), "{line}: {error}");
     }
 }
@@ -178,5 +178,5 @@ fn log_levels_change_at_runtime() {
     assert!(shows("0 milena_broker.api DEBUG") && shows("0 root WARN"));
     run(&broker, "log-levels --unset milena_broker.api");
     assert!(!shows("0 milena_broker.api DEBUG"));
-    assert!(refusal(&broker, "log-levels --broker 7").contains("no broker 7"));
+    assert!(run_failing(&broker, "log-levels --broker 7").contains("no broker 7"));
 }

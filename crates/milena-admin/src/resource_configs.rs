@@ -170,7 +170,7 @@ impl Cluster {
             };
             let connection = match broker {
                 Some(broker) => self.broker(broker).await?,
-                None => self.entrance().await?,
+                None => self.any_broker().await?,
             };
             let documented = connection.version::<DescribeConfigsRequest>(i16::MAX)? >= 3;
             let request = DescribeConfigsRequest::default()
@@ -179,7 +179,7 @@ impl Cluster {
                 .with_include_documentation(documented);
             Ok::<_, Error>(connection.ask(&request, i16::MAX).await?.results)
         };
-        let answers = shares.iter().map(|(broker, share)| self.persist(|| ask(*broker, share)));
+        let answers = shares.iter().map(|(broker, share)| self.retry(|| ask(*broker, share)));
         let mut told = HashMap::new();
         for answer in join_all(answers).await {
             for result in answer? {
@@ -235,7 +235,7 @@ impl Cluster {
         let mut lists = BTreeMap::new();
         let (connection, asked) = match broker.into() {
             Some(broker) => (self.broker(broker).await?, Resource::Broker(broker)),
-            None => (self.entrance().await?, Resource::Brokers),
+            None => (self.any_broker().await?, Resource::Brokers),
         };
         for result in connection.ask(&request, i16::MAX).await?.results {
             Error::check(result.error_code, result.error_message.as_deref(), || asked.to_string())?;
@@ -268,7 +268,7 @@ impl Cluster {
             .with_resource_name(resource.name())
             .with_configs(changes.iter().map(change).collect());
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![changed]);
-        self.persist(async || {
+        self.retry(async || {
             let response = match resource {
                 Resource::Broker(id) | Resource::LogLevels(id) => self.ask(*id, &request, i16::MAX).await?,
                 _ => self.ask_controller(&request, i16::MAX).await?,

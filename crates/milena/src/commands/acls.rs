@@ -1,11 +1,11 @@
 //! `milena acls`
 
 use clap::Subcommand;
-use milena_admin::{Cluster, Operation, Pattern, ResourceKind, Right, RightFilter};
+use milena_admin::{Acl, AclFilter, Cluster, Operation, Pattern, ResourceKind};
 
 use crate::{
-    Done,
-    args::{Leave, Output},
+    CommandResult,
+    args::{ConfirmArgs, Output},
     input::confirm,
     output::{Cell, Out, Style, Table, count},
 };
@@ -31,7 +31,7 @@ pub struct Args {
     principal: Option<String>,
     /// List only the ACLs that apply to this resource, such as topic/orders
     #[arg(long, alias = "on", value_name = "RESOURCE", value_parser = target)]
-    resource: Option<Target>,
+    resource: Option<ResourcePattern>,
     #[command(subcommand)]
     action: Option<Action>,
 }
@@ -39,20 +39,20 @@ pub struct Args {
 #[derive(Debug, Subcommand)]
 enum Action {
     /// Add ACLs that allow operations
-    Allow(Named),
+    Allow(AclArgs),
     /// Add ACLs that deny operations, overriding any that allow them
-    Deny(Named),
+    Deny(AclArgs),
     /// Remove allow and deny ACLs
     Remove {
         #[command(flatten)]
-        named: Named,
+        named: AclArgs,
         #[command(flatten)]
-        leave: Leave,
+        confirmation: ConfirmArgs,
     },
 }
 
 #[derive(Debug, clap::Args)]
-struct Named {
+struct AclArgs {
     /// Principal, such as User:alice. User:* matches every user
     #[arg(value_parser = principal)]
     principal: String,
@@ -61,7 +61,7 @@ struct Named {
     operations: Vec<Operation>,
     /// Resource: topic/NAME, group/NAME, transactional-id/NAME or cluster
     #[arg(value_name = "RESOURCE", value_parser = target)]
-    of: Target,
+    of: ResourcePattern,
     /// Client host that the ACL applies to [default: any]
     #[arg(long, default_value = "*", hide_default_value = true)]
     host: String,
@@ -69,7 +69,7 @@ struct Named {
 
 /// The resource pattern of an ACL.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Target {
+struct ResourcePattern {
     kind: ResourceKind,
     pattern: Pattern,
     name: String,
@@ -91,10 +91,10 @@ fn operation(text: &str) -> Result<Operation, String> {
     Operation::ALL.iter().copied().find(named).ok_or_else(wrong)
 }
 
-fn target(text: &str) -> Result<Target, String> {
+fn target(text: &str) -> Result<ResourcePattern, String> {
     if text == "cluster" {
         let name = "kafka-cluster".to_owned();
-        return Ok(Target { kind: ResourceKind::Cluster, pattern: Pattern::Literal, name });
+        return Ok(ResourcePattern { kind: ResourceKind::Cluster, pattern: Pattern::Literal, name });
     }
     let wrong = || "expected topic/NAME, group/NAME, transactional-id/NAME or cluster".to_owned();
     let (kind, name) = text.split_once('/').ok_or_else(wrong)?;
@@ -104,12 +104,12 @@ fn target(text: &str) -> Result<Target, String> {
         Some("") | None => (Pattern::Literal, name),
         Some(prefix) => (Pattern::Prefixed, prefix),
     };
-    if name.is_empty() { Err(wrong()) } else { Ok(Target { kind, pattern, name: name.to_owned() }) }
+    if name.is_empty() { Err(wrong()) } else { Ok(ResourcePattern { kind, pattern, name: name.to_owned() }) }
 }
 
-impl Named {
-    fn rights(&self, allowed: bool) -> Vec<Right> {
-        let right = |operation: &Operation| Right {
+impl AclArgs {
+    fn acls(&self, allowed: bool) -> Vec<Acl> {
+        let acl = |operation: &Operation| Acl {
             principal: self.principal.clone(),
             kind: self.of.kind,
             pattern: self.of.pattern,
@@ -118,77 +118,77 @@ impl Named {
             allowed,
             host: self.host.clone(),
         };
-        self.operations.iter().map(right).collect()
+        self.operations.iter().map(acl).collect()
     }
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
+pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     match args.action {
         None => {
             let (kind, name) = args.resource.map(|target| (target.kind, target.name)).unzip();
-            let rights = cluster.rights(&RightFilter { principal: args.principal, kind, name }).await?;
-            if rights.is_empty() && matches!(out.format(), Output::Table | Output::Wide) {
+            let acls = cluster.acls(&AclFilter { principal: args.principal, kind, name }).await?;
+            if acls.is_empty() && matches!(out.format(), Output::Table | Output::Wide) {
                 eprintln!("No ACLs found.");
                 return Ok(());
             }
-            Ok(out.show(&rights, describe, |rights, _| table(rights))?)
+            Ok(out.show(&acls, describe, |acls, _| table(acls))?)
         }
-        Some(Action::Allow(named)) => add(&named.rights(true), cluster, out).await,
-        Some(Action::Deny(named)) => add(&named.rights(false), cluster, out).await,
-        Some(Action::Remove { named, leave }) => {
-            let of_them = RightFilter { principal: Some(named.principal.clone()), ..RightFilter::default() };
-            let mut rights = cluster.rights(&of_them).await?;
+        Some(Action::Allow(named)) => add(&named.acls(true), cluster, out).await,
+        Some(Action::Deny(named)) => add(&named.acls(false), cluster, out).await,
+        Some(Action::Remove { named, confirmation }) => {
+            let of_them = AclFilter { principal: Some(named.principal.clone()), ..AclFilter::default() };
+            let mut acls = cluster.acls(&of_them).await?;
             let all = named.operations.contains(&Operation::All);
-            rights.retain(|right| {
-                right.kind == named.of.kind
-                    && right.pattern == named.of.pattern
-                    && right.name == named.of.name
-                    && right.host == named.host
-                    && (all || named.operations.contains(&right.operation))
+            acls.retain(|acl| {
+                acl.kind == named.of.kind
+                    && acl.pattern == named.of.pattern
+                    && acl.name == named.of.name
+                    && acl.host == named.host
+                    && (all || named.operations.contains(&acl.operation))
             });
-            if rights.is_empty() {
+            if acls.is_empty() {
                 eprintln!("No matching ACLs found.");
                 return Ok(());
             }
-            out.table(&table(&rights))?;
+            out.table(&table(&acls))?;
             out.flush()?;
-            confirm(leave.yes, &format!("Remove {}?", count(rights.len(), "ACL")))?;
-            cluster.remove_rights(&rights).await?;
-            Ok(out.say("removed")?)
+            confirm(confirmation.yes, &format!("Remove {}?", count(acls.len(), "ACL")))?;
+            cluster.delete_acls(&acls).await?;
+            Ok(out.message("removed")?)
         }
     }
 }
 
-async fn add(rights: &[Right], cluster: &Cluster, out: &mut Out) -> Done {
-    cluster.add_rights(rights).await?;
-    for right in rights {
-        out.say(&describe(right))?;
+async fn add(acls: &[Acl], cluster: &Cluster, out: &mut Out) -> CommandResult {
+    cluster.create_acls(acls).await?;
+    for acl in acls {
+        out.message(&describe(acl))?;
     }
     Ok(())
 }
 
-fn describe(right: &Right) -> String {
-    let may = if right.allowed { "may" } else { "may not" };
-    format!("{} {may} {} {}", right.principal, right.operation.name(), on(right))
+fn describe(acl: &Acl) -> String {
+    let may = if acl.allowed { "may" } else { "may not" };
+    format!("{} {may} {} {}", acl.principal, acl.operation.name(), format_resource(acl))
 }
 
-fn on(right: &Right) -> String {
-    let star = if right.pattern == Pattern::Prefixed { "*" } else { "" };
-    match right.kind {
+fn format_resource(acl: &Acl) -> String {
+    let star = if acl.pattern == Pattern::Prefixed { "*" } else { "" };
+    match acl.kind {
         ResourceKind::Cluster => "cluster".to_owned(),
-        kind => format!("{}/{}{star}", kind.name(), right.name),
+        kind => format!("{}/{}{star}", kind.name(), acl.name),
     }
 }
 
-fn table(rights: &[Right]) -> Table {
+fn table(acls: &[Acl]) -> Table {
     let mut table = Table::new(&["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "HOST"]);
-    for right in rights {
+    for acl in acls {
         table.row([
-            right.principal.as_str().into(),
-            if right.allowed { "allow".into() } else { Cell::styled("deny", Style::Bad) },
-            right.operation.name().into(),
-            on(right).into(),
-            right.host.as_str().into(),
+            acl.principal.as_str().into(),
+            if acl.allowed { "allow".into() } else { Cell::styled("deny", Style::Bad) },
+            acl.operation.name().into(),
+            format_resource(acl).into(),
+            acl.host.as_str().into(),
         ]);
     }
     table

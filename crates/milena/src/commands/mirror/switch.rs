@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use milena_admin::{Cluster, Mirror, MirrorOrder, units};
+use milena_admin::{Cluster, Mirror, MirrorSwitch, units};
 use tokio::time::sleep;
 
 use super::{
@@ -11,7 +11,7 @@ use super::{
     find, names, seconds, table,
 };
 use crate::{
-    Done, Stop,
+    CommandError, CommandResult,
     input::confirm,
     output::{Out, count, escape},
 };
@@ -19,7 +19,7 @@ use crate::{
 /// Interval between status polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Time to wait before printing progress, so that a fast switch prints none.
-const QUIET_TIME: Duration = Duration::from_secs(1);
+const PROGRESS_DELAY: Duration = Duration::from_secs(1);
 /// Minimum interval between progress messages with the same reason, whose numbers keep changing.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -33,12 +33,18 @@ pub struct Args {
     timeout: i64,
 }
 
-pub async fn run(args: &Args, order: MirrorOrder, yes: bool, cluster: &Cluster, out: &mut Out) -> Done {
+pub async fn run(
+    args: &Args,
+    order: MirrorSwitch,
+    yes: bool,
+    cluster: &Cluster,
+    out: &mut Out,
+) -> CommandResult {
     let mut mirror = match find(args.name.as_deref(), cluster).await?.as_slice() {
         [only] => only.clone(),
-        [] => return Err(Stop::because(NO_MIRRORS)),
+        [] => return Err(CommandError::new(NO_MIRRORS)),
         several => {
-            return Err(Stop::advise(
+            return Err(CommandError::new_with_advice(
                 format!("there are several mirrors: {}", names(several)),
                 "Pass the name of one.",
             ));
@@ -47,27 +53,31 @@ pub async fn run(args: &Args, order: MirrorOrder, yes: bool, cluster: &Cluster, 
     let was_so = mirror.has_done(order);
     if !was_so {
         match order {
-            MirrorOrder::CutWithoutSource => confirm(yes, &question(&mirror))?,
-            MirrorOrder::Back if mirror.serving == "Here" && !mirror.keep_source_in_step => {
+            MirrorSwitch::CutWithoutSource => confirm(yes, &question(&mirror))?,
+            MirrorSwitch::Back if mirror.serving == "Here" && !mirror.keep_source_in_step => {
                 let error = format!(
                     "cannot fail back mirror {}: its source lacks the records written here since the cutover",
                     mirror.name
                 );
-                return Err(Stop::advise(
+                return Err(CommandError::new_with_advice(
                     error,
                     "Failback requires keepSourceInStep: true in the KafkaMirror.",
                 ));
             }
             _ => {}
         }
-        cluster.order_mirror(&mirror.name, order).await?;
+        cluster.switch_mirror(&mirror.name, order).await?;
         mirror = wait(mirror, order, args.timeout, cluster).await?;
     }
     if !out.writes_tables() {
         return Ok(out.show(&[mirror], |mirror| mirror.name.clone(), table)?);
     }
-    let place = if order == MirrorOrder::Back { "by its source" } else { "here" };
-    out.say(&format!("mirror/{} is served {place}{}", mirror.name, if was_so { " already" } else { "" }))?;
+    let place = if order == MirrorSwitch::Back { "by its source" } else { "here" };
+    out.message(&format!(
+        "mirror/{} is served {place}{}",
+        mirror.name,
+        if was_so { " already" } else { "" }
+    ))?;
     show_missing(&mirror, out)
 }
 
@@ -90,25 +100,26 @@ fn question(mirror: &Mirror) -> String {
 /// Waits until the cutover or failback completes, and prints what blocks it.
 async fn wait(
     mut mirror: Mirror,
-    order: MirrorOrder,
+    order: MirrorSwitch,
     timeout_ms: i64,
     cluster: &Cluster,
-) -> Result<Mirror, Stop> {
+) -> Result<Mirror, CommandError> {
     let (begin, timeout) = (Instant::now(), Duration::from_millis(timeout_ms.unsigned_abs()));
-    let wanted = if order == MirrorOrder::Back { "Source" } else { "Here" };
+    let wanted = if order == MirrorSwitch::Back { "Source" } else { "Here" };
     let (mut told, mut was_wanted): (Option<(String, String, Instant)>, bool) = (None, false);
     loop {
         // Keep polling after an error, because a broker restart does not cancel the operation.
         let (reason, message) = match cluster.mirrors().await {
             Ok(all) => {
                 let found = all.into_iter().find(|one| one.name == mirror.name);
-                mirror = found.ok_or_else(|| Stop::because(format!("mirror {} was deleted", mirror.name)))?;
+                mirror =
+                    found.ok_or_else(|| CommandError::new(format!("mirror {} was deleted", mirror.name)))?;
                 if mirror.has_done(order) {
                     return Ok(mirror);
                 }
                 if was_wanted && mirror.wanted != wanted {
                     let error = format!("spec.serving was changed to {} during the operation", mirror.wanted);
-                    return Err(Stop::advise(
+                    return Err(CommandError::new_with_advice(
                         error,
                         "If the KafkaMirror is managed in a file or in Git, change spec.serving there.",
                     ));
@@ -124,7 +135,7 @@ async fn wait(
             Err(error) => ("NoAnswer".to_owned(), error.to_string()),
         };
         if begin.elapsed() >= timeout {
-            return Err(Stop::advise(
+            return Err(CommandError::new_with_advice(
                 format!("timed out waiting for mirror {}: {message} ({reason})", mirror.name),
                 advice(&mirror, order),
             ));
@@ -132,7 +143,7 @@ async fn wait(
         let is_new = told.as_ref().is_none_or(|(before, text, at)| {
             *before != reason || *text != message && at.elapsed() >= REPEAT_INTERVAL
         });
-        if is_new && begin.elapsed() >= QUIET_TIME {
+        if is_new && begin.elapsed() >= PROGRESS_DELAY {
             eprintln!("{}", escape::line(&format!("Waiting: {message} ({reason})")));
             if told.is_none() {
                 eprintln!("{}", escape::lines(&advice(&mirror, order)));
@@ -143,15 +154,15 @@ async fn wait(
     }
 }
 
-fn advice(mirror: &Mirror, order: MirrorOrder) -> String {
+fn advice(mirror: &Mirror, order: MirrorSwitch) -> String {
     let name = &mirror.name;
     match order {
-        MirrorOrder::Cut => format!(
+        MirrorSwitch::Cut => format!(
             "The cutover continues even if this command exits. To cancel it, run `milena mirror failback {name}`. \
              If the source is permanently lost, use --without-source."
         ),
-        MirrorOrder::CutWithoutSource => "The cutover continues even if this command exits.".to_owned(),
-        MirrorOrder::Back => {
+        MirrorSwitch::CutWithoutSource => "The cutover continues even if this command exits.".to_owned(),
+        MirrorSwitch::Back => {
             format!(
                 "The failback continues even if this command exits. To cancel it, run `milena mirror cutover {name}`."
             )

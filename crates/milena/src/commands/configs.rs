@@ -6,7 +6,7 @@ use clap::Subcommand;
 use milena_admin::{Cluster, Resource, Setting, Source, units::meaning};
 
 use crate::{
-    Done, Stop,
+    CommandError, CommandResult,
     args::{Output, setting},
     output::{Cell, Out, Style, Table, markup},
 };
@@ -71,7 +71,7 @@ fn resource(text: &str) -> Result<Resource, String> {
     }
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
+pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let (of, changes): (_, BTreeMap<String, Option<String>>) = match args.action {
         Some(Action::Set { of, values }) => {
             (of, values.into_iter().map(|(name, value)| (name, Some(value))).collect())
@@ -83,15 +83,21 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
         }
     };
     cluster.change_settings(&of, &changes).await?;
-    Ok(out.say(&format!("configs of {of} changed"))?)
+    Ok(out.message(&format!("configs of {of} changed"))?)
 }
 
-async fn show(of: Resource, names: &[String], changed: bool, cluster: &Cluster, out: &mut Out) -> Done {
+async fn show(
+    of: Resource,
+    names: &[String],
+    changed: bool,
+    cluster: &Cluster,
+    out: &mut Out,
+) -> CommandResult {
     let mut settings = cluster.settings_with_defaults(&of).await?;
     for name in names {
         if !settings.iter().any(|setting| setting.name == *name) {
             let advice = "Omit the name to list all configs.";
-            return Err(Stop::advise(format!("{of} has no config {name}"), advice));
+            return Err(CommandError::new_with_advice(format!("{of} has no config {name}"), advice));
         }
     }
     settings.retain(|setting| names.is_empty() || names.contains(&setting.name));
@@ -144,19 +150,19 @@ fn set_by(source: Source) -> &'static str {
 }
 
 /// Prints one config with its documentation.
-fn explain(setting: &Setting, out: &mut Out) -> Done {
-    out.say(&format!("{}={}", setting.name, with_meaning(setting, value(setting))))?;
+fn explain(setting: &Setting, out: &mut Out) -> CommandResult {
+    out.message(&format!("{}={}", setting.name, with_meaning(setting, value(setting))))?;
     if let Some(default) = &setting.default {
-        out.say(&format!("Default: {}", with_meaning(setting, default)))?;
+        out.message(&format!("Default: {}", with_meaning(setting, default)))?;
     }
     if setting.is_changed() {
-        out.say(&format!("Source:  {}", set_by(setting.source)))?;
+        out.message(&format!("Source:  {}", set_by(setting.source)))?;
     }
     if setting.read_only {
-        out.say("Read-only: cannot be changed while brokers are running.")?;
+        out.message("Read-only: cannot be changed while brokers are running.")?;
     }
     match &setting.documentation {
-        Some(text) => Ok(out.say(&format!("\n{}", markup::text(text)))?),
+        Some(text) => Ok(out.message(&format!("\n{}", markup::text(text)))?),
         None => Ok(()),
     }
 }

@@ -2,15 +2,18 @@
 
 use std::io::{self, BufRead as _, IsTerminal as _};
 
-use crate::{Done, Stop, output::escape};
+use crate::{CommandError, CommandResult, output::escape};
 
 /// Asks the user to confirm an irreversible action, unless `--yes` was given.
-pub fn confirm(yes: bool, question: &str) -> Done {
+pub fn confirm(yes: bool, question: &str) -> CommandResult {
     if yes {
         return Ok(());
     }
     if !io::stdin().is_terminal() {
-        return Err(Stop::advise(question, "Standard input is not a terminal. Pass --yes to confirm."));
+        return Err(CommandError::new_with_advice(
+            question,
+            "Standard input is not a terminal. Pass --yes to confirm.",
+        ));
     }
     eprint!("{} [y/N] ", escape::lines(question));
     let mut answer = String::new();
@@ -19,5 +22,5 @@ pub fn confirm(yes: bool, question: &str) -> Done {
         return Ok(());
     }
     eprintln!("Nothing was changed.");
-    Err(Stop::Quietly)
+    Err(CommandError::QuietExit)
 }

@@ -6,12 +6,12 @@ use serde::Serialize;
 use crate::{Cluster, Error, Result};
 
 /// Timeout of the ListPartitionReassignments request, in milliseconds.
-const LIST_MOVES_TIMEOUT_MS: i32 = 10_000;
+const LIST_REASSIGNMENTS_TIMEOUT_MS: i32 = 10_000;
 
 /// An ongoing partition reassignment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Move {
+pub struct Reassignment {
     /// The topic name.
     pub topic: String,
     /// The partition number.
@@ -29,9 +29,9 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the controller does not respond, or rejects the request.
-    pub async fn moves(&self) -> Result<Vec<Move>> {
+    pub async fn reassignments(&self) -> Result<Vec<Reassignment>> {
         let request = ListPartitionReassignmentsRequest::default()
-            .with_timeout_ms(LIST_MOVES_TIMEOUT_MS)
+            .with_timeout_ms(LIST_REASSIGNMENTS_TIMEOUT_MS)
             .with_topics(None);
         let response = self.ask_controller(&request, i16::MAX).await?;
         let message = response.error_message.as_deref();
@@ -39,7 +39,7 @@ impl Cluster {
         let ids = |ids: Vec<BrokerId>| ids.into_iter().map(|id| id.0).collect();
         let moves = response.topics.into_iter().flat_map(|topic| {
             let name = topic.name.to_string();
-            topic.partitions.into_iter().map(move |partition| Move {
+            topic.partitions.into_iter().map(move |partition| Reassignment {
                 topic: name.clone(),
                 partition: partition.partition_index,
                 replicas: ids(partition.replicas),

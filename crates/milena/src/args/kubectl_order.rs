@@ -13,7 +13,7 @@ const KUBECTL_VERBS: &[&str] =
 const LISTING_VERBS: &[&str] = &["get", "list", "ls"];
 
 /// Rewrites arguments from kubectl's `VERB RESOURCE` order to `RESOURCE VERB`.
-pub fn in_order(mut words: Vec<OsString>) -> Vec<OsString> {
+pub fn normalize_order(mut words: Vec<OsString>) -> Vec<OsString> {
     let command = Args::command();
     // Other commands, such as `consume`, take a name or a file in the position of the verb.
     let is_thing = |word: &str| {
@@ -90,7 +90,7 @@ mod tests {
             let words = |text: &str| -> Vec<OsString> {
                 std::iter::once("milena").chain(text.split_whitespace()).map(Into::into).collect()
             };
-            assert_eq!(in_order(words(said)), words(meant), "{said}");
+            assert_eq!(normalize_order(words(said)), words(meant), "{said}");
         }
     }
 }

@@ -11,7 +11,7 @@ use jiff::{Span, Timestamp, Zoned, civil, tz::TimeZone};
 use crate::Start;
 
 /// The valid forms of a position, for error messages.
-const PLACE_FORMS: &str = "beginning, end, an offset, or a time: '10 minutes ago', 15m, '2026-03-01 14:30', 14:30, \
+const POSITION_FORMS: &str = "beginning, end, an offset, or a time: '10 minutes ago', 15m, '2026-03-01 14:30', 14:30, \
     yesterday, 1772375400000";
 /// The smallest number that is read as a timestamp in milliseconds (a date in 2001) instead of an offset. No
 /// partition has that many records.
@@ -39,7 +39,7 @@ pub fn without_secrets(mut error: clap::Error) -> clap::Error {
 ///
 /// # Errors
 /// Returns a message that lists the valid forms.
-pub fn place(text: &str) -> Result<Start, String> {
+pub fn position(text: &str) -> Result<Start, String> {
     match text.trim().to_lowercase().as_str() {
         "beginning" | "start" | "earliest" => return Ok(Start::Earliest),
         "end" | "latest" | "now" => return Ok(Start::Latest),
@@ -49,8 +49,17 @@ pub fn place(text: &str) -> Result<Start, String> {
         Ok(time) if time >= SMALLEST_TIMESTAMP => Ok(Start::Time(time)),
         Ok(offset) if offset >= 0 => Ok(Start::Offset(offset)),
         Ok(offset) => Ok(Start::Last(offset.saturating_neg())),
-        Err(_) => time(text).map(Start::Time).map_err(|_| format!("expected {PLACE_FORMS}")),
+        Err(_) => time(text).map(Start::Time).map_err(|_| format!("expected {POSITION_FORMS}")),
     }
+}
+
+/// The former name of [`position`].
+///
+/// # Errors
+/// See [`position`].
+#[deprecated(note = "renamed to `position`")]
+pub fn place(text: &str) -> Result<Start, String> {
+    position(text)
 }
 
 /// Parses a time to milliseconds since the Unix epoch. The default time zone is the local one.
@@ -58,14 +67,14 @@ pub fn place(text: &str) -> Result<Start, String> {
 /// # Errors
 /// Returns a message that lists the valid forms.
 pub fn time(text: &str) -> Result<i64, String> {
-    at(text.trim(), &Zoned::now()).ok_or_else(|| {
+    parse_time_at(text.trim(), &Zoned::now()).ok_or_else(|| {
         "expected a time such as '10 minutes ago', 15m, '2026-03-01 14:30', 2026-03-01T14:30:00Z, 14:30, today, \
          'yesterday 14:30', @SECONDS, or milliseconds since the Unix epoch"
             .to_owned()
     })
 }
 
-fn at(text: &str, now: &Zoned) -> Option<i64> {
+fn parse_time_at(text: &str, now: &Zoned) -> Option<i64> {
     let zone: &TimeZone = now.time_zone();
     let milliseconds = |time: Zoned| time.timestamp().as_millisecond();
     let text = text.to_lowercase();
@@ -157,28 +166,28 @@ mod tests {
             ("1772375400250", "2026-03-01T14:30:00.250Z"),
         ] {
             let expected: Timestamp = expected.parse().unwrap();
-            assert_eq!(at(text, &now), Some(expected.as_millisecond()), "{text}");
+            assert_eq!(parse_time_at(text, &now), Some(expected.as_millisecond()), "{text}");
         }
         for text in ["", "soon", "10", "25:00", "2026-13-01", "minutes ago", "yesterday 25:00", "@", "a"] {
-            assert_eq!(at(text, &now), None, "{text}");
+            assert_eq!(parse_time_at(text, &now), None, "{text}");
         }
     }
 
     #[test]
     fn parses_positions() {
-        assert_eq!(place("beginning"), Ok(Start::Earliest));
-        assert_eq!(place("End"), Ok(Start::Latest));
-        assert_eq!(place("42"), Ok(Start::Offset(42)));
-        assert_eq!(place("-5"), Ok(Start::Last(5)));
-        assert_eq!(place("1772375400250"), Ok(Start::Time(1_772_375_400_250)));
-        assert!(matches!(place("10 minutes ago"), Ok(Start::Time(_))));
-        assert!(place("somewhere").unwrap_err().contains("10 minutes ago"));
+        assert_eq!(position("beginning"), Ok(Start::Earliest));
+        assert_eq!(position("End"), Ok(Start::Latest));
+        assert_eq!(position("42"), Ok(Start::Offset(42)));
+        assert_eq!(position("-5"), Ok(Start::Last(5)));
+        assert_eq!(position("1772375400250"), Ok(Start::Time(1_772_375_400_250)));
+        assert!(matches!(position("10 minutes ago"), Ok(Start::Time(_))));
+        assert!(position("somewhere").unwrap_err().contains("10 minutes ago"));
     }
 
     proptest! {
         #[test]
         fn arbitrary_input_does_not_panic(text in ".*") {
-            let _ = place(&text);
+            let _ = position(&text);
         }
     }
 }

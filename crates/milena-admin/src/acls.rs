@@ -106,7 +106,7 @@ codes! {
 /// An ACL that allows or denies an operation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Right {
+pub struct Acl {
     /// The principal, such as `User:alice`, or `User:*` for all users.
     pub principal: String,
     /// The resource type.
@@ -125,7 +125,7 @@ pub struct Right {
 
 /// A filter for listing ACLs. A field that is `None` matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RightFilter {
+pub struct AclFilter {
     /// The principal.
     pub principal: Option<String>,
     /// The resource type.
@@ -147,7 +147,7 @@ impl Cluster {
     /// # Errors
     /// Fails if the user may not describe ACLs, or with [`ResponseError::SecurityDisabled`] if authorization
     /// is disabled.
-    pub async fn rights(&self, filter: &RightFilter) -> Result<Vec<Right>> {
+    pub async fn acls(&self, filter: &AclFilter) -> Result<Vec<Acl>> {
         let text = |text: &Option<String>| text.clone().map(StrBytes::from_string);
         let request = DescribeAclsRequest::default()
             .with_resource_type_filter(filter.kind.map_or(ACL_FILTER_ANY, ResourceKind::code))
@@ -158,7 +158,7 @@ impl Cluster {
             .with_operation(ACL_FILTER_ANY)
             .with_permission_type(ACL_FILTER_ANY);
         let response = self
-            .persist(async || {
+            .retry(async || {
                 let response = self.ask_any(&request, i16::MAX).await?;
                 let message = response.error_message.as_deref();
                 Error::check(response.error_code, message, || "ACLs".to_owned()).map(|()| response)
@@ -174,7 +174,7 @@ impl Cluster {
                 let (Some(kind), Some(pattern), Some(operation)) = (kind, pattern, operation) else {
                     continue;
                 };
-                rights.push(Right {
+                rights.push(Acl {
                     principal: acl.principal.to_string(),
                     kind,
                     pattern,
@@ -193,9 +193,9 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the cluster rejects any of them.
-    pub async fn add_rights(&self, rights: &[Right]) -> Result<()> {
+    pub async fn create_acls(&self, rights: &[Acl]) -> Result<()> {
         let text = |text: &String| StrBytes::from_string(text.clone());
-        let creation = |right: &Right| {
+        let creation = |right: &Acl| {
             AclCreation::default()
                 .with_resource_type(right.kind.code())
                 .with_resource_name(text(&right.name))
@@ -206,7 +206,7 @@ impl Cluster {
                 .with_permission_type(if right.allowed { ACL_ALLOW } else { ACL_DENY })
         };
         let request = CreateAclsRequest::default().with_creations(rights.iter().map(creation).collect());
-        self.persist(async || {
+        self.retry(async || {
             for result in self.ask_controller(&request, i16::MAX).await?.results {
                 Error::check(result.error_code, result.error_message.as_deref(), || "ACLs".to_owned())?;
             }
@@ -219,9 +219,9 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the cluster rejects the request.
-    pub async fn remove_rights(&self, rights: &[Right]) -> Result<()> {
+    pub async fn delete_acls(&self, rights: &[Acl]) -> Result<()> {
         let text = |text: &String| Some(StrBytes::from_string(text.clone()));
-        let filter = |right: &Right| {
+        let filter = |right: &Acl| {
             DeleteAclsFilter::default()
                 .with_resource_type_filter(right.kind.code())
                 .with_resource_name_filter(text(&right.name))
@@ -232,7 +232,7 @@ impl Cluster {
                 .with_permission_type(if right.allowed { ACL_ALLOW } else { ACL_DENY })
         };
         let request = DeleteAclsRequest::default().with_filters(rights.iter().map(filter).collect());
-        self.persist(async || {
+        self.retry(async || {
             for result in self.ask_controller(&request, i16::MAX).await?.filter_results {
                 Error::check(result.error_code, result.error_message.as_deref(), || "ACLs".to_owned())?;
             }

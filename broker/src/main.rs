@@ -13,7 +13,7 @@ fn main() -> ExitCode {
         return milena_cli::run();
     }
     milena_system::limit_malloc_arenas();
-    let cli = milena_admin::typed::parse_arguments::<Cli>(env::args_os()).with_log_dirs();
+    let cli = milena_admin::user_input::parse_arguments::<Cli>(env::args_os()).with_log_dirs();
     memory::respect_limit(cli.memory_limit, cli.brokers.unwrap_or(1));
     let done = logging::start(&cli).and_then(|_until_it_ends| run::run(cli));
     match done {

@@ -49,7 +49,7 @@ pub struct ObjectStorageArgs {
         env = "MILENA_MOMENT",
         value_name = "TIME",
         requires = "origin",
-        value_parser = milena_admin::typed::time
+        value_parser = milena_admin::user_input::time
     )]
     pub moment: Option<i64>,
 

@@ -36,6 +36,12 @@ fn served(call: &Call) -> &'static [ApiVersion] {
 /// response.
 const KNOWS_LEVEL_0: i16 = 4;
 
+/// Kafka's feature for the format of its metadata log. Milena has no such log, but tools such as Kafbat UI derive the
+/// Kafka version from it.
+pub const METADATA_VERSION: &str = "metadata.version";
+/// The reported level of [`METADATA_VERSION`]: 4.3-IV0, the highest level that Kafbat UI recognizes.
+pub const METADATA_LEVEL: i16 = 30;
+
 /// Node ID that a client sends if it does not know which broker it is connecting to.
 const NO_NODE: i32 = -1;
 
@@ -58,6 +64,10 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
     let supported = shown.map(|(name, level)| {
         SupportedFeatureKey::default().with_name(name_of(name)).with_min_version(0).with_max_version(level)
     });
+    let supported = supported.chain([SupportedFeatureKey::default()
+        .with_name(name_of(METADATA_VERSION))
+        .with_min_version(METADATA_LEVEL)
+        .with_max_version(METADATA_LEVEL)]);
     let image = &call.node.view().image;
     let (common, limit) = (image.features(), CoordinatorProxy::transaction_version_limit(image));
     let levels = || {
@@ -67,7 +77,8 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
             .map(|(name, level)| (name, if name == "transaction.version" { level.min(limit) } else { level }))
     };
     let allowed = levels().map(|(name, level)| (name, level.min(call.node.feature_level(name))));
-    let finalized = allowed.filter(|(_, level)| *level > 0).map(|(name, level)| {
+    let enabled = allowed.filter(|(_, level)| *level > 0).chain([(METADATA_VERSION, METADATA_LEVEL)]);
+    let finalized = enabled.map(|(name, level)| {
         let name = name_of(name);
         FinalizedFeatureKey::default()
             .with_name(name)

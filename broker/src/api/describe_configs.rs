@@ -55,6 +55,14 @@ pub const START_SOURCE: i8 = 4;
 /// Kafka's DEFAULT_CONFIG source.
 pub const DEFAULT_SOURCE: i8 = 5;
 
+/// Broker configs that Kafka describes only while they are set. Tools such as Cruise Control delete a throttle and
+/// then wait until it is no longer described.
+const THROTTLE_RATES: [&str; 3] = [
+    "follower.replication.throttled.rate",
+    "leader.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+];
+
 /// Handles DescribeConfigs.
 pub async fn handle(
     call: &Call,
@@ -280,15 +288,21 @@ fn settings_of_all(layers: &Layers) -> Vec<DescribeConfigsResourceResult> {
     .collect()
 }
 
-/// Describes all config keys of this broker.
+/// Describes all config keys of this broker, except throttle rates that are not set.
 fn settings_of_one(layers: &Layers) -> Vec<DescribeConfigsResourceResult> {
     let sorted = layers.sorted();
     BROKER_SETTINGS
         .iter()
-        .map(|setting| {
-            let synonyms = with_defaults(settings::own_synonyms(setting, &sorted), &layers.start);
+        .filter_map(|setting| {
+            let mut synonyms = with_defaults(settings::own_synonyms(setting, &sorted), &layers.start);
+            if THROTTLE_RATES.contains(&setting.name) {
+                synonyms.retain(|synonym| synonym.source != Source::Default);
+                if synonyms.is_empty() {
+                    return None;
+                }
+            }
             let value = synonyms.first().map(|first| first.value.clone());
-            result(setting, value.as_deref(), synonyms)
+            Some(result(setting, value.as_deref(), synonyms))
         })
         .collect()
 }

@@ -66,7 +66,11 @@ fn find(view: &View, topic: &str, index: i32) -> Result<Vec<ActiveProducer>, Par
     let topic = view.image.topic(topic).ok_or_else(|| {
         PartitionError::new(index, ResponseError::UnknownTopicOrPartition, "the topic does not exist")
     })?;
-    view.replica(topic, index)?.active_producers()
+    // Followers respond too, because `kafka-transactions.sh find-hanging --broker-id` asks about every replica.
+    let producers = view.replica(topic, index)?.with_log(|log| log.producers().active().collect());
+    producers.ok_or_else(|| {
+        PartitionError::new(index, ResponseError::NotLeaderOrFollower, "the replica is closed")
+    })
 }
 
 fn state(producer: &ActiveProducer) -> ProducerState {

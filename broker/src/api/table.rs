@@ -143,7 +143,7 @@ apis! {
     OffsetForLeaderEpoch 0..=4 OffsetForLeaderEpochRequest => offset_for_leader_epoch::handle(),
         needs [ClusterAction Cluster, Describe Topic];
     AddPartitionsToTxn 0..=5 AddPartitionsToTxnRequest => transactions::add_partitions(coordinators, mirrors),
-        needs [Write TransactionalId, Write Topic];
+        needs [Write TransactionalId, Write Topic, ClusterAction Cluster];
     AddOffsetsToTxn 0..=4 AddOffsetsToTxnRequest => transactions::add_offsets(coordinators, mirrors),
         needs [Write TransactionalId, Read Group];
     EndTxn 0..=5 EndTxnRequest => transactions::end(coordinators, mirrors), needs [Write TransactionalId];
@@ -197,6 +197,15 @@ apis! {
         only for DescribeConfigs;
     DescribeTopicPartitions 0..=0 DescribeTopicPartitionsRequest => describe_topic_partitions::handle(),
         needs [Describe Topic];
+
+    // These always fail. They are advertised because tools infer the Kafka version from the list of APIs.
+    CreateDelegationToken 1..=3 CreateDelegationTokenRequest => delegation_tokens::create();
+    RenewDelegationToken 1..=2 RenewDelegationTokenRequest => delegation_tokens::renew();
+    ExpireDelegationToken 1..=2 ExpireDelegationTokenRequest => delegation_tokens::expire();
+    DescribeDelegationToken 1..=3 DescribeDelegationTokenRequest => delegation_tokens::describe();
+    UnregisterBroker 0..=0 UnregisterBrokerRequest => quorum_changes::unregister_broker(), only for Alter;
+    AddRaftVoter 0..=1 AddRaftVoterRequest => quorum_changes::add_voter(), only for Alter;
+    RemoveRaftVoter 0..=0 RemoveRaftVoterRequest => quorum_changes::remove_voter(), only for Alter;
 
     // Share groups: members and offsets.
     ShareGroupHeartbeat 1..=1 ShareGroupHeartbeatRequest => share_group_heartbeat::handle(coordinators),

@@ -13,7 +13,7 @@ use kafka_protocol::{
         },
     },
 };
-use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::transactions::{Add, End, Error, Generation, Producer, Topics};
 use milena_mirror_io::{Mirrors, coordinators::proxied_response};
@@ -25,7 +25,8 @@ use milena_node::{
 
 use super::Call;
 
-/// First version of AddPartitionsToTxn that brokers send, with multiple transactions per request (KIP-890).
+/// First version of AddPartitionsToTxn with multiple transactions per request (KIP-890). It is meant for brokers and
+/// needs ClusterAction, but some clients always send the highest version.
 const BATCHED: i16 = 4;
 /// First version of EndTxn that bumps the producer epoch after each transaction.
 const EPOCH_PER_TRANSACTION: i16 = 5;
@@ -46,7 +47,7 @@ pub async fn add_partitions(
     request: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
     if call.head.api_version >= BATCHED {
-        if !call.peer().is_broker() {
+        if !call.authorize(AclOperation::ClusterAction, AclResourceType::Cluster, CLUSTER_NAME).await {
             let refused = ResponseError::ClusterAuthorizationFailed.code();
             return AddPartitionsToTxnResponse::default().with_error_code(refused);
         }
@@ -150,8 +151,9 @@ async fn add_to_one(
     if ClientState::Producers.is_full() && !partitions.iter().all(admits) {
         return answer(&transaction.topics, |_, _| Error::CoordinatorNotAvailable.code());
     }
-    let generation =
-        if call.head.api_version >= BATCHED { Generation::EpochPerTransaction } else { Generation::First };
+    // A producer that adds its own partitions keeps its epoch between transactions, whichever version it sends.
+    let is_implicit = call.head.api_version >= BATCHED && call.peer().is_broker();
+    let generation = if is_implicit { Generation::EpochPerTransaction } else { Generation::First };
     let code = add(call, coordinators, mirrors, Add { id, producer, partitions, generation }, None).await;
     answer(&transaction.topics, |_, _| code)
 }

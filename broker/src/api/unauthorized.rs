@@ -184,3 +184,21 @@ impl Refuse for ListConfigResourcesRequest {
         ListConfigResourcesResponse::default().with_error_code(CODE)
     }
 }
+
+impl Refuse for UnregisterBrokerRequest {
+    fn refused(self, _: i16) -> UnregisterBrokerResponse {
+        UnregisterBrokerResponse::default().with_error_code(CODE).with_error_message(message())
+    }
+}
+
+impl Refuse for AddRaftVoterRequest {
+    fn refused(self, _: i16) -> AddRaftVoterResponse {
+        AddRaftVoterResponse::default().with_error_code(CODE).with_error_message(message())
+    }
+}
+
+impl Refuse for RemoveRaftVoterRequest {
+    fn refused(self, _: i16) -> RemoveRaftVoterResponse {
+        RemoveRaftVoterResponse::default().with_error_code(CODE).with_error_message(message())
+    }
+}

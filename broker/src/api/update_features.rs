@@ -12,7 +12,11 @@ use kafka_protocol::{
 use milena_control::{ConfigChanges, Refusal, cluster::Features};
 use milena_node::node::Node;
 
-use super::{Call, config_changes::apply_to_brokers};
+use super::{
+    Call,
+    api_versions::{METADATA_LEVEL, METADATA_VERSION},
+    config_changes::apply_to_brokers,
+};
 
 /// First version with one error code for all features.
 const ONE_ERROR: i16 = 2;
@@ -50,6 +54,14 @@ async fn update(call: &Call, request: &UpdateFeaturesRequest) -> Result<(), Refu
 /// level.
 fn setting_for(node: &Node, update: &FeatureUpdateKey) -> Result<Option<(String, Option<String>)>, String> {
     let (name, wanted) = (update.feature.as_str(), update.max_version_level);
+    if name == METADATA_VERSION {
+        return match wanted {
+            METADATA_LEVEL => Ok(None),
+            _ => Err(format!(
+                "{name} is fixed at level {METADATA_LEVEL}, because Milena has no metadata log; omit it from the request"
+            )),
+        };
+    }
     let (level, highest) = (node.feature_level(name), Features::own().level(name));
     if highest == 0 {
         return Err(format!("this cluster has no feature {name}; omit it from the request"));

@@ -118,6 +118,13 @@ macro_rules! for_each_request {
             DescribeTopicPartitionsRequest cluster::DESCRIBE_TOPIC_PARTITIONS;
             DescribeQuorumRequest cluster::DESCRIBE_QUORUM;
             UpdateFeaturesRequest cluster::UPDATE_FEATURES;
+            UnregisterBrokerRequest cluster::UNREGISTER_BROKER;
+            AddRaftVoterRequest cluster::ADD_RAFT_VOTER, own;
+            RemoveRaftVoterRequest cluster::REMOVE_RAFT_VOTER;
+            CreateDelegationTokenRequest cluster::CREATE_DELEGATION_TOKEN;
+            RenewDelegationTokenRequest cluster::RENEW_DELEGATION_TOKEN;
+            ExpireDelegationTokenRequest cluster::EXPIRE_DELEGATION_TOKEN;
+            DescribeDelegationTokenRequest cluster::DESCRIBE_DELEGATION_TOKEN;
             FindCoordinatorRequest groups::FIND_COORDINATOR;
             JoinGroupRequest groups::JOIN_GROUP;
             SyncGroupRequest groups::SYNC_GROUP;

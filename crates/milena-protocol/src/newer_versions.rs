@@ -8,9 +8,10 @@ use crate::api::ApiRequest;
 use crate::legacy::{Reader, WireError, Writer};
 use crate::messages::wire::{Input, Output};
 use crate::messages::{
-    ApiVersionsRequest, DeleteGroupsRequest, DeleteGroupsResponse, DescribeLogDirsResponse, GroupId,
-    InitProducerIdRequest, OffsetCommitRequest, OffsetFetchRequest, TopicName, TransactionalId,
-    WriteTxnMarkersRequest,
+    AddRaftVoterRequest, ApiVersionsRequest, DeleteGroupsRequest, DeleteGroupsResponse,
+    DescribeLogDirsResponse, GroupId, InitProducerIdRequest, OffsetCommitRequest, OffsetFetchRequest,
+    TopicName, TransactionalId, WriteTxnMarkersRequest,
+    add_raft_voter_request::Listener,
     offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
     offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics},
     write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
@@ -65,6 +66,30 @@ impl ApiRequest for WriteTxnMarkersRequest {
         };
         body.flexible(version, |input| {
             Ok(Self::default().with_markers(input.structures(marker)?.unwrap_or_default()))
+        })
+    }
+}
+
+impl ApiRequest for AddRaftVoterRequest {
+    const LATER_VERSIONS: i16 = 1;
+
+    /// Version 1 says when to acknowledge the change (KIP-1186). Milena rejects every change, so it is ignored.
+    fn decode_later(version: i16, body: &mut Reader) -> Result<Self, WireError> {
+        let listener = |input: &mut Input| {
+            Ok(Listener::default()
+                .with_name(input.value()?)
+                .with_host(input.value()?)
+                .with_port(input.value()?))
+        };
+        body.flexible(version, |input| {
+            let request = Self::default()
+                .with_cluster_id(input.value()?)
+                .with_timeout_ms(input.value()?)
+                .with_voter_id(input.value()?)
+                .with_voter_directory_id(input.value()?)
+                .with_listeners(input.structures(listener)?.unwrap_or_default());
+            let _ack_when_committed: bool = input.value()?;
+            Ok(request)
         })
     }
 }

@@ -83,6 +83,10 @@ pub(super) fn deliver(
 
 /// Reads the batches that cover `offsets`. The log is read by bytes but consumers ask for records, so the
 /// size is estimated from the batches read so far.
+///
+/// Control batches, batches that compaction has emptied and gaps between batches are marked like aborted batches, so
+/// that no consumer acquires them. librdkafka acknowledges nothing if a response has no record, and the partition would
+/// stall until the offsets reach the delivery limit.
 fn read_offsets(
     replica: &Partition,
     offsets: &Range<i64>,
@@ -104,9 +108,15 @@ fn read_offsets(
             if next >= offsets.end || (size > room.bytes && !room.is_empty) {
                 return Ok((batches, pieces));
             }
-            next = batch.header.next_offset();
-            let is_aborted = is_aborted(&batch.header, &mut aborted);
-            batches.push(LogBatch { offsets: batch.header.base_offset..next, is_aborted });
+            let header = &batch.header;
+            if next < header.base_offset && !batches.is_empty() {
+                batches.push(LogBatch { offsets: next..header.base_offset, is_aborted: true });
+                pieces.push(Bytes::new());
+            }
+            next = header.next_offset();
+            let is_skipped =
+                is_aborted(header, &mut aborted) || header.is_control() || header.record_count == 0;
+            batches.push(LogBatch { offsets: header.base_offset..next, is_aborted: is_skipped });
             pieces.push(bytes.slice_ref(batch.bytes));
             room = ByteBudget { bytes: room.bytes.saturating_sub(size), is_empty: false };
             total += size;

@@ -20,7 +20,8 @@ pub struct FetchLimits {
 pub struct LogBatch {
     /// Its offsets.
     pub offsets: Range<i64>,
-    /// Whether the batch belongs to an aborted transaction and the group uses `read_committed`.
+    /// Whether the offsets are archived instead of delivered: they belong to an aborted transaction and the group uses
+    /// `read_committed`, or they hold no record for a consumer.
     pub is_aborted: bool,
 }
 

@@ -59,3 +59,42 @@ pub(super) const UPDATE_FEATURES: Shape = shape(
         field("validateOnly", BOOL).since(1),
     ],
 );
+
+pub(super) const UNREGISTER_BROKER: Shape = shape(0, &[field("brokerId", INT32)]);
+
+pub(super) const ADD_RAFT_VOTER: Shape = shape(
+    0,
+    &[
+        field("clusterId", STRING).nullable(),
+        field("timeoutMs", INT32),
+        field("voterId", INT32),
+        field("voterDirectoryId", UUID),
+        field("listeners", array(&[field("name", STRING), field("host", STRING), field("port", INT16)])),
+        field("ackWhenCommitted", BOOL).since(1),
+    ],
+);
+
+pub(super) const REMOVE_RAFT_VOTER: Shape = shape(
+    0,
+    &[field("clusterId", STRING).nullable(), field("voterId", INT32), field("voterDirectoryId", UUID)],
+);
+
+const PRINCIPALS: WireType = array(&[field("principalType", STRING), field("principalName", STRING)]);
+
+pub(super) const CREATE_DELEGATION_TOKEN: Shape = shape(
+    2,
+    &[
+        field("ownerPrincipalType", STRING).since(3).nullable(),
+        field("ownerPrincipalName", STRING).since(3).nullable(),
+        field("renewers", PRINCIPALS),
+        field("maxLifetimeMs", INT64),
+    ],
+);
+
+pub(super) const RENEW_DELEGATION_TOKEN: Shape =
+    shape(2, &[field("hmac", BYTES), field("renewPeriodMs", INT64)]);
+
+pub(super) const EXPIRE_DELEGATION_TOKEN: Shape =
+    shape(2, &[field("hmac", BYTES), field("expiryTimePeriodMs", INT64)]);
+
+pub(super) const DESCRIBE_DELEGATION_TOKEN: Shape = shape(2, &[field("owners", PRINCIPALS).nullable()]);

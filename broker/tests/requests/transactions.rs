@@ -1,6 +1,7 @@
 //! Transactions are atomic for producers and consumers, including across broker failures.
 
-mod client;
+mod batched_add;
+pub mod client;
 
 use std::collections::BTreeSet;
 

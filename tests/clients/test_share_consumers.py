@@ -279,10 +279,13 @@ def test_aborted_records_are_left_out(server, name):
         wait.until(is_written, "the records")
         producer = passed("EndTxn", 5, Committed=is_committed, **producer)
     member, offsets = Member(queue), []
-    while 11 not in offsets:
+    # Only Kafka lets consumers acquire markers.
+    markers = [2, 5, 8, 11] if isinstance(server, Kafka) else []
+    expected = sorted([3, 4, 9, 10, *markers])
+    while expected[-1] not in offsets:
         offsets += [offset for first, last, _ in member.fetch() for offset in range(first, last + 1)]
-    assert offsets == [2, 3, 4, 5, 8, 9, 10, 11], "markers are acquired, too"
-    assert member.acknowledge((2, 5, GAP, ACCEPT, ACCEPT, GAP), (8, 11, GAP, ACCEPT, ACCEPT, GAP)) == 0
+    assert offsets == expected
+    assert member.acknowledge(*[(offset, offset, GAP if offset in markers else ACCEPT) for offset in offsets]) == 0
 
 
 @pytest.mark.parametrize("copies", [False, True])

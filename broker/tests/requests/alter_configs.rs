@@ -186,7 +186,7 @@ fn rate_stored_by_an_earlier_release_applies_until_changed() {
     });
     assert_eq!(describe(&mut client, BROKER, "0")[rate].0, "5");
     done(&mut client, BROKER, "0", &[(rate, DELETE, "")]);
-    assert_eq!(describe(&mut client, BROKER, "0")[rate].0, i64::MAX.to_string());
+    assert!(!describe(&mut client, BROKER, "0").contains_key(rate));
 }
 
 #[test]

@@ -10,8 +10,7 @@ use bytes::BufMut as _;
 use kafka_protocol::{
     ResponseError,
     messages::{
-        AddPartitionsToTxnRequest, MetadataRequest, ProducerId, WriteTxnMarkersRequest,
-        add_partitions_to_txn_request::AddPartitionsToTxnTransaction,
+        MetadataRequest, ProducerId, WriteTxnMarkersRequest,
         metadata_request::MetadataRequestTopic,
         write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
     },
@@ -174,7 +173,4 @@ fn ends_of_transactions_are_for_brokers(three: &Three, leader: i32) {
         .with_topics(vec![topic]);
     let answer = client.ask(1, &WriteTxnMarkersRequest::default().with_markers(vec![marker]));
     assert_eq!(answer.markers[0].topics[0].partitions[0].error_code, refused);
-    let transaction = AddPartitionsToTxnTransaction::default().with_verify_only(true);
-    let request = AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
-    assert_eq!(client.ask(5, &request).error_code, refused);
 }

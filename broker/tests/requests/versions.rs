@@ -118,8 +118,8 @@ fn supported_features_require_api_versions_4() {
         .with_client_software_version(StrBytes::from_static_str("1"));
     let answers = [3, 4].map(|version| broker.connect().ask(version, &request));
     let levels = answers.each_ref().map(|answer| answer.supported_features.iter().map(|one| one.min_version));
-    assert_eq!(levels.map(Iterator::collect::<Vec<i16>>), [vec![], vec![0; 4]]);
-    assert!(answers.iter().all(|answer| answer.finalized_features.len() == 4));
+    assert_eq!(levels.map(Iterator::collect::<Vec<i16>>), [vec![30], vec![0, 0, 0, 0, 30]]);
+    assert!(answers.iter().all(|answer| answer.finalized_features.len() == 5));
 }
 
 #[test]

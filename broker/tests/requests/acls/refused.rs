@@ -518,6 +518,11 @@ cases! {
     UpdateFeatures "" => [CLUSTER], |client, _| {
         vec![client.ask(2, &UpdateFeaturesRequest::default()).error_code]
     };
+    UnregisterBroker "" => [CLUSTER], |client, _| {
+        vec![client.ask(0, &UnregisterBrokerRequest::default().with_broker_id(BrokerId(77))).error_code]
+    };
+    AddRaftVoter "" => [CLUSTER], |client, _| vec![client.ask(0, &AddRaftVoterRequest::default()).error_code];
+    RemoveRaftVoter "" => [CLUSTER], |client, _| vec![client.ask(0, &RemoveRaftVoterRequest::default()).error_code];
     DescribeQuorum "" => [CLUSTER], |client, _| {
         vec![client.ask(1, &DescribeQuorumRequest::default()).error_code]
     };

@@ -5,13 +5,14 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
-use super::{
-    ADMIN_HOST, Client, DESCRIBE, GROUP, Guarded, LITERAL, PREFIXED, READ, RESTRICTED_HOST, TOPIC, acl,
-    commit, name, refused, text, topic, wait_for,
-};
 use kafka_protocol::messages::{
     DeleteAclsRequest, DeleteTopicsRequest, FindCoordinatorRequest, InitProducerIdRequest, TransactionalId,
     delete_acls_request::DeleteAclsFilter,
+};
+
+use super::{
+    ADMIN_HOST, Client, DESCRIBE, GROUP, Guarded, LITERAL, PREFIXED, READ, RESTRICTED_HOST, TOPIC, acl,
+    commit, name, refused, text, topic, wait_for,
 };
 
 /// Each line has a resource type, an operation, and the APIs that this ACL allows. Created topics persist, so
@@ -39,8 +40,6 @@ const OPERATIONS: [&str; 13] = [
 
 /// APIs that are skipped, because changing ACLs could grant every permission.
 const ACL_APIS: [&str; 2] = ["CreateAcls", "DeleteAcls"];
-/// A case that is skipped, because Milena accepts it only from brokers, on the internal port.
-const OF_BROKERS: &str = "AddPartitionsToTxn as if it were a broker";
 
 /// The authorization error codes for topics, groups, the cluster, and transactional IDs.
 const REFUSALS: [i16; 4] = [29, 30, 31, 53];
@@ -58,7 +57,7 @@ fn opened(broker: &Guarded, topics: &refused::Topics) -> BTreeSet<String> {
             .zip(case.kafka)
             .any(|(code, without)| REFUSALS.contains(without) && !REFUSALS.contains(code))
     };
-    let cases = refused::CASES.iter().filter(|case| !ACL_APIS.contains(&case.api) && case.asks != OF_BROKERS);
+    let cases = refused::CASES.iter().filter(|case| !ACL_APIS.contains(&case.api));
     cases.filter(more).map(|case| case.api.to_owned()).collect()
 }
 

@@ -1,5 +1,7 @@
 //! Responses that administration tools depend on. The expected errors are those of Apache Kafka 4.4.
 
+use std::net::Ipv4Addr;
+
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::{
     ResponseError,
@@ -7,7 +9,7 @@ use kafka_protocol::{
     protocol::{Decodable, Encodable, Request, StrBytes},
 };
 use milena_test_support::wire::{
-    Client, Process,
+    Client, Process, free_ports,
     three::{self, Three, Writer},
     wait_for,
 };
@@ -63,7 +65,11 @@ fn token_and_quorum_apis_are_advertised_and_fail() {
 
 #[test]
 fn authenticated_clients_are_told_that_delegation_tokens_are_disabled() {
-    let broker = Process::start(&["--user", "alice=secret"]);
+    let port = free_ports(2) + 1;
+    let listeners = format!("listeners=SASL_PLAINTEXT://127.0.0.1:{port}");
+    let args =
+        ["--config", &listeners, "--config", "sasl.enabled.mechanisms=PLAIN", "--user", "alice=secret"];
+    let broker = Process::start_at(Ipv4Addr::LOCALHOST, port, &args, &[]);
     let mut client = broker.connect();
     let handshake = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str("PLAIN"));
     assert_eq!(client.ask(1, &handshake).error_code, 0);

@@ -82,6 +82,17 @@ impl Scene {
         broker.alter_credentials("Alice", set()).await.unwrap();
         sees(broker, |image| image.users.credentials.get("Alice").is_some_and(|one| one.sha512.is_some()))
             .await;
+        // Each mechanism's credential is set and deleted without affecting the other.
+        let other = ScramCredential { iterations: 8192, ..password.clone() };
+        let set_other: CredentialEdit = Box::new(move |credentials| credentials.sha256 = Some(other.clone()));
+        let iterations = |image: &ClusterImage| {
+            let known = image.users.credentials.get("Alice")?;
+            Some([&known.sha256, &known.sha512].map(|one| one.as_ref().map(|one| one.iterations)))
+        };
+        broker.alter_credentials("Alice", set_other).await.unwrap();
+        sees(broker, |image| iterations(image) == Some([Some(8192), Some(4096)])).await;
+        broker.alter_credentials("Alice", Box::new(|credentials| credentials.sha256 = None)).await.unwrap();
+        sees(broker, |image| iterations(image) == Some([None, Some(4096)])).await;
         broker.alter_credentials("Alice", Box::new(|credentials| credentials.sha512 = None)).await.unwrap();
         sees(broker, |image| image.users.credentials.is_empty()).await;
 

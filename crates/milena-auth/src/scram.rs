@@ -13,7 +13,7 @@ pub use credential::{
 };
 pub(crate) use messages::sasl_name;
 pub(crate) use server::other_authorization_id;
-pub use server::{Challenged, Decoys, is_password};
+pub use server::{Challenged, Decoys, is_password, is_password_for_all};
 
 /// A SCRAM mechanism, identified by its hash function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

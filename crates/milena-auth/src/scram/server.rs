@@ -137,7 +137,9 @@ impl Challenged {
     }
 }
 
-/// Verifies a clear-text password. Takes several milliseconds of CPU time, even if the user does not exist.
+/// Verifies a clear-text password, which may be that of either mechanism. Takes several milliseconds of CPU
+/// time. A wrong password is hashed for every mechanism, so that timing does not reveal which credentials
+/// exist.
 #[must_use]
 pub fn is_password(
     credentials: Option<&UserCredentials>,
@@ -145,26 +147,31 @@ pub fn is_password(
     password: &str,
     decoys: &Decoys,
 ) -> bool {
-    let known = credentials.and_then(|credentials| {
-        ScramMechanism::ALL
-            .into_iter()
-            .find_map(|mechanism| Some((mechanism, mechanism.of_user(credentials)?)))
-    });
-    let check = |mechanism: ScramMechanism, credential: &ScramCredential| {
-        let iterations = u32::try_from(credential.iterations).ok().and_then(NonZeroU32::new)?;
-        let salt = STANDARD.decode(&credential.salt).ok()?;
-        let expected = STANDARD.decode(&credential.stored_key).ok()?;
-        let salted = salted_password(mechanism, password, &salt, iterations);
-        Some(bool::from(stored_key(mechanism, &salted).as_ref().ct_eq(&expected)))
+    ScramMechanism::ALL.into_iter().any(|mechanism| {
+        let decoy = decoys.credential(mechanism, user);
+        let known = credentials.and_then(|credentials| mechanism.of_user(credentials));
+        matches_password(mechanism, known.unwrap_or(&decoy), password) && known.is_some()
+    })
+}
+
+/// Returns whether the user has this password for every mechanism.
+#[must_use]
+pub fn is_password_for_all(credentials: &UserCredentials, password: &str) -> bool {
+    ScramMechanism::ALL.into_iter().all(|mechanism| {
+        mechanism.of_user(credentials).is_some_and(|known| matches_password(mechanism, known, password))
+    })
+}
+
+fn matches_password(mechanism: ScramMechanism, credential: &ScramCredential, password: &str) -> bool {
+    let iterations = u32::try_from(credential.iterations).ok().and_then(NonZeroU32::new);
+    let (Some(iterations), Ok(salt), Ok(expected)) =
+        (iterations, STANDARD.decode(&credential.salt), STANDARD.decode(&credential.stored_key))
+    else {
+        return false;
     };
-    match known {
-        Some((mechanism, credential)) => check(mechanism, credential).unwrap_or(false),
-        None => {
-            let mechanism = ScramMechanism::Sha256;
-            check(mechanism, &decoys.credential(mechanism, user));
-            false
-        }
-    }
+    let salted = salted_password(mechanism, password, &salt, iterations);
+    let actual = stored_key(mechanism, &salted);
+    actual.as_ref().ct_eq(&expected).into()
 }
 
 /// Returns Kafka's error for an authorization ID that differs from the authenticated user.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_auth::scram::{Decoys, is_password, user_credentials};
+use milena_auth::scram::{is_password_for_all, user_credentials};
 use milena_controller::mirrors::{SecretData, client_properties};
 use milena_crds::{
     KafkaCluster, KafkaMirror, KafkaTopic, KafkaUser,
@@ -213,9 +213,7 @@ fn apply_user(store: &mut Store, manifests: &[Manifest], user: &KafkaUser) -> Re
     }
     if let Some(password) = password(manifests, user)? {
         let user = user.user_name();
-        // Decoys only hide unknown users from clients, so no real ones are needed here.
-        let nobody = Decoys::new(&[]);
-        if !is_password(store.credentials_of(&user), &user, &password, &nobody) {
+        if !store.credentials_of(&user).is_some_and(|known| is_password_for_all(known, &password)) {
             is_new = true;
             let new = user_credentials(&user, &password, rand::random());
             let edit: CredentialEdit = Box::new(move |credentials| *credentials = new.clone());

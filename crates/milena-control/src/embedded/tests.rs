@@ -417,6 +417,17 @@ async fn users_are_applied_and_keep_what_their_file_leaves_out() {
     let known = image(&embedded).users.credentials["alice"].clone();
     let is = |password| scram::is_password(Some(&known), "alice", password, &scram::Decoys::new(&[]));
     assert!(is("second") && !is("first"));
+    // A client changes or deletes one mechanism's credential. Applying the file restores it.
+    for sha512 in [scram::user_credentials("alice", "third", [3; 17]).sha512, None] {
+        let is_set = sha512.is_some();
+        let edit = move |credentials: &mut UserCredentials| credentials.sha512 = sha512.clone();
+        embedded.alter_credentials("alice", Box::new(edit)).await.unwrap();
+        let known = image(&embedded).users.credentials["alice"].clone();
+        let is = |password| scram::is_password(Some(&known), "alice", password, &scram::Decoys::new(&[]));
+        assert_eq!([is("first"), is("second"), is("third")], [false, true, is_set]);
+        assert_eq!(apply(&with_password("second")).unwrap(), ["kafkauser/alice configured"]);
+        assert!(scram::is_password_for_all(&image(&embedded).users.credentials["alice"], "second"));
+    }
     let wrong = [
         (user("authentication: {type: scram-sha-512}"), "standalone mode does not generate passwords"),
         (user("userName: bob"), "cannot change from 'alice' to 'bob'"),

@@ -21,6 +21,7 @@ use milena_crds::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
+use tracing::warn;
 
 use documents::{Document, documents};
 
@@ -32,6 +33,9 @@ use super::{
 
 /// Largest file that is read, in bytes.
 const MAX_FILE_BYTES: u64 = 64 * 1024 * 1024;
+
+/// Kinds that only the operator can run. They are skipped, so that one file serves both modes.
+const SKIPPED_KINDS: [&str; 2] = ["KafkaConnect", "KafkaConnector"];
 
 /// An object in a manifest file.
 #[derive(Clone, Debug)]
@@ -64,7 +68,7 @@ pub struct ManifestError {
     pub message: String,
 }
 
-/// Reads the objects of a file.
+/// Reads the objects of a file. Skips Kafka Connect resources, and logs their names.
 ///
 /// # Errors
 /// The first error in the file. None of the file may be applied then.
@@ -84,8 +88,26 @@ pub fn read(file: &Path) -> Result<Vec<Manifest>, ManifestError> {
 
 fn parse(file: &Path, text: &str) -> Result<Vec<Manifest>, ManifestError> {
     let mut budget = milena_yaml::Budget::for_file(text);
-    let all = documents(text).into_iter().map(|document| document.manifests(file, &mut budget));
-    all.collect::<Result<Vec<_>, _>>().map(|all| all.into_iter().flatten().collect())
+    let (mut manifests, mut skipped) = (Vec::new(), Vec::new());
+    for document in documents(text) {
+        manifests.extend(document.manifests(file, &mut budget, &mut skipped)?);
+    }
+    if !skipped.is_empty() {
+        warn!(
+            "{}: skipped {}: standalone mode does not run Kafka Connect; start the workers separately",
+            file.display(),
+            skipped.join(", ")
+        );
+    }
+    Ok(manifests)
+}
+
+/// Returns the object's kind and name if it is one of the [`SKIPPED_KINDS`].
+fn skipped_name(value: &Value) -> Option<String> {
+    let text = |path: &str| value.pointer(path).and_then(Value::as_str).unwrap_or_default();
+    let is_skipped =
+        SKIPPED_KINDS.contains(&text("/kind")) && text("/apiVersion") == format!("{GROUP}/{VERSION}");
+    is_skipped.then(|| format!("{} {}", text("/kind"), text("/metadata/name")))
 }
 
 impl Document<'_> {
@@ -93,6 +115,7 @@ impl Document<'_> {
         &self,
         file: &Path,
         budget: &mut milena_yaml::Budget,
+        skipped: &mut Vec<String>,
     ) -> Result<Vec<Manifest>, ManifestError> {
         let unreadable = |error: serde_yaml::Error| {
             let noticed = error.location().map_or(1, |location| location.line());
@@ -110,12 +133,20 @@ impl Document<'_> {
         }
         // `kubectl get -o yaml` and the API server return several objects as a list.
         let is_list = value.get("kind").and_then(Value::as_str).is_some_and(|kind| kind.ends_with("List"));
+        let mut is_wanted = |object: &Value| match skipped_name(object) {
+            Some(name) => {
+                skipped.push(name);
+                false
+            }
+            None => true,
+        };
         match value.get("items").and_then(Value::as_array).filter(|_| is_list) {
             Some(items) => {
-                let each = items.iter().zip(self.items(items.len()));
+                let each = items.iter().zip(self.items(items.len())).filter(|(item, _)| is_wanted(item));
                 each.map(|(item, document)| document.manifest(file, item)).collect()
             }
-            None => Ok(vec![self.manifest(file, &value)?]),
+            None if is_wanted(&value) => Ok(vec![self.manifest(file, &value)?]),
+            None => Ok(Vec::new()),
         }
     }
 

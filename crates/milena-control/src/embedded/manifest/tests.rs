@@ -36,6 +36,18 @@ fn several_documents_in_a_file() {
     assert_eq!(topic.spec.config["retention.ms"].as_str(), "604800000");
 }
 
+#[test]
+fn connect_resources_are_skipped() {
+    let object =
+        |kind: &str| format!("{{apiVersion: {GROUP}/{VERSION}, kind: {kind}, metadata: {{name: a}}}}");
+    let (connect, connector) = (object("KafkaConnect"), object("KafkaConnector"));
+    let text = format!("{connect}\n---\n{TOPIC}---\napiVersion: v1\nkind: List\nitems:\n- {connector}\n");
+    let manifests = parse(Path::new("all.yaml"), &text).unwrap();
+    assert!(matches!(manifests.as_slice(), [Manifest::Topic(_)]), "{manifests:?}");
+    let unconverted = error(&connect.replace(GROUP, "kafka.strimzi.io"));
+    assert!(unconverted.contains("is not supported"), "{unconverted}");
+}
+
 /// Files as people write them for kubectl.
 #[test]
 fn accepts_what_kubectl_accepts() {

@@ -32,6 +32,7 @@ use super::{
     catch_up::Versions,
     index::{Index, expected_partitions},
     isr::Objects,
+    json_error,
     lease::record,
     mirror_plans,
     watches::{Change, ObjectChange, operator_detects_failures},
@@ -406,11 +407,9 @@ fn credentials(secret: &Secret) -> impl Iterator<Item = UserCredentials> {
     entries.filter_map(|(key, entry)| match serde_json::from_slice(&entry.0) {
         Ok(credentials) => Some(credentials),
         Err(error) => {
-            // The error's message may quote the secret.
-            let error = error.classify();
             warn!(
                 key,
-                ?error,
+                error = %json_error::describe(&error),
                 "invalid entry in the credentials Secret; this user cannot authenticate with a password"
             );
             None

@@ -22,6 +22,7 @@ mod forbidden;
 mod image_builder;
 mod index;
 mod isr;
+mod json_error;
 mod keys;
 mod lease;
 mod listeners;

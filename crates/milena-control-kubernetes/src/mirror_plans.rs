@@ -14,6 +14,8 @@ use milena_control::{cluster::ClusterImage, private_file};
 use milena_crds::mirror::{MIRRORS_KEY, MirrorPlan, MirrorPlans, MirrorRecords, Phase, plans_of};
 use tracing::warn;
 
+use super::json_error;
+
 /// Name of the cache file in the first log directory.
 const FILE: &str = "last-known-mirrors";
 /// Maximum size of the cache file in bytes, which exceeds the size limit of a Secret.
@@ -24,10 +26,9 @@ const MAX_BYTES: u64 = 2 * 1024 * 1024;
 pub fn read(secret: &Secret) -> Option<MirrorPlans> {
     let text = secret.data.as_ref()?.get(MIRRORS_KEY)?;
     let records = serde_json::from_slice::<MirrorRecords>(&text.0);
-    // The error's message may quote the secret.
     let unreadable = |error: &serde_json::Error| {
         warn!(
-            error = ?error.classify(),
+            error = %json_error::describe(error),
             "invalid mirror plans in the credentials Secret; keeping the current plans"
         )
     };

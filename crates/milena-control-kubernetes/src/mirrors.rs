@@ -20,6 +20,7 @@ use serde_json::json;
 use super::{
     BrokerIdentity, MANAGER,
     api_error::Failure,
+    json_error,
     topics::{Retry, with_retries},
 };
 
@@ -59,7 +60,7 @@ impl Mirrors {
             answer => answer?,
         };
         let list: List = serde_json::from_str(&text).map_err(|error| {
-            let message = format!("Cannot parse the list of KafkaMirrors ({:?} error).", error.classify());
+            let message = format!("Cannot parse the list of KafkaMirrors: {}.", json_error::describe(&error));
             Refusal::new(ResponseError::UnknownServerError, message)
         })?;
         Ok(list.items.into_iter().map(without_secrets).collect())

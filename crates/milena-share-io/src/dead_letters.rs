@@ -92,7 +92,7 @@ async fn write_waiting(queues: &Queues, queue: &Queue) -> Result<(), Refusal> {
         }));
     });
     let (Some(first), Some(last)) = (all.first(), all.last()) else { return Ok(()) };
-    let span = first.offsets.start..last.offsets.end;
+    let (first_offset, end_offset) = (first.offsets.start, last.offsets.end);
     queue.until_written(version).await?;
     match find_destination(queues, queue).await {
         Ok(destination) => write(queues, queue, &all, destination).await,
@@ -100,7 +100,7 @@ async fn write_waiting(queues: &Queues, queue: &Queue) -> Result<(), Refusal> {
             let offsets: Vec<_> = all.into_iter().map(|letters| letters.offsets).collect();
             let records: u64 = offsets.iter().map(records_in).sum();
             let (group, partition) = (&*queue.key.group_id, queue.replica.name());
-            warn!(group, partition, records, offsets = ?span, %why, "records are archived without dead letters");
+            warn!(group, partition, records, first_offset, end_offset, %why, "records are archived without dead letters");
             queues.metrics.lost_dead_letters.inc_by(records);
             archive(queues, queue, &offsets);
             Ok(())

@@ -26,6 +26,11 @@ impl Request {
     /// Every kind, with its name in metrics.
     pub const ALL: [(Request, &str); 4] =
         [(Request::Get, "get"), (Request::Put, "put"), (Request::List, "list"), (Request::Delete, "delete")];
+
+    /// Returns the name that metrics and logs use.
+    pub(super) fn name(self) -> &'static str {
+        Self::ALL.iter().find(|(kind, _)| *kind == self).map_or("", |(_, name)| name)
+    }
 }
 
 /// Counters since the start of the process. Each attempt counts as a request.

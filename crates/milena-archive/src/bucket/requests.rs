@@ -75,7 +75,11 @@ impl Requests {
                 self.health.note(kind, failure);
                 return outcome;
             };
-            debug!(?kind, error = failure.map(tracing::field::display), "bucket request failed; retrying");
+            debug!(
+                kind = kind.name(),
+                error = failure.map(tracing::field::display),
+                "bucket request failed; retrying"
+            );
             drop(outcome);
             sleep_until(turn).await;
         }

@@ -165,9 +165,14 @@ async fn propose_changes(
     let changes = changes.collect();
     let made = AtomicUsize::new(0);
     // Each partition continues as soon as its own change completes.
-    let answered = |index: usize, outcome| {
+    let answered = |index: usize, outcome: Outcome| {
         let Some((partition, change)) = proposed.get(index) else { return };
-        debug!(partition = %partition.name(), ?outcome, "ISR change completed");
+        let result = match outcome {
+            Outcome::Succeeded => "succeeded",
+            Outcome::Conflict => "conflict",
+            Outcome::Unknown => "unknown",
+        };
+        debug!(partition = %partition.name(), outcome = result, "ISR change completed");
         made.fetch_add(usize::from(outcome == Outcome::Succeeded), Ordering::Relaxed);
         peers.node.metrics.count_isr_change(change, outcome);
         partition.answered(change, outcome);

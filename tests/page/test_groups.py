@@ -48,13 +48,13 @@ def member(stuck: Site) -> Iterator[None]:
 
 def test_one_record_is_found_from_the_overview_and_skipped(person: Person, page: Page, stuck: Site) -> None:
     person.open(stuck.url())
-    expect(page.get_by_role("heading", level=1)).to_have_text("1 consumer group is stalled")
+    expect(page.get_by_role("heading", level=1)).to_have_text("Cluster is healthy")
     person.sees("partition 0 of orders: no consumer is assigned")
     person.sees("1 of 3 partitions has no committed offset")
     person.use("link", "billing")
     person.sees("1 of 3 partitions has no committed offset (3 unread records)")
     record = page.get_by_role("region", name="orders-0")
-    for text in ["Stalled at offset 1", SCRIPT, "Since", "2020-03-01 15:30:00 (Europe/Berlin)", " ago"]:
+    for text in ["Currently at offset 1", SCRIPT, "Since", "2020-03-01 15:30:00 (Europe/Berlin)", " ago"]:
         expect(record).to_contain_text(text)
     person.use("button", "Skip this record")
     person.sees("billing will resume at offset 2 of orders-0")

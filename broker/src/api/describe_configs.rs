@@ -93,7 +93,7 @@ pub async fn handle(
         } else if share_partitions::is_requested(&resource) {
             share_partitions::describe(call, queues, &resource).await
         } else if offsets_reached::is_requested(&resource) {
-            offsets_reached::describe(call, coordinators, &resource).await
+            offsets_reached::describe(call, coordinators, &resource, request.include_synonyms).await
         } else {
             let (kind, name) = (resource.resource_type, &resource.resource_name);
             let may = check_permissions(call, AclOperation::DescribeConfigs, kind, name).await;

@@ -230,8 +230,10 @@ impl Cluster {
                 .with_resource_name(resource.name())
                 .with_configuration_keys(Some(vec![StrBytes::from_static_str(setting)]))
         };
-        let request =
-            DescribeConfigsRequest::default().with_resources(resources.into_iter().map(wanted).collect());
+        // Virtual configs have no synonyms. The flag requests their optional columns.
+        let request = DescribeConfigsRequest::default()
+            .with_resources(resources.into_iter().map(wanted).collect())
+            .with_include_synonyms(true);
         let mut lists = BTreeMap::new();
         let (connection, asked) = match broker.into() {
             Some(broker) => (self.broker(broker).await?, Resource::Broker(broker)),

@@ -24,7 +24,8 @@ export const group = {
   load: ({ path }, signal) => get("group", { group: path[1] }, signal),
 
   render(told, { query }, session) {
-    const held = told.progress.filter(({ waiting }) => waiting?.reason);
+    // Records can be skipped only while the group has no members, so show them then even without a reason.
+    const held = told.progress.filter(({ waiting }) => waiting && (waiting.reason || !told.members.length));
     held.sort(({ waiting: one }, { waiting: other }) => other.standsStill - one.standsStill || other.behindMs - one.behindMs);
     return [
       h("h1", null, h("a", { class: "dim", href: linkBack("#/groups") }, "Groups / "), line(told.name)),

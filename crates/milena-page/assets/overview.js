@@ -41,7 +41,7 @@ function verdict({ brokers: running, away, topics, partitions, offline, behind, 
     offline && `${many(offline, "partition")} offline`,
     behind && `${many(behind, "partition")} under-replicated`,
     full && `${many(full, "disk")} full or offline`,
-    lagging.still && many(lagging.still, "consumer group is stalled", "consumer groups are stalled"),
+    lagging.stuck && many(lagging.stuck, "consumer group is stalled", "consumer groups are stalled"),
   ].filter(Boolean);
   const state = offline || full ? "bad" : wrong.length ? "warn" : "good";
   return h(

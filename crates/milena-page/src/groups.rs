@@ -86,8 +86,10 @@ pub async fn lagging(session: &Session) -> ApiResult {
     // A group with members is stuck; one without may just be retired.
     rows.sort_by_key(|row| Reverse((row.standing.stands_still, row.members > 0, row.standing.lag)));
     let (all, still) = (rows.len(), rows.iter().filter(|row| row.standing.stands_still).count());
+    // Only these are in the headline, because consumers are often stopped on purpose.
+    let stuck = rows.iter().filter(|row| row.standing.stands_still && row.members > 0).count();
     rows.truncate(OVERVIEW_GROUPS);
-    answer::json(&json!({ "all": all, "still": still, "groups": rows }))
+    answer::json(&json!({ "all": all, "still": still, "stuck": stuck, "groups": rows }))
 }
 
 /// Answers `/api/group`: the group's partitions, consumers and next unconsumed records.

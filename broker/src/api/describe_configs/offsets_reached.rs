@@ -24,11 +24,13 @@ pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, GROUP, OFFSETS_REACHED_SETTING)
 }
 
-/// Lists the offsets in the topics that the client may describe.
+/// Lists the offsets in the topics that the client may describe. The commit interval is included only on
+/// request, because older clients reject rows with a fifth element.
 pub async fn describe(
     call: &Call,
     coordinators: &Coordinators,
     resource: &DescribeConfigsResource,
+    with_intervals: bool,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
     let (describe, group) = (AclOperation::Describe, resource.resource_name.as_str());
     if !call.authorize(describe, AclResourceType::Group, group).await {
@@ -47,5 +49,9 @@ pub async fn describe(
     .await;
     offsets.retain(|(topic, ..)| call.would_allow(describe, AclResourceType::Topic, topic));
     let documentation = "Topic, partition, committed offset, and when the group first committed it.";
-    Ok(json_list(call, OFFSETS_REACHED_SETTING, documentation, offsets.iter()))
+    if with_intervals {
+        return Ok(json_list(call, OFFSETS_REACHED_SETTING, documentation, offsets.iter()));
+    }
+    let rows = offsets.iter().map(|(topic, partition, offset, time, _)| (topic, partition, offset, time));
+    Ok(json_list(call, OFFSETS_REACHED_SETTING, documentation, rows))
 }

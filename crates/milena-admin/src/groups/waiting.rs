@@ -9,6 +9,9 @@ use crate::{Record, Transaction, units};
 
 /// Maximum number of characters of a key or value in a preview.
 const PREVIEW_CHARS: usize = 200;
+/// Number of commit intervals after which a group without members is overdue. A healthy Flink job can miss a
+/// checkpoint.
+const OVERDUE_INTERVALS: i64 = 3;
 
 /// A record with its key and value truncated for display.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -62,6 +65,12 @@ pub(super) struct LagFacts<'a> {
     pub record: Option<RecordPreview>,
     /// The time when the group first committed this offset, if the coordinator reports it.
     pub reached: Option<i64>,
+    /// The usual time between the group's commits, if the coordinator reports it.
+    pub interval_ms: Option<i64>,
+    /// The commit interval to assume if `interval_ms` is unknown.
+    pub assumed_interval_ms: i64,
+    /// Whether the group has no members, but may have consumers that assign partitions themselves.
+    pub may_assign_manually: bool,
     /// The time when an earlier poll first saw the group lagging at this offset.
     pub first_seen: Option<i64>,
     /// Whether an earlier poll saw the group at a different offset.
@@ -82,15 +91,22 @@ impl LagFacts<'_> {
         let came = self.transaction.and_then(|open| open.start).or(written).filter(|time| *time <= now);
         let since = self.reached.zip(came).map(|(reached, came)| reached.max(came)).or(self.first_seen);
         let is_unread = !self.has_reader && !self.is_rebalancing;
-        // Consumers with manual assignment are not members, but their offsets still advance.
-        let waits_since = if is_unread && !self.has_moved { came.or(since) } else { since };
-        let stands_still = waits_since.is_some_and(|time| age(time) >= still_after_ms);
+        let (waits_since, overdue_ms) = if self.may_assign_manually {
+            // Commits are the only sign that such consumers run, and Flink commits only at checkpoints.
+            (since, self.interval_ms.unwrap_or(self.assumed_interval_ms).saturating_mul(OVERDUE_INTERVALS))
+        } else {
+            (if is_unread && !self.has_moved { came.or(since) } else { since }, 0)
+        };
+        let has_waited = |limit: i64| waits_since.is_some_and(|time| age(time) >= limit);
+        let stands_still = has_waited(still_after_ms.max(overdue_ms));
+        let is_on_schedule =
+            self.may_assign_manually && self.interval_ms.is_some() && !has_waited(overdue_ms);
         let mut reasons = Vec::new();
         reasons.extend(self.in_transaction.then(|| match self.transaction {
             Some(open) => format!("an open transaction of {}", open.transactional_id),
             None => "an open transaction".to_owned(),
         }));
-        if !self.has_reader {
+        if !self.has_reader && !is_on_schedule {
             reasons.push(
                 if is_unread { "no consumer is assigned" } else { "the group is rebalancing" }.to_owned(),
             );
@@ -184,8 +200,13 @@ mod tests {
                 stuck,
             ),
             ("record from the future", LagFacts { first_seen: minute(50), ..facts(99, 0) }, true, stuck),
-            ("no members", unread.clone(), true, nobody),
-            ("moves without members", LagFacts { has_moved: true, ..unread.clone() }, false, nobody),
+            ("unassigned partition", unread.clone(), true, nobody),
+            (
+                "unassigned partition that moves",
+                LagFacts { has_moved: true, ..unread.clone() },
+                false,
+                nobody,
+            ),
             (
                 "rebalances",
                 LagFacts { is_rebalancing: true, ..unread },
@@ -200,6 +221,33 @@ mod tests {
             ),
         ] {
             let waiting = facts.judge(3_600_000, 60_000);
+            assert_eq!((waiting.stands_still, waiting.reason.as_deref()), (still, reason), "{case}");
+        }
+    }
+
+    #[test]
+    fn group_without_members_is_judged_by_its_commit_interval() {
+        let minutes = |number: i64| number * 60_000;
+        let nobody = Some("no consumer is assigned");
+        // The record was written at minute 0, and it is now minute 60.
+        for (case, reached, interval_ms, still, reason) in [
+            ("between checkpoints", Some(52), Some(minutes(10)), false, None),
+            ("missed one checkpoint", Some(41), Some(minutes(10)), false, None),
+            ("missed three checkpoints", Some(30), Some(minutes(10)), true, nobody),
+            ("stopped consumer", Some(58), Some(5_000), true, nobody),
+            ("first checkpoint", Some(52), None, false, nobody),
+            ("committed once, long ago", Some(45), None, true, nobody),
+            ("first poll of Apache Kafka", None, None, false, nobody),
+        ] {
+            let facts = LagFacts {
+                record: Some(RecordPreview { offset: 7, timestamp: Some(0), key: None, value: None }),
+                reached: reached.map(minutes),
+                interval_ms,
+                assumed_interval_ms: minutes(5),
+                may_assign_manually: true,
+                ..LagFacts::default()
+            };
+            let waiting = facts.judge(minutes(60), minutes(1));
             assert_eq!((waiting.stands_still, waiting.reason.as_deref()), (still, reason), "{case}");
         }
     }

@@ -5,7 +5,9 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use super::{GroupDetails, Progress, RecordPreview, waiting::LagFacts};
+use serde::Deserialize;
+
+use super::{GroupDetails, Progress, RecordPreview, share::SHARE, waiting::LagFacts};
 use crate::{Cluster, OffsetSpec, Record, Resource, Result, Span, Topic, Transaction, schemas::Decoder};
 
 /// The read-only group config in which Milena reports when the group reached each committed offset.
@@ -13,13 +15,21 @@ const OFFSETS_REACHED_SETTING: &str = "milena.offsets.reached";
 /// Cache lifetime of poll results, so that an open web console does not fetch the same record every 2
 /// seconds.
 const REMEMBER_MS: i64 = 60_000;
+/// Commit interval that is assumed for a group without members until its own is known, in milliseconds.
+const ASSUMED_INTERVAL_MS: i64 = 5 * 60_000;
 
 /// Topic, partition and committed offset.
 type CommittedAt = (String, i32, i64);
 
+/// A row of [`OFFSETS_REACHED_SETTING`]: topic, partition, offset, time and commit interval. The interval is
+/// 0 if it is unknown, and older brokers omit it.
+#[derive(Deserialize)]
+struct ReachedRow(String, i32, i64, i64, #[serde(default)] i64);
+
 /// Detects stalled groups, from a single poll or from repeated polls.
 pub struct GroupWatch {
     still_after_ms: i64,
+    assumed_interval_ms: i64,
     /// The last observation, keyed by group, topic and partition.
     sightings: HashMap<(String, String, i32), OffsetObservation>,
     next_records: HashMap<CommittedAt, NextRecord>,
@@ -46,7 +56,7 @@ struct NextRecord {
 
 impl Default for GroupWatch {
     fn default() -> GroupWatch {
-        GroupWatch::new(GroupWatch::STILL_AFTER_MS)
+        GroupWatch { assumed_interval_ms: ASSUMED_INTERVAL_MS, ..GroupWatch::new(GroupWatch::STILL_AFTER_MS) }
     }
 }
 
@@ -55,10 +65,16 @@ impl GroupWatch {
     /// time.
     pub const STILL_AFTER_MS: i64 = 60_000;
 
-    /// Creates a watch that reports a group as stalled after `still_after_ms` milliseconds.
+    /// Creates a watch that reports a group as stalled after `still_after_ms` milliseconds. A group without
+    /// members gets longer if it is known to commit rarely.
     #[must_use]
     pub fn new(still_after_ms: i64) -> GroupWatch {
-        GroupWatch { still_after_ms, sightings: HashMap::new(), next_records: HashMap::new() }
+        GroupWatch {
+            still_after_ms,
+            assumed_interval_ms: 0,
+            sightings: HashMap::new(),
+            next_records: HashMap::new(),
+        }
     }
 
     /// Fills in [`Progress::waiting`] for every partition in which these groups lag.
@@ -86,9 +102,13 @@ impl GroupWatch {
                 let is_here = |open: &&Transaction| {
                     open.partitions.get(&progress.topic).is_some_and(|all| all.contains(&progress.partition))
                 };
+                let (reached, interval_ms) = reached.get(&(group.name.clone(), place)).copied().unzip();
                 let facts = LagFacts {
                     record,
-                    reached: reached.get(&(group.name.clone(), place)).copied(),
+                    reached,
+                    interval_ms: interval_ms.filter(|interval| *interval > 0),
+                    assumed_interval_ms: self.assumed_interval_ms,
+                    may_assign_manually: group.members.is_empty() && group.kind != SHARE,
                     first_seen: Some(seen.first).filter(|first| *first < now),
                     has_moved: seen.has_moved,
                     has_reader: progress.client.is_some(),
@@ -218,8 +238,12 @@ fn lagging_at(progress: &Progress) -> Option<CommittedAt> {
     Some((progress.topic.clone(), progress.partition, committed))
 }
 
-/// Returns when each lagging group reached its committed offsets, if its coordinator reports that.
-async fn offsets_reached(cluster: &Cluster, groups: &[GroupDetails]) -> HashMap<(String, CommittedAt), i64> {
+/// Returns when each lagging group reached its committed offsets and how often it commits, if its
+/// coordinator reports that.
+async fn offsets_reached(
+    cluster: &Cluster,
+    groups: &[GroupDetails],
+) -> HashMap<(String, CommittedAt), (i64, i64)> {
     let mut by_coordinator: BTreeMap<i32, Vec<Resource>> = BTreeMap::new();
     for group in groups.iter().filter(|group| group.lag() > Some(0)) {
         by_coordinator.entry(group.coordinator).or_default().push(Resource::Group(group.name.clone()));
@@ -228,8 +252,8 @@ async fn offsets_reached(cluster: &Cluster, groups: &[GroupDetails]) -> HashMap<
     for (coordinator, groups) in by_coordinator {
         let lists = cluster.json_lists(coordinator, groups, OFFSETS_REACHED_SETTING).await;
         for (group, offsets) in lists.unwrap_or_default() {
-            for (topic, partition, offset, time) in offsets {
-                reached.insert((group.clone(), (topic, partition, offset)), time);
+            for ReachedRow(topic, partition, offset, time, interval) in offsets {
+                reached.insert((group.clone(), (topic, partition, offset)), (time, interval));
             }
         }
     }
@@ -239,4 +263,15 @@ async fn offsets_reached(cluster: &Cluster, groups: &[GroupDetails]) -> HashMap<
 fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_of_older_brokers_have_no_interval() {
+        let rows: Vec<ReachedRow> = serde_json::from_str(r#"[["a",0,7,99],["a",1,7,99,5]]"#).unwrap();
+        assert_eq!(rows.iter().map(|row| (row.3, row.4)).collect::<Vec<_>>(), [(99, 0), (99, 5)]);
+    }
 }

@@ -41,12 +41,15 @@ fn with_stalled_group() -> Broker {
 #[test]
 fn stalled_group_shows_its_record_and_a_skip_command() {
     let broker = with_stalled_group();
-    let health = run(&broker, "health");
+    // The records are old, but the group has just committed, like a Flink job that works through a backlog.
+    assert!(run(&broker, "health").starts_with("Healthy"));
+    assert!(!run(&broker, "groups describe billing").contains("To skip"));
+    let health = run(&broker, "health --stalled-after 0s");
     assert!(health.starts_with("1 consumer group is stalled;") && health.contains("billing"), "{health}");
-    let listed = columns(&run(&broker, "groups"));
+    let listed = columns(&run(&broker, "groups --stalled-after 0s"));
     assert_eq!(listed[0], "NAME STATE LAG BEHIND NOTE");
     assert!(listed[1].ends_with("stalled in partition 1 of orders: no consumer is assigned"), "{listed:?}");
-    let described = columns(&run(&broker, "groups describe billing"));
+    let described = columns(&run(&broker, "groups describe billing --stalled-after 0s"));
     for expected in [
         "Behind: ",
         "Stalled at offset 1 of orders-1",

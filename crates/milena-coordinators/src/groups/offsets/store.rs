@@ -17,6 +17,18 @@ pub struct CommittedOffset {
     pub record_offset: i64,
     /// When the group first committed this offset. Stalled consumers commit the same offset repeatedly.
     pub reached_ms: i64,
+    /// The usual time between the group's commits for this partition, in milliseconds, or 0 after the first
+    /// commit.
+    pub interval_ms: i64,
+}
+
+impl CommittedOffset {
+    /// Returns the commit interval after another commit at `time_ms`. The estimate shrinks by at most a
+    /// quarter per commit, so that an extra commit, such as that of a Flink savepoint, does not reset it.
+    fn next_interval_ms(&self, time_ms: i64) -> i64 {
+        let gap = time_ms.saturating_sub(self.value.commit_timestamp_ms);
+        gap.max(self.interval_ms - self.interval_ms / 4).max(1)
+    }
 }
 
 /// The offsets of one group.
@@ -58,7 +70,8 @@ impl Offsets {
             Some(value) => {
                 let unmoved = known.filter(|known| known.value.offset == value.offset);
                 let reached_ms = unmoved.map_or(value.commit_timestamp_ms, |known| known.reached_ms);
-                let committed = Box::new(CommittedOffset { value, record_offset, reached_ms });
+                let interval_ms = known.map_or(0, |known| known.next_interval_ms(value.commit_timestamp_ms));
+                let committed = Box::new(CommittedOffset { value, record_offset, reached_ms, interval_ms });
                 self.committed.entry(key.topic.clone()).or_default().insert(key.partition, committed);
             }
             None => {
@@ -180,4 +193,28 @@ impl Offsets {
 /// Returns the OffsetFetch result for a partition without a committed offset.
 pub(crate) fn none(partition: i32) -> FetchedOffset {
     FetchedOffset { partition, offset: -1, leader_epoch: -1, metadata: String::new(), error: None }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commit_interval_survives_an_extra_commit() {
+        let key = OffsetKey { group_id: "flink".into(), topic: "orders".into(), partition: 0 };
+        let mut offsets = Offsets::default();
+        let intervals = [1_000, 1_400, 1_401, 1_800].map(|time_ms| {
+            let value = OffsetValue {
+                offset: 7,
+                leader_epoch: -1,
+                metadata: String::new(),
+                commit_timestamp_ms: time_ms,
+                expire_timestamp_ms: None,
+                topic_id: None,
+            };
+            offsets.apply(&key, Some(value), time_ms);
+            offsets.get("orders", 0).unwrap().interval_ms
+        });
+        assert_eq!(intervals, [0, 400, 300, 399]);
+    }
 }

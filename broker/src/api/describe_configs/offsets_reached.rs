@@ -36,7 +36,7 @@ pub async fn describe(
     if !call.authorize(describe, AclResourceType::Group, group).await {
         return Err(unauthorized(AclResourceType::Group));
     }
-    let offsets = coordinators.groups.with(group, |groups, _, _| groups.offsets_reached(group));
+    let offsets = coordinators.groups.with(group, |groups, _, _| groups.offsets_with_intervals(group));
     let mut offsets = offsets.await.map_err(|error| {
         let code = ResponseError::try_from_code(error.code()).unwrap_or(ResponseError::NotCoordinator);
         Refusal::new(code, "This broker is not the group's coordinator.")

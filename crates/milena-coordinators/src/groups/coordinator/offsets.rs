@@ -95,10 +95,17 @@ impl<R> Coordinator<R> {
         self.groups.get(group_id).map(|slot| slot.offsets.fetch_all(require_stable)).unwrap_or_default()
     }
 
-    /// Returns the topic, partition and offset of each committed offset, the time when it was first committed,
-    /// and the commit interval in milliseconds (0 if unknown).
+    /// Returns the topic, partition and offset of each committed offset, and the time when it was first
+    /// committed.
     #[must_use]
-    pub fn offsets_reached(&self, group_id: &str) -> Vec<(String, i32, i64, i64, i64)> {
+    pub fn offsets_reached(&self, group_id: &str) -> Vec<(String, i32, i64, i64)> {
+        let rows = self.offsets_with_intervals(group_id).into_iter();
+        rows.map(|(topic, partition, offset, time, _)| (topic, partition, offset, time)).collect()
+    }
+
+    /// Like [`Self::offsets_reached`], followed by the commit interval in milliseconds (0 if unknown).
+    #[must_use]
+    pub fn offsets_with_intervals(&self, group_id: &str) -> Vec<(String, i32, i64, i64, i64)> {
         let offsets = self.groups.get(group_id).into_iter().flat_map(|slot| slot.offsets.iter());
         offsets
             .map(|(topic, partition, at)| {

@@ -6,18 +6,20 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::{
     Resource as _, ResourceExt as _,
     api::{Api, ApiResource, ListParams, Patch, PatchParams},
+    core::PartialObjectMeta,
     runtime::events::EventType,
 };
 use milena_crds::{KafkaCluster, names, restore::named_cluster_id};
 use serde_json::json;
 
 use crate::{
-    api::{MANAGER, owner, with_timeout},
+    api::{MANAGER, PAGE_SIZE, list_paged, owner, with_timeout},
     context::Context,
     error::Error,
     ownership::{Owner, adopt, is_set_by_operator, release},
     secrets::{Component, SecretMetadata, Secrets},
     state::Handle,
+    watch::trim,
 };
 
 /// Writes the cluster id into an annotation of the KafkaCluster, where brokers read it and backups include
@@ -113,10 +115,11 @@ pub async fn clean_up_secrets(
     deletes_volumes: bool,
 ) -> Result<(), Error> {
     let (namespace, cluster) = &handle.name;
-    let api: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
+    let api: Api<PartialObjectMeta<Secret>> = Api::namespaced(context.client.clone(), namespace);
     let made = format!("{}={cluster},{}={MANAGER}", names::CLUSTER, names::MANAGED_BY);
     let lasting = [names::ca_secret(cluster), names::credentials_secret(cluster)];
-    for secret in with_timeout(api.list_metadata(&ListParams::default().labels(&made))).await? {
+    let pages = ListParams::default().labels(&made).limit(PAGE_SIZE);
+    for secret in list_paged(&api, pages, |secret| Some(trim(secret))).await? {
         let name = secret.name_any();
         let is_lasting = lasting.contains(&name);
         let is_users = SecretMetadata::of(&secret.metadata).component == Component::User.name();

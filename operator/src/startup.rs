@@ -1,6 +1,6 @@
 //! Starts the watches and controllers, and routes watch events to the cached state.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,6 +14,7 @@ use milena_kubeclient::Guarded;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc::{self, UnboundedReceiver};
 use tokio::sync::watch::Sender;
+use tokio::task::JoinHandle;
 
 use crate::anti_affinity;
 use crate::api::MANAGER;
@@ -142,14 +143,25 @@ async fn watch_secrets(
 ) {
     let components = Component::ALL.map(Component::name).join(",");
     let made = format!("{}={MANAGER},{} in ({components})", names::MANAGED_BY, names::COMPONENT);
-    let mut watched = BTreeSet::new();
+    let mut watches: BTreeMap<String, JoinHandle<()>> = BTreeMap::new();
     while let Some(namespace) = namespaces.recv().await {
-        if !watched.insert(namespace.clone()) {
+        if watches.contains_key(&namespace) {
             continue;
         }
+        // Short-lived namespaces must not leave their watches behind.
+        let in_use = clusters.namespaces();
+        watches.retain(|watched, task| {
+            let is_needed = in_use.contains(watched);
+            if !is_needed {
+                task.abort();
+                listed.send_if_modified(|listed| listed.remove(watched));
+            }
+            is_needed
+        });
+        let key = namespace.clone();
         let (context, clusters, listed) = (context.clone(), Arc::clone(&clusters), listed.clone());
         let config = Config::default().labels(&made);
-        tokio::spawn(async move {
+        let task = tokio::spawn(async move {
             rbac::wait_until_granted(&context.client, &namespace).await;
             let api: Api<Guarded<PartialObjectMeta<Secret>>> =
                 Api::namespaced(context.client.clone(), &namespace);
@@ -165,6 +177,7 @@ async fn watch_secrets(
             })
             .await;
         });
+        watches.insert(key, task);
     }
 }
 

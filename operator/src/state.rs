@@ -9,7 +9,7 @@ mod partitions;
 mod summary;
 mod write_responses;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use k8s_openapi::api::coordination::v1::Lease;
@@ -210,6 +210,12 @@ impl Clusters {
     /// Returns a cluster's handle, if it has any cached state.
     pub fn find(&self, name: &ObjectName) -> Option<Arc<Handle>> {
         self.handles.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
+    }
+
+    /// Returns the namespaces in which a cluster has any cached state, including the Secrets of a deleted cluster.
+    pub fn namespaces(&self) -> BTreeSet<String> {
+        let handles = self.handles.lock().unwrap_or_else(PoisonError::into_inner);
+        handles.keys().map(|(namespace, _)| namespace.clone()).collect()
     }
 
     /// Updates a cluster's state and wakes the affected tasks. Creates the state if it is new, and removes it

@@ -11,7 +11,7 @@ use milena_crds::{KafkaTopic, KafkaUser, names};
 use serde_json::json;
 
 use super::owners::add_missing_owners;
-use crate::api::{MANAGER, list_paged, owner, with_timeout};
+use crate::api::{MANAGER, PAGE_SIZE, list_paged, owner, with_timeout};
 use crate::context::Context;
 use crate::crds::CrdUids;
 use crate::error::Error;
@@ -25,8 +25,6 @@ use crate::state::backup_ledger::Changes;
 const COMPONENT: &str = "copies";
 /// Annotation of the first backup Secret: the UIDs of the CRDs at the time of the backup, as JSON.
 const CRD_UIDS_ANNOTATION: &str = "milena.dev/definitions";
-/// Page size of lists.
-const PAGE_SIZE: u32 = 500;
 
 /// Reads the CRD UIDs from the annotations of the first backup Secret.
 pub fn recorded_crd_uids(annotations: &BTreeMap<String, String>) -> Option<CrdUids> {

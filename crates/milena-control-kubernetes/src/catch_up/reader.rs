@@ -30,6 +30,8 @@ const BURST: Duration = Duration::from_secs(2);
 const OBJECTS_PER_ROUND: usize = 200;
 /// Maximum number of KafkaTopics that a round reads one by one. Above it, the round lists them all.
 const MAX_SINGLE_TOPICS: usize = 16;
+/// Maximum number of objects in one response, which limits the memory that a list needs.
+const PAGE_SIZE: u32 = 500;
 /// Time after which the API server counts as unresponsive.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -149,7 +151,7 @@ struct Source {
 
 impl Source {
     async fn versions(&self, read: &Read) -> kube::Result<Vec<u64>> {
-        let all = ListParams::default();
+        let all = ListParams::default().limit(PAGE_SIZE);
         match read {
             Read::Cluster => self.get::<KafkaCluster>(&self.cluster).await,
             Read::Topic(name) => self.get::<KafkaTopic>(name).await,
@@ -172,13 +174,22 @@ impl Source {
         Ok(api.get_metadata_opt(name).await?.iter().map(version_of).collect())
     }
 
-    /// A list without a resourceVersion is a consistent read, whichever API server handles it.
-    async fn list<K>(&self, parameters: ListParams) -> kube::Result<Vec<u64>>
+    /// A list without a resourceVersion is a consistent read, whichever API server handles it. All its pages come
+    /// from the same snapshot.
+    async fn list<K>(&self, mut parameters: ListParams) -> kube::Result<Vec<u64>>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
     {
         let api = Api::<K>::namespaced(self.client.clone(), &self.namespace);
-        Ok(api.list_metadata(&parameters).await?.items.iter().map(version_of).collect())
+        let mut versions = Vec::new();
+        loop {
+            let page = api.list_metadata(&parameters).await?;
+            versions.extend(page.items.iter().map(version_of));
+            parameters.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
+            if parameters.continue_token.is_none() {
+                return Ok(versions);
+            }
+        }
     }
 }
 
@@ -239,6 +250,23 @@ mod tests {
         let (reply, response) = oneshot::channel();
         assert!(requests.send(Request { read, reply }).is_ok());
         response.await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn topics_are_listed_in_pages() {
+        let respond = |request: hyper::Request<Body>| async move {
+            let query = request.uri().query().unwrap();
+            assert!(query.contains("limit=500"), "{query}");
+            let (version, token) = if query.contains("continue=next") { ("9", "") } else { ("3", "next") };
+            let items = json!([{ "metadata": { "resourceVersion": version } }]);
+            let body = json!({ "metadata": { "continue": token }, "items": items });
+            hyper::Response::builder()
+                .body(Body::from(serde_json::to_vec(&body).unwrap()))
+                .map_err(std::io::Error::other)
+        };
+        let client = Client::new(tower::service_fn(respond), "default");
+        let source = Source { client, namespace: "default".to_owned(), cluster: "demo".to_owned() };
+        assert_eq!(source.versions(&Read::AllTopics).await.unwrap(), [3, 9]);
     }
 
     #[tokio::test(start_paused = true)]

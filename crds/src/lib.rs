@@ -19,6 +19,7 @@ pub mod deleted;
 mod deprecated;
 pub mod elections;
 pub mod listeners;
+pub mod managed_fields;
 pub mod mirror;
 pub mod moves;
 pub mod names;

@@ -1,9 +1,11 @@
-//! CEL validation rules, with which the API server rejects specs that can never be valid.
+//! The CRDs and their CEL validation rules, with which the API server rejects specs that can never be valid.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
-    CustomResourceDefinition, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool, ValidationRule,
+    CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
+    ValidationRule,
 };
 use kube::CustomResourceExt as _;
+use serde_json::json;
 
 use crate::{
     KafkaCluster, KafkaConnect, KafkaConnector, KafkaMirror, KafkaPartitions, KafkaSchema, KafkaTopic,
@@ -266,10 +268,13 @@ const CONNECT: &[Rule] = &[
     },
 ];
 
-/// Returns all CRDs, including their validation rules.
+/// The `status.observedGeneration` of a resource that no operator has reconciled.
+pub const NOT_OBSERVED: i64 = -1;
+
+/// Returns all CRDs, including their validation rules and default status.
 #[must_use]
 pub fn definitions() -> Vec<CustomResourceDefinition> {
-    vec![
+    let mut definitions = vec![
         [CLUSTER, LISTENERS, POOLS, ZOOKEEPER, REGISTRY, ORIGINS]
             .into_iter()
             .fold(KafkaCluster::crd(), with_rules),
@@ -280,7 +285,30 @@ pub fn definitions() -> Vec<CustomResourceDefinition> {
         with_rules(KafkaSchema::crd(), SCHEMA),
         with_rules(KafkaTopic::crd(), TOPIC),
         with_rules(KafkaUser::crd(), USER),
-    ]
+    ];
+    definitions.iter_mut().for_each(set_default_status);
+    definitions
+}
+
+/// Makes the API server report [`NOT_OBSERVED`] until the operator writes a status. Helm and Flux (kstatus) treat a
+/// resource without `status.observedGeneration` as ready.
+fn set_default_status(definition: &mut CustomResourceDefinition) {
+    let is_mirror = definition.spec.names.kind == "KafkaMirror";
+    let statuses = definition.spec.versions.iter_mut().filter_map(|version| {
+        version.schema.as_mut()?.open_api_v3_schema.as_mut()?.properties.as_mut()?.get_mut("status")
+    });
+    for status in statuses {
+        // A field's default only applies if its parent exists.
+        status.default = Some(JSON(json!({ "observedGeneration": NOT_OBSERVED })));
+        for (name, field) in status.properties.iter_mut().flatten() {
+            if name == "observedGeneration" {
+                field.default = Some(JSON(json!(NOT_OBSERVED)));
+            } else if is_mirror {
+                // A mirror that has not started must not show a lag of 0.
+                field.default = None;
+            }
+        }
+    }
 }
 
 /// Returns the number of rules, excluding those generated for configs. Used by tests.

@@ -305,7 +305,7 @@ pub struct KafkaUserStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
-    /// The spec generation that this status describes.
+    /// The spec generation that this status describes, or -1 until the operator has reconciled the resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// The KafkaCluster that the user belongs to. Set once the user can authenticate there.

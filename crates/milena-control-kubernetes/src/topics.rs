@@ -10,10 +10,11 @@ use kube::{
 use milena_control::{
     ConfigChanges, Mirrored, NewTopic, Refusal, TopicRestore, mirrored::MIRROR_OF, partition_requests,
 };
-use milena_crds::{KafkaTopic, KafkaTopicSpec, moves::Moves, names};
+use milena_crds::{KafkaTopic, KafkaTopicSpec, managed_fields, moves::Moves, names};
 use parking_lot::RwLock;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout_at};
+use tracing::warn;
 use uuid::Uuid;
 
 use super::{
@@ -238,12 +239,42 @@ impl Topics {
             let parameters =
                 PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
             match with_retries(Retry::Always, || self.api.patch(&name, &parameters, &patch)).await {
-                Ok(_) => return Ok(()),
+                Ok(changed) => {
+                    // The change is stored, so the client's request has succeeded in any case.
+                    if let Err(failure) = self.release_fields(&topic, changed).await {
+                        warn!(
+                            object = name,
+                            error = ?failure,
+                            "cannot release the changed fields of a KafkaTopic; the next server-side apply may \
+                             need --force-conflicts"
+                        );
+                    }
+                    return Ok(());
+                }
                 Err(Failure::Refused(status)) if status.code == 409 => last = Some(Failure::Refused(status)),
                 Err(failure) => return Err(failure.into()),
             }
         }
         Err(last.map_or_else(|| gone(id), Refusal::from))
+    }
+
+    /// Gives up the ownership of the fields that differ between `before` and `after`. This takes a second write,
+    /// because the API server assigns each changed field to its writer.
+    async fn release_fields(&self, before: &KafkaTopic, mut after: KafkaTopic) -> Result<(), Failure> {
+        let name = before.name_any();
+        let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+        let mut conflicts = 0;
+        while let Some(patch) = managed_fields::release_patch(MANAGER, before, &after).map(Patch::Merge) {
+            match with_retries(Retry::Always, || self.api.patch(&name, &parameters, &patch)).await {
+                // The operator reacts to the change with a status write.
+                Err(Failure::Refused(status)) if status.code == 409 && conflicts < MAX_CONFLICTS => {
+                    conflicts += 1
+                }
+                result => return result.map(drop),
+            }
+            after = with_retries(Retry::Always, || self.api.get(&name)).await?;
+        }
+        Ok(())
     }
 
     fn find(&self, id: Uuid) -> Option<(String, Entry)> {

@@ -1,8 +1,11 @@
 //! Tests CRD validation against a real API server.
 #![allow(clippy::expect_used, clippy::indexing_slicing, clippy::panic, clippy::unwrap_used)]
 
+mod argo_cd;
 mod cases;
 mod converted;
+mod default_status;
+mod field_conflicts;
 
 use milena_test_support::control_plane::{self, ControlPlane};
 
@@ -31,6 +34,8 @@ async fn api_server_accepts_valid_and_rejects_invalid_objects() {
     long_values(&plane.client).await;
     subresources(&plane.client).await;
     converted::check_all(&plane.client).await;
+    default_status::check_all(&plane.client).await;
+    field_conflicts::check_all(&plane.client).await;
 }
 
 /// Checks Kafka's maximum value length, which `kafka-reassign-partitions.sh --throttle` can reach by listing

@@ -276,14 +276,16 @@ impl Claimant {
         first.is_some_and(|first| name_of(first) != context.lease)
     }
 
-    /// Suspends this operator in the namespace, and probes for a 0.1.0 operator on a cluster that has a
-    /// status.
+    /// Suspends this operator in the namespace, and probes for a 0.1.0 operator on a cluster that has been
+    /// reconciled.
     async fn detects_legacy_operator(&self) -> Result<bool, Error> {
         if !self.context().wait_until_active().await {
             return Err(Error::NotLeader);
         }
         let is_probeable = |cluster: &Arc<KafkaCluster>| {
-            cluster.status.is_some() && cluster.metadata.deletion_timestamp.is_none() && !is_paused(cluster)
+            // The API server gives every cluster a default status, which has no conditions.
+            let was_reconciled = cluster.status.as_ref().is_some_and(|status| !status.conditions.is_empty());
+            was_reconciled && cluster.metadata.deletion_timestamp.is_none() && !is_paused(cluster)
         };
         let Some(cluster) = self.kafka_clusters().into_iter().find(is_probeable) else { return Ok(false) };
         self.ours.send_replace(false);

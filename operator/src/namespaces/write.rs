@@ -8,8 +8,8 @@ use futures::{StreamExt as _, stream};
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::{Api, ResourceExt as _};
-use milena_crds::KafkaTopic;
 use milena_crds::namespaces::ORIGINAL;
+use milena_crds::{KafkaTopic, managed_fields};
 use milena_kubeclient::Annotation;
 use serde_json::{Value, json};
 
@@ -144,6 +144,9 @@ impl Executor<'_> {
         let ((namespace, name), uid) = (name_of(original), original.uid());
         let api: Api<K> = Api::namespaced(self.context.client.clone(), &namespace);
         let response = match write {
+            Write::PatchOriginal(patch) if patch.get("spec").is_some() => {
+                return self.write_back_topic(&namespace, &name, patch).await;
+            }
             Write::PatchOriginal(patch) => {
                 with_timeout(api.patch(&name, &patch_params(), &Patch::Merge(patch))).await?
             }
@@ -165,6 +168,28 @@ impl Executor<'_> {
             _ => return Ok(()),
         };
         self.delegate_cache.apply_response(response);
+        Ok(())
+    }
+
+    /// Copies a Kafka client's change to the original KafkaTopic, and gives up the ownership of the changed fields.
+    async fn write_back_topic(&self, namespace: &str, name: &str, patch: &Value) -> Result<(), Error> {
+        let api: Api<KafkaTopic> = Api::namespaced(self.context.client.clone(), namespace);
+        // The cached object has no managed fields.
+        let before = with_timeout(api.get(name)).await?;
+        let mut after = with_timeout(api.patch(name, &patch_params(), &Patch::Merge(patch))).await?;
+        if let Some(release) = managed_fields::release_patch(MANAGER, &before, &after) {
+            match with_timeout(api.patch(name, &patch_params(), &Patch::Merge(release))).await {
+                Ok(released) => after = released,
+                Err(error) => tracing::warn!(
+                    namespace,
+                    name,
+                    %error,
+                    "cannot release the changed fields of a KafkaTopic; the next server-side apply may need \
+                     --force-conflicts"
+                ),
+            }
+        }
+        self.delegate_cache.apply_response(after);
         Ok(())
     }
 

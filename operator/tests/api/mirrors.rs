@@ -62,8 +62,10 @@ async fn mirror_is_planned_and_cut_over() {
     .await;
     let _third = Operator::start(&kubeconfig, "three");
     apply(&fixture.client, "KafkaUser", "alice", json!({ "cluster": "demo" })).await;
-    until("users are reconciled", async || fixture.api::<KafkaUser>().get("alice").await.unwrap().status)
-        .await;
+    until("users are reconciled", async || {
+        fixture.api::<KafkaUser>().get("alice").await.unwrap().status?.conditions.pop()
+    })
+    .await;
     assert_eq!(fixture.records().await["old"].plan.phase, Phase::Here);
     // Reuse this API server, because starting another takes longer than the Connect tests do.
     crate::connect::workers_get_credentials_and_connector_secrets(&fixture.client).await;

@@ -11,11 +11,7 @@ TYPES = ["UNKNOWN", "BOOLEAN", "STRING", "INT", "SHORT", "LONG", "DOUBLE", "LIST
 QUORUM = "Milena uses the operator and the Kubernetes API server instead of a metadata quorum"
 # Why Milena lacks these Kafka APIs and features. The test fails if another is missing or an entry is unused.
 MISSING = {
-    **dict.fromkeys(
-        ["CreateDelegationToken", "RenewDelegationToken", "ExpireDelegationToken", "DescribeDelegationToken"],
-        "Milena has no delegation tokens; authenticate with a password, an OAuth token or a certificate",
-    ),
-    **dict.fromkeys(["UnregisterBroker", "UnregisterController", "AddRaftVoter", "RemoveRaftVoter"], QUORUM),
+    "UnregisterController": QUORUM,
     **dict.fromkeys(
         ["GetTelemetrySubscriptions", "PushTelemetry"],
         "Kafka offers this API only with a Java plugin that receives client metrics",
@@ -24,6 +20,11 @@ MISSING = {
     "eligible.leader.replicas.version": "eligible leader replicas are always enabled",
 }
 NOTES = {
+    **dict.fromkeys(
+        ["CreateDelegationToken", "RenewDelegationToken", "ExpireDelegationToken", "DescribeDelegationToken"],
+        "always fails, because Milena has no delegation tokens; use a password, an OAuth token or a certificate",
+    ),
+    **dict.fromkeys(["UnregisterBroker", "AddRaftVoter", "RemoveRaftVoter"], f"always fails, because {QUORUM}"),
     "InitProducerId": "version 6 with `unstable.api.versions.enable`, as in Kafka",
     "WriteTxnMarkers": "clients can abort a transaction but cannot commit one",
 }
@@ -97,8 +98,9 @@ def features(theirs, finalized, unused):
         assert levels.get(name) == int(level) or name in unused, f"{name} is not at level {level}"
         rows.append([f"`{name}`", level, levels.get(name, "no"), "" if name in levels else unused.pop(name)])
     return (
-        "\n## Features\n\nA cluster enables a new feature level automatically once every broker supports it, "
-        "so there is no `metadata.version`. `kafka-features.sh` can lower `share.version` and `streams.version`, "
+        "\n## Features\n\nA cluster enables a new feature level automatically once every broker supports it. "
+        "`metadata.version` is fixed at 30, for tools that expect one. "
+        "`kafka-features.sh` can lower `share.version` and `streams.version`, "
         "and raise them again. Milena stores these levels in the configs "
         "`milena.max.share.version` and `milena.max.streams.version`.\n\n"
         + table(["Feature", "Kafka", "Milena", "Notes"], rows)

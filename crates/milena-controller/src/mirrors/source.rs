@@ -72,7 +72,7 @@ pub fn refuse_files(client: ClientProperties) -> Result<ClientProperties, String
     match client.0.iter().find(names_file).map(|(name, _)| name) {
         Some(name) => Err(format!(
             "{name} refers to a file, but brokers do not read files for a mirror. Put certificates in a Secret as ca.crt, \
-             tls.crt and tls.key, or a token as sasl.oauthbearer.token in the Secret's {PROPERTIES}"
+             tls.crt and tls.key. To use a token, set sasl.oauthbearer.token in the Secret's {PROPERTIES}"
         )),
         None => Ok(client),
     }

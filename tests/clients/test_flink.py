@@ -1,4 +1,4 @@
-"""Apache Flink's Kafka sink: failed and killed jobs, and transactions that another process commits."""
+"""Apache Flink's Kafka sink: failed and killed jobs, killed brokers, and transactions that another process commits."""
 
 import re
 
@@ -62,6 +62,70 @@ def test_a_job_fails_and_is_killed_and_copies_each_record_once(broker, admin, na
         job.until(lambda: copied() == wanted, "all records after a kill")
         wanted = send("e")
         job.until(lambda: copied() == wanted, "the last records")
+    finally:
+        job.kill()
+
+
+@pytest.mark.own_broker
+@pytest.mark.parametrize("names", ["INCREMENTING", "POOLING"])
+def test_each_record_is_copied_once_when_brokers_are_killed_in_a_transaction(three, admin_of, name, tmp_path, names):
+    """The job survives the first kill of the brokers, fails over after the second, and is killed with the third."""
+
+    def send(*values):
+        records = [Record(value.encode(), partition=at % PARTITIONS) for at, value in enumerate(values)]
+        admin.produce(f"{name}-in", records, idempotent=True)
+        sent.extend(record.value for record in records)
+
+    def wait_for_copy():
+        def copied():
+            return sorted(record.value for record in admin.read_all(f"{name}-out", range(PARTITIONS)))
+
+        job.until(lambda: set(copied()) >= set(sent), "all records")
+        assert copied() == sorted(sent)
+
+    def pause_in_transaction(step):
+        """Returns once the output topic has an uncommitted record. The job continues when the file is deleted."""
+
+        def is_written():
+            logs = [log for at in range(PARTITIONS) for log in three.segments(f"{name}-out", at)]
+            return any(value.encode() in log.read_bytes() for log in logs)
+
+        file = tmp_path / step
+        file.touch()
+        value = f"pause {file}"
+        send(*(f"{step}-{number}" for number in range(100)), value)
+        job.until(is_written, "an open transaction")
+        return file
+
+    def copy(*checkpoint, log):
+        return start("Copy", three.bootstrap, name, names, checkpoints, *checkpoint, log=tmp_path / log)
+
+    admin, sent, checkpoints = admin_of(three), [], tmp_path / "checkpoints"
+    for topic in ("in", "out"):
+        admin.call("create_topic", topic=f"{name}-{topic}", partitions=PARTITIONS, replicas=3)
+    job = copy(log="first")
+    try:
+        pause = pause_in_transaction("commit")
+        three.restart(kill=True)
+        pause.unlink()
+        wait_for_copy()
+
+        pause = pause_in_transaction("failover")
+        send("fail")
+        three.restart(kill=True)
+        pause.unlink()
+        job.says("fails")
+        wait_for_copy()
+
+        pause = pause_in_transaction("restore")
+        job.kill()
+        three.restart(kill=True)
+        pause.unlink()
+        job = copy(newest_checkpoint(checkpoints), log="second")
+        wait_for_copy()
+        # Duplicates from the restore would be committed no later than these records.
+        send("last-0", "last-1")
+        wait_for_copy()
     finally:
         job.kill()
 

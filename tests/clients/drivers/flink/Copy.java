@@ -1,6 +1,9 @@
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicBoolean;
 import org.apache.flink.api.common.eventtime.WatermarkStrategy;
+import org.apache.flink.api.common.functions.FlatMapFunction;
 import org.apache.flink.api.common.functions.MapFunction;
 import org.apache.flink.api.common.serialization.SimpleStringSchema;
 import org.apache.flink.configuration.CheckpointingOptions;
@@ -15,10 +18,11 @@ import org.apache.flink.connector.kafka.sink.TransactionNamingStrategy;
 import org.apache.flink.connector.kafka.source.KafkaSource;
 import org.apache.flink.connector.kafka.source.enumerator.initializer.OffsetsInitializer;
 import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
+import org.apache.flink.util.Collector;
 
 /**
  * A Flink job, on an in-process cluster, that copies records between topics exactly once. It fails once, at a value that
- * starts with "fail".
+ * starts with "fail". After a value "pause PATH", it blocks for as long as that file exists.
  *
  * <p>Arguments: bootstrap servers, topic prefix, transaction naming strategy, checkpoint directory, and optionally the
  * checkpoint to resume from.
@@ -56,7 +60,10 @@ public class Copy {
             .setTransactionNamingStrategy(TransactionNamingStrategy.valueOf(arguments[2]))
             .setProperty("transaction.timeout.ms", "600000")
             .build();
-        job.fromSource(source, WatermarkStrategy.noWatermarks(), "in").map(new FailsOnce()).sinkTo(sink);
+        job.fromSource(source, WatermarkStrategy.noWatermarks(), "in")
+            .map(new FailsOnce())
+            .flatMap(new Pauses())
+            .sinkTo(sink);
         job.execute();
     }
 
@@ -68,6 +75,17 @@ public class Copy {
                 throw new IllegalStateException("on purpose");
             }
             return value;
+        }
+    }
+
+    /** Passes the value to the sink before it blocks. No checkpoint can complete, so the transaction stays open. */
+    static class Pauses implements FlatMapFunction<String, String> {
+        @Override
+        public void flatMap(String value, Collector<String> sink) throws InterruptedException {
+            sink.collect(value);
+            while (value.startsWith("pause ") && Files.exists(Path.of(value.substring("pause ".length())))) {
+                Thread.sleep(50);
+            }
         }
     }
 }

@@ -116,6 +116,7 @@ nav:
       - Schema registry: reference/schema-registry.md
       - Protocol support: reference/protocol.md
       - Tested clients: reference/clients.md
+      - Tested systems: reference/tested-systems.md
       - Benchmarks: reference/benchmarks.md
   - Internals:
       - Code map: internals/code-map.md

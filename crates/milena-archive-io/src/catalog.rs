@@ -25,15 +25,18 @@ use tracing::{debug, warn};
 use super::{RETRY_DELAYS, Storage, answer_restore_point, now_ms, offsets, runs_cluster_tasks};
 use crate::Services;
 
-/// Interval between checks for changes, and between attempts after a failure.
+/// Interval between checks for metadata changes that call for a new restore point, and between attempts after
+/// a failure.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// If no cut can be taken for this long, restore points are written without one, so that newer records can still be restored.
+/// If no consistent cut of the cluster can be taken for this long, restore points are written without one, so
+/// that newer records can still be restored.
 const FALLBACK_DELAY: Duration = Duration::from_secs(10 * 60);
-/// Timeout for a step that needs no request to the bucket.
+/// Timeout for a broker's step in taking a restore point, if the step needs no request to the bucket.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for a broker's uploads.
+/// Timeout for the step in which a broker uploads its records for a restore point.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
-/// The level of [`OBJECT_STORAGE`] from which a broker takes part in cuts.
+/// The level of the [`OBJECT_STORAGE`] feature from which a broker takes part in the consistent cuts of
+/// restore points.
 const CUTS_LEVEL: i16 = 2;
 
 /// Takes and expires restore points while this broker has the lowest ID among the live brokers.
@@ -84,7 +87,8 @@ pub(super) async fn keep(storage: &Storage, broker: &Services) {
     }
 }
 
-/// Writes one restore point. It is a consistent cut unless a broker still runs a release that cannot take part.
+/// Writes one restore point. It is a consistent cut of the cluster, unless a broker still runs a release that
+/// does not support such cuts.
 pub(super) async fn write(storage: &Storage, broker: &Services) -> Result<(), String> {
     if !takes_cuts(broker) {
         return write_without_cut(storage, broker).await;
@@ -103,7 +107,7 @@ async fn write_without_cut(storage: &Storage, broker: &Services) -> Result<(), S
     catalog.write(&storage.bucket, now_ms()).await.map_err(|error| error.to_string())
 }
 
-/// Deletes expired restore points, and finds the deleted topics that no remaining restore point has.
+/// Deletes expired restore points, and finds the deleted topics that no remaining restore point contains.
 async fn expire(storage: &Storage, broker: &Services) -> Result<(), String> {
     let (node, mut points) = (&broker.node, storage.restore_points.lock().await);
     let brokers = if takes_cuts(broker) { live_brokers(&node.view().image) } else { Vec::new() };
@@ -121,7 +125,7 @@ fn live_brokers(image: &ClusterImage) -> Vec<i32> {
     image.brokers.iter().filter(|(_, broker)| broker.alive).map(|(id, _)| *id).collect()
 }
 
-/// The cluster, reached through one of its brokers.
+/// Gives the broker that takes a restore point access to the cluster's metadata, brokers and group offsets.
 struct Brokers<'a>(&'a Services);
 
 impl Cluster for Brokers<'_> {
@@ -158,7 +162,8 @@ impl Cluster for Brokers<'_> {
         let frame = Bytes::from(question.encode()).split_off(size_of::<u32>());
         let answer = tokio::select! {
             answer = self.0.peers.ask_frame(broker, frame, timeout) => answer.map_err(|error| error.to_string()),
-            // A machine that fails silently would otherwise hold up restore points for the whole timeout.
+            // Stop waiting once the broker is no longer live. A machine that fails silently would otherwise
+            // delay restore points for the whole timeout.
             Some(()) = self.0.node.wait_for(timeout, |view| view.image.live_broker(broker).is_none().then_some(())) => {
                 Err("it is down".to_owned())
             }

@@ -1,5 +1,6 @@
-//! Claims the prefix for this cluster. A broker verifies the claim before it writes anything else to the
-//! bucket, and caches the claim on disk, so that it can start while the bucket is unavailable.
+//! Claims the bucket prefix for this cluster. The claim is the object `cluster.json`, which names the
+//! prefix's owner. A broker verifies the claim before it writes anything else to the bucket, and caches the
+//! claim on disk, so that it can start while the bucket is unavailable.
 
 use std::{
     path::PathBuf,
@@ -32,19 +33,23 @@ use super::{
     tokens::{self, COPY_DELAY, RENEW_INTERVAL},
 };
 
-/// Name of the file in the first log directory that caches the URL and the claim.
+/// Name of the file in the first log directory that caches the bucket URL and the prefix's claim
+/// (`cluster.json`).
 const FILE: &str = "object-storage";
-/// Maximum size of the file, in bytes. A claim lists every restored topic.
+/// Maximum size of the cached claim file, in bytes. It is large because a claim lists every restored topic.
 const MAX_FILE: u64 = 256 << 20;
-/// Interval between reads of the claim, which also serve as a health check of the bucket.
+/// Interval between reads of the prefix's claim (`cluster.json`), which also serve as a health check of the
+/// bucket.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// Delays between attempts to write the claim. Brokers of one cluster race each other for it.
+/// Delays between attempts to write the prefix's claim (`cluster.json`). Brokers of one cluster race each
+/// other for it.
 const RACE_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(25))
     .with_max_delay(Duration::from_millis(200))
     .with_jitter()
     .with_max_times(7);
-/// Pause after a change in the control plane. A broker writes a token to its Lease shortly before it writes it to the bucket.
+/// Pause between a change in the control plane and the next ownership check, because a broker writes an
+/// ownership token to its Lease shortly before it writes the token to the bucket.
 const CHANGE_DELAY: Duration = Duration::from_millis(500);
 
 impl Storage {
@@ -61,13 +66,13 @@ fn file(node: &Node) -> Option<PathBuf> {
     Some(node.dirs.in_service().next()?.path().join(FILE))
 }
 
-/// Returns the cached claim if it is for this prefix.
+/// Returns the claim (`cluster.json`) that is cached on disk, if it is for the prefix at `url`.
 pub(super) fn remembered(node: &Node, url: &Location) -> Option<Claim> {
     let (of, claim) = read_file(node)?;
     (of == url.to_string()).then_some(claim)
 }
 
-/// Returns the URL that this broker used last, if it differs from `url`.
+/// Returns the bucket URL that this broker used last, if it differs from `url`.
 pub(super) fn previous_url(node: &Node, url: &Location) -> Option<Location> {
     read_file(node).filter(|(previous, _)| *previous != url.to_string())?.0.parse().ok()
 }
@@ -120,7 +125,8 @@ pub(super) async fn acquire_claim(storage: &Storage, node: &Node) -> Result<Clai
                 if known.is_none() {
                     check_prefix(bucket, node).await?;
                 }
-                // Do not update the claim during a restore, which would then have to run again.
+                // Do not update `cluster.json` during a restore, because the restore would then have to run
+                // again.
                 let may_wait = claim.is_restoring() && claim.belongs_to(&own);
                 if may_wait || own.uids.iter().all(|uid| claim.uids.contains(uid)) {
                     break claim;
@@ -131,13 +137,15 @@ pub(super) async fn acquire_claim(storage: &Storage, node: &Node) -> Result<Clai
             }
             None => match known.clone().filter(|known| known.has_same_names(&own)) {
                 Some(known) => {
-                    // A copy empties its prefix when it is deleted.
+                    // An empty prefix is expected for a disposable copy (`--copy-of`), which empties its
+                    // prefix when it is deleted.
                     if !known.is_copy() {
                         check_not_empty(bucket)
                             .await
                             .inspect_err(|error| storage.gate.set(Err(error.clone())))?;
                     }
-                    // Deleting the claim is how an administrator lets a fenced cluster take the prefix over.
+                    // Deleting `cluster.json` is how an administrator lets a fenced cluster take the prefix
+                    // over.
                     let is_owner =
                         storage.was_open.load(Ordering::Relaxed) && storage.ownership.fenced().is_none();
                     let incarnation = if is_owner { known.incarnation } else { own.incarnation };
@@ -180,7 +188,7 @@ async fn check_not_empty(bucket: &Bucket) -> Result<(), BucketError> {
     )))
 }
 
-/// Rejects the claim of another cluster, with instructions for the user.
+/// Returns an error with instructions for the user if the prefix is claimed by another cluster.
 fn check_owner(storage: &Storage, claim: &Claim, own: &Claim) -> Result<(), BucketError> {
     let url = storage.ungated.location();
     if claim.has_same_names(own) {
@@ -229,12 +237,13 @@ fn was_placed_on(topic: &Topic, me: Member) -> bool {
     topic.partitions.iter().flatten().any(|state| state.isr.contains(&me))
 }
 
-/// Allows writes if the claim is this cluster's, the server enforces preconditions, and no copy of the
-/// cluster has taken the prefix.
+/// Allows writes to the bucket if the prefix is claimed by this cluster, the server enforces preconditions,
+/// and no clone or restored backup of the cluster has taken the prefix.
 pub(super) async fn open_gate(storage: &Storage, node: &Node) -> Result<(), BucketError> {
     let verdict = async {
         let claim = acquire_claim(storage, node).await?;
-        // After a crash or on an empty volume, nothing distinguishes this cluster from a backup with the current token.
+        // After a crash or on an empty volume, this cluster could be a restored backup that has the current
+        // ownership token. Wait to see whether the original cluster still runs.
         if let Some(claimant) = &storage.claimant
             && !storage.has_yielded.load(Ordering::Relaxed)
             && !claim.is_restoring()
@@ -253,7 +262,7 @@ pub(super) async fn open_gate(storage: &Storage, node: &Node) -> Result<(), Buck
     verdict
 }
 
-/// Allows writes for as long as this cluster owns the prefix.
+/// Allows writes to the bucket for as long as this cluster owns the prefix.
 pub(super) async fn keep(storage: &Storage, node: &Node) {
     let mut changes = storage.claimant.as_ref().map(|claimant| claimant.changes());
     loop {
@@ -268,7 +277,8 @@ pub(super) async fn keep(storage: &Storage, node: &Node) {
     }
 }
 
-/// Checks the claim and renews the token until either is refused, and returns the refusal.
+/// Periodically checks the prefix's claim and renews the ownership token. Returns the error once either is
+/// denied.
 async fn hold(storage: &Storage, node: &Node, changes: &mut Option<watch::Receiver<Lineage>>) -> BucketError {
     let (mut renew_at, mut settle_at) = (Instant::now() + RENEW_INTERVAL, Instant::now() + CHECK_INTERVAL);
     loop {
@@ -279,7 +289,8 @@ async fn hold(storage: &Storage, node: &Node, changes: &mut Option<watch::Receiv
             renew_at = now + RENEW_INTERVAL;
         }
         let check = async {
-            // A new object is added to the claim at once, because it may soon be the only one that is left.
+            // The UID of a re-created KafkaCluster or KafkaPartitions is added to the claim at once, because
+            // it may soon be the only UID that still identifies this cluster.
             if now >= settle_at
                 || storage.claimant.as_ref().is_some_and(|claimant| claimant.has_new_objects())
             {
@@ -290,14 +301,16 @@ async fn hold(storage: &Storage, node: &Node, changes: &mut Option<watch::Receiv
         };
         match check.await {
             Err(refusal @ BucketError::Denied(_)) => return refusal,
-            // A failing bucket is reported by the condition, and a failing API server by the Lease.
+            // Only a debug log: the `ObjectStorage` condition reports a failing bucket, and the Lease shows a
+            // failing API server.
             Err(error) => debug!(%error, "cannot check the ownership of the prefix; retrying"),
             Ok(()) => {}
         }
     }
 }
 
-/// Waits until `deadline`, or until the control plane changes something that ownership depends on.
+/// Waits until `deadline`, or until the control plane changes something that ownership of the prefix depends
+/// on.
 async fn wait_for_change(changes: &mut Option<watch::Receiver<Lineage>>, deadline: Instant) {
     let changed = async {
         let Some(changes) = changes else { return std::future::pending().await };

@@ -1,4 +1,4 @@
-//! The identity with which a cluster in Kubernetes claims a prefix.
+//! The identity with which a cluster in Kubernetes claims a bucket prefix as its own.
 //!
 //! A restored backup has the same cluster ID and, in another Kubernetes cluster, also the same namespace and
 //! name. Its leader epochs are far ahead, so a single manifest write would fence the original permanently.
@@ -15,18 +15,21 @@ use parking_lot::Mutex;
 use tokio::{sync::watch, time::timeout};
 use tracing::info;
 
-/// Time to wait for an unknown token to appear in a Lease, because this broker's watch may lag behind that of the token's writer.
+/// Time to wait for an unknown ownership token to appear in a Lease, because this broker's watch may lag
+/// behind the watch of the broker that wrote the token.
 const WATCH_LAG: Duration = Duration::from_secs(3);
-/// Time to wait for this broker's own Lease to show its tokens.
+/// Time to wait for this broker's own Lease to show the ownership tokens that it wrote there.
 const SHARE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Distinguishes this cluster's claim from that of a cluster that it is a restored backup of.
+/// The Kubernetes identity with which this cluster claims its bucket prefix. It distinguishes a restored
+/// backup from the original cluster.
 pub struct Claimant {
     /// `namespace/name` of the KafkaCluster.
     pub(super) name: String,
     lineage: watch::Receiver<Lineage>,
-    /// The UIDs in the claim that this process last verified. Objects re-created under a running broker still
-    /// belong to the same cluster. This is never loaded from disk, because a backup would include it.
+    /// The resource UIDs in the claim (`cluster.json`) that this process last verified. They are kept because
+    /// resources re-created under a running broker still belong to the same cluster. They are never loaded
+    /// from disk, because a backup would include them.
     held: Mutex<Vec<String>>,
 }
 
@@ -36,7 +39,7 @@ impl Claimant {
         Claimant { name, lineage, held: Mutex::default() }
     }
 
-    /// Returns the UIDs that the claim should list.
+    /// Returns the UIDs of the custom resources that this cluster's claim (`cluster.json`) should list.
     pub(super) fn uids(&self) -> Result<Vec<String>, BucketError> {
         let unseen = || {
             BucketError::Unavailable("the KafkaCluster has not been read from the API server yet".to_owned())
@@ -44,7 +47,7 @@ impl Claimant {
         self.lineage.borrow().uids().ok_or_else(unseen)
     }
 
-    /// Returns all UIDs that are known to belong to this cluster.
+    /// Returns all custom resource UIDs that are known to belong to this cluster.
     pub(super) fn known_uids(&self) -> Vec<String> {
         [self.uids().unwrap_or_default(), self.held.lock().clone()].concat()
     }
@@ -53,17 +56,19 @@ impl Claimant {
         self.held.lock().clone_from(&claim.uids);
     }
 
-    /// Returns whether the cluster has an object that its claim should name, and does not.
+    /// Returns whether the cluster has a custom resource whose UID is still missing from its claim
+    /// (`cluster.json`).
     pub(super) fn has_new_objects(&self) -> bool {
         self.uids().unwrap_or_default().iter().any(|uid| !self.held.lock().contains(uid))
     }
 
-    /// Subscribes to changes of the cluster's objects, its takeover annotation and the tokens in its Leases.
+    /// Subscribes to changes of the cluster's resource UIDs, its takeover annotation and the ownership tokens
+    /// in its Leases.
     pub(super) fn changes(&self) -> watch::Receiver<Lineage> {
         self.lineage.clone()
     }
 
-    /// Writes tokens to this broker's Lease, and waits until the watch shows them.
+    /// Writes bucket ownership tokens to this broker's Lease, and waits until the watch shows them.
     pub(super) async fn share_tokens(
         &self,
         control: &dyn ControlPlane,
@@ -80,8 +85,8 @@ impl Claimant {
         }
     }
 
-    /// Decides whether a token in the bucket is this cluster's. A cluster restored from a backup of etcd has the original's uids,
-    /// but its volumes and Leases have only old tokens.
+    /// Decides whether the ownership token in the bucket is this cluster's. A cluster restored from a backup
+    /// of etcd has the original's UIDs, but its volumes and Leases have only old tokens.
     pub(super) async fn standing(&self, token: Token, is_saved: bool, url: &Location) -> Standing {
         let series = token.series.to_string();
         if self.lineage.borrow().takes_over.as_ref() == Some(&series) {
@@ -103,8 +108,9 @@ impl Claimant {
         ))
     }
 
-    /// Gives an original, of which this cluster may be a recent backup, up to `limit` to replace the token. A new token in a
-    /// Lease ends the wait, because another broker of this cluster then uses the prefix.
+    /// Waits up to `limit` in case this cluster is a recent backup of a cluster that still runs, so that the
+    /// original can replace the ownership token. A new token in a Lease ends the wait, because another broker
+    /// of this cluster then uses the prefix.
     pub(super) async fn yield_to_original(&self, has_saved_tokens: bool, limit: Duration) {
         let shared =
             |lineage: &Lineage| lineage.owner_tokens.values().flatten().copied().collect::<BTreeSet<_>>();
@@ -125,7 +131,7 @@ impl Claimant {
         format!("kubectl -n {namespace} annotate --overwrite kc {name} {TAKES_OVER}={owner}")
     }
 
-    /// Returns whether the claim names an object of this cluster.
+    /// Returns whether the prefix's claim lists the UID of one of this cluster's custom resources.
     pub(super) fn has_objects_of(&self, claim: &Claim) -> bool {
         self.known_uids().iter().any(|uid| claim.uids.contains(uid))
     }

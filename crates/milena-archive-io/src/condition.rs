@@ -21,12 +21,13 @@ use super::{
 };
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval between updates of the numbers in a message. Each change of a Lease is sent to all brokers.
+/// Interval between updates of the numbers in the condition's message. They are limited because each change
+/// of a Lease is sent to all brokers.
 const RENEW_INTERVAL: Duration = Duration::from_secs(30);
 /// Upload lag in seconds that is reported even if the bucket responds.
 const BEHIND_SECONDS: u64 = 15 * 60;
-/// Time for which restore points must keep failing before the condition reports it. A moving coordinator
-/// takes less.
+/// Time for which restore points must keep failing before the `ObjectStorage` condition reports it. The
+/// failures during a coordinator change end sooner.
 const FAILING_RESTORE_POINTS: Duration = Duration::from_secs(60);
 /// Time for which partitions must keep failing before the condition reports it. A leader change causes brief failures.
 const FAILING_PARTITIONS: Duration = Duration::from_secs(5);
@@ -37,13 +38,13 @@ const RESTORING: &str = "Restoring";
 /// The bucket's health, as used by alerts and `milena health`.
 #[derive(Clone, Default)]
 pub(super) struct BucketHealth {
-    /// The condition, while it is false.
+    /// The `ObjectStorage` condition, while it is false.
     pub condition: Option<BrokerCondition>,
     /// Time until a disk is full at the growth rate since the failure began, in milliseconds.
     pub until_full_ms: Option<i64>,
 }
 
-/// Reports each change of the state to the operator and the log.
+/// Reports each change of the bucket's health to the operator and the log.
 pub(super) async fn report(storage: &Storage, node: &Node) {
     let (mut told, mut told_at) = ("", Instant::now());
     let mut free_before: Option<(Instant, Vec<u64>)> = None;
@@ -96,7 +97,7 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
     }
 }
 
-/// Returns `problem` once there has been one for `duration` without interruption.
+/// Returns `problem` if there has been a problem for `duration` without interruption.
 fn if_persistent(problem: Option<String>, since: &mut Option<Instant>, duration: Duration) -> Option<String> {
     *since = problem.as_ref().map(|_| since.unwrap_or_else(Instant::now));
     problem.filter(|_| since.is_some_and(|since| since.elapsed() >= duration))
@@ -134,7 +135,7 @@ fn find_problem(
         })
 }
 
-/// Returns a message if the cluster has a configured origin but was not restored from it.
+/// Returns a message if the cluster is configured to be restored or copied from another cluster, but was not.
 pub(super) fn ignored_origin(storage: &Storage) -> Option<String> {
     let origin = storage.args.origin()?.to_string();
     let began = storage

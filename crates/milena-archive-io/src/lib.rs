@@ -80,53 +80,57 @@ pub struct Services {
 pub struct Storage {
     /// The bucket. Writes succeed only while this cluster owns the prefix.
     pub bucket: Bucket,
-    /// The same bucket without the write gate, for the claim itself.
+    /// The same bucket without the ownership check on writes. Used to read and write the claim
+    /// (`cluster.json`).
     ungated: Bucket,
     gate: Gate,
-    /// Shared by the brokers of a standalone process.
+    /// This process's ownership of the prefix. The brokers of a standalone process share it.
     ownership: Arc<Ownership>,
     /// Whether the bucket has been reached, and found to be this cluster's.
     was_open: AtomicBool,
-    /// Whether this process has waited for a possible original to replace the token.
+    /// Whether this process has done its startup wait, which lets the original cluster replace the ownership
+    /// token if this cluster is a restored backup.
     has_yielded: AtomicBool,
     args: ObjectStorageArgs,
-    /// `None` in standalone mode.
+    /// The Kubernetes identity with which the cluster claims its prefix. `None` in standalone mode.
     claimant: Option<Arc<Claimant>>,
-    /// This cluster's claim, once it is known.
+    /// This cluster's claim to its prefix (`cluster.json`), once it is known.
     claimed: watch::Sender<Option<Arc<Claimed>>>,
     /// Why the prefix cannot be claimed or the restore is stuck.
     obstacle: Mutex<Option<String>>,
-    /// Why this broker failed to take the last restore point, if it is responsible for them.
+    /// Why this broker failed to take the last restore point, if it is the broker that takes restore points.
     restore_point_error: Mutex<Option<String>>,
     outlook: Mutex<condition::BucketHealth>,
-    /// Locked for a whole attempt, so that the last restore point before a stop waits for the one in progress.
+    /// The cluster's restore points. Locked while one is being taken, so that the final restore point at
+    /// shutdown waits for the one in progress.
     restore_points: tokio::sync::Mutex<RestorePoints>,
     /// This broker's part in the restore point that is being taken.
     attempt: Mutex<marks::Attempt>,
     /// Whether a topic deletion was recorded in the bucket since restore points were last expired.
     has_deleted_topics: AtomicBool,
-    /// Deleted topics that no restore point has, so that their objects can be deleted.
+    /// Deleted topics that no restore point contains, so that their objects can be deleted.
     unreferenced_topics: Mutex<Vec<Uuid>>,
     /// The state shared by tiered partitions.
     archive: OnceLock<Arc<Archive>>,
 }
 
-/// A claim, and the bucket of its origin.
+/// The cluster's claim to its prefix, and the bucket that the cluster was restored or copied from.
 struct Claimed {
     claim: Claim,
     origin: Option<Bucket>,
 }
 
-/// The topic in another cluster whose records a topic starts with.
+/// The topic in another cluster from which a restored or copied topic gets its first records.
 pub struct OriginTopic {
-    /// That cluster's prefix; writes to it are refused.
+    /// The other cluster's bucket prefix, opened read-only.
     pub bucket: Bucket,
-    /// The topic ID in that cluster.
+    /// The topic ID in the other cluster.
     pub id: Uuid,
     /// The time up to which records are restored, in milliseconds since the Unix epoch; `None` for all
     /// records.
     pub moment_ms: Option<i64>,
-    /// Sequence number of the consistent cut to take instead, if there is one.
+    /// Sequence number of the consistent restore point to take the records from, if there is one. It takes
+    /// precedence over `moment_ms`.
     pub sequence: Option<u64>,
 }
 
@@ -147,12 +151,14 @@ impl Storage {
         storage.downcast_ref()
     }
 
-    /// Returns the origin of a partition's first records. None if it begins empty, or its topic was deleted and re-created.
+    /// Returns the topic in another cluster that a restored partition gets its first records from. Returns
+    /// `None` if the partition starts empty, or its topic was deleted and re-created.
     pub fn partition_origin(&self, name: &str, id: Uuid, partition: i32) -> Option<OriginTopic> {
         self.find_origin(name, id, Some(partition))
     }
 
-    /// Returns the origin of a topic's first records. None if the topic was deleted and re-created.
+    /// Returns the topic in another cluster that a restored topic gets its first records from. Returns `None`
+    /// if the topic was deleted and re-created.
     #[deprecated(note = "use `partition_origin`, because some partitions of a restored topic begin empty")]
     pub fn origin_of(&self, name: &str, id: Uuid) -> Option<OriginTopic> {
         self.find_origin(name, id, None)
@@ -183,7 +189,8 @@ impl Storage {
         self.claimed.borrow().as_ref().is_some_and(|claimed| claimed.claim.is_restoring())
     }
 
-    /// Returns whether the cluster began from a restore point and is not a copy.
+    /// Returns whether the cluster was restored from a restore point and is not a disposable copy
+    /// (`--copy-of`).
     fn is_restored(&self) -> bool {
         self.claimed
             .borrow()
@@ -191,21 +198,24 @@ impl Storage {
             .is_some_and(|claimed| claimed.claim.beginning.is_some() && !claimed.claim.is_copy())
     }
 
-    /// Returns whether the cluster was created as a copy and is still configured as one.
+    /// Returns whether the cluster was created as a disposable copy of another cluster (`--copy-of`) and is
+    /// still configured as one.
     pub fn is_copy(&self) -> bool {
         self.args.copy_of.is_some()
             && self.claimed.borrow().as_ref().is_some_and(|claimed| claimed.claim.is_copy())
     }
 
-    /// Deletes the objects that a copy wrote. Call this after the broker has stopped.
+    /// Deletes the objects that this cluster wrote, if it is a disposable copy (`--copy-of`). Call this after
+    /// the broker has stopped.
     pub async fn delete_copy(&self) {
         let Some(claimed) = self.claimed.borrow().clone() else { return };
         self.gate.set(Err(BucketError::Denied("the copy is deleted".to_owned())));
         let url = self.bucket.location();
-        // Use the live UIDs, because the cached claim may come from a restored volume.
+        // Use the resource UIDs from Kubernetes, because the cached claim may come from a restored volume.
         let uids = self.claimant.as_ref().map(|claimant| claimant.known_uids()).unwrap_or_default();
         let deletion = async {
-            // A missing token is no obstacle: another broker of the copy may have deleted it already.
+            // A missing ownership token does not stop the deletion, because another broker of this cluster
+            // may have deleted it already.
             if let Err(error @ BucketError::Unavailable(_)) = self.ownership.verify().await {
                 return Err(error);
             }
@@ -321,8 +331,8 @@ pub async fn open_with_sibling(
     }
 }
 
-/// Spawns the tasks that restore the cluster, hold the claim, take restore points and report the condition.
-/// They run until `stop`.
+/// Spawns the tasks that restore the cluster, maintain its ownership of the prefix, take restore points and
+/// report the `ObjectStorage` condition. They run until `stop`.
 pub fn start(broker: Services, mut stop: watch::Receiver<bool>) {
     tiering::start(&broker.node, stop.clone());
     tokio::spawn(async move {
@@ -350,7 +360,7 @@ pub async fn until_restored(node: Arc<Node>, mut stop: watch::Receiver<bool>) {
     }
 }
 
-/// Takes a final restore point before shutdown, if this broker is responsible for them.
+/// Takes a final restore point before shutdown, if this is the broker that takes restore points.
 pub async fn write_final_restore_point(broker: &Services) {
     let Some(storage) = Storage::of(&broker.node) else { return };
     if storage.bucket.trouble().is_none() && !storage.is_restoring() && runs_cluster_tasks(&broker.node) {

@@ -1,5 +1,6 @@
-//! This broker's part in a restore point (rule 23): it pauses its transaction coordinators, and marks and saves the partitions
-//! that it leads.
+//! This broker's part in a restore point (rule 23). It pauses its transaction coordinators, *marks* each
+//! partition that it leads by noting its end offset, and then saves the records up to that offset to the
+//! bucket.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,26 +23,30 @@ use tokio::{
 use super::{Storage, now_ms};
 use crate::Services;
 
-/// Longest time for which commit markers are held back, in milliseconds.
+/// Maximum time for which a restore point delays transaction commit markers, in milliseconds.
 const MAX_PAUSE_MS: u32 = 2000;
-/// Interval between checks for the markers of earlier commits.
+/// Interval between checks of whether the transactions that committed before the pause have written all their
+/// markers.
 const DRAIN_POLL: Duration = Duration::from_millis(1);
-/// Marks that are neither saved nor canceled are dropped after this time, because they hold up compaction.
+/// Time after which the partition ends noted for a restore point (marks) are dropped if they are neither
+/// saved nor canceled, because they block compaction.
 const MARK_LIFETIME: Duration = Duration::from_secs(15);
-/// Maximum number of partitions that are saved concurrently.
+/// Maximum number of partitions that are saved concurrently for a restore point.
 const CONCURRENCY: usize = 16;
-/// No restore point is taken while a partition has more overdue bytes than this, because they would be uploaded twice.
+/// No restore point is taken while a partition has more bytes than this overdue for upload, because both the
+/// restore point and tiering would upload them.
 const MAX_BACKLOG_BYTES: u64 = 2 << 30;
 
-/// The newest attempt that this broker has taken part in.
+/// The newest attempt to take a restore point that this broker has taken part in.
 #[derive(Default)]
 pub(super) struct Attempt {
     sequence: u64,
-    /// The partitions that have to be saved, with their names. None before they are marked and after they are taken.
+    /// The partitions that have to be saved for the restore point, with their names. `None` before their ends
+    /// are noted, and once they are handed over for saving or dropped.
     marks: Option<Vec<(String, Mark)>>,
 }
 
-/// Carries out one step for the broker that takes a restore point.
+/// Carries out one step of a restore point, as requested by the broker that takes it.
 pub async fn answer_restore_point(broker: &Services, question: &Request) -> Response {
     let Some(storage) = Storage::of(&broker.node) else {
         return Response::Failed("it has no object storage".to_owned());
@@ -161,7 +166,8 @@ fn mark(storage: &Storage, node: &Arc<Node>, sequence: u64) -> Result<Vec<LedPar
         let scope = match (replica.is_tiered(), replica.copies_to_bucket()) {
             (true, true) => Scope::Committed,
             (true, false) => Scope::Copied,
-            // The topic may have been tiered before. Its objects stay pinned until a mark says that they are not needed.
+            // The topic may have been tiered before. Its objects are kept until a restore point records that
+            // it has no records in the bucket.
             (false, _) => Scope::Nothing,
         };
         let Some(mark) = Mark::new(archived, replica.clone(), scope, || bounds(replica, scope)) else {
@@ -176,7 +182,8 @@ fn mark(storage: &Storage, node: &Arc<Node>, sequence: u64) -> Result<Vec<LedPar
                 partition: replica.index,
                 leader_epoch: mark.leader_epoch(),
                 end: mark.end(),
-                // The source of a mirror writes its markers, and cannot be paused.
+                // A mirrored partition is never consistent, because the source cluster writes its transaction
+                // markers and cannot be paused.
                 is_consistent: mark.is_complete() && !replica.is_mirrored(),
             });
         }
@@ -203,7 +210,7 @@ fn bounds(replica: &Partition, scope: Scope) -> Option<Bounds> {
     if scope == Scope::Nothing {
         return Some(Bounds::default());
     }
-    // A new leader's high watermark may still be below markers that are committed (rule 4).
+    // A new leader's high watermark may still be below transaction markers that are committed (rule 4).
     replica.latest_offset(Reach::HighWatermark).ok().filter(|_| !replica.is_held())?;
     let start = replica.earliest_offset().ok()?.offset;
     replica.with_log(|log| Bounds::of(log, start..replica.high_watermark()))

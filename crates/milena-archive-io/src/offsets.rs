@@ -55,8 +55,9 @@ pub(super) async fn gather(broker: &Services) -> Result<BTreeMap<String, GroupOf
     }
     let of_broker = |(id, samples): (i32, Vec<String>)| async move {
         let offsets = async {
-            // ListGroups silently omits partitions that the broker has not started loading, but OffsetFetch
-            // fails for them.
+            // Fetch the offsets of a sample group per `__consumer_offsets` partition first. ListGroups
+            // silently omits partitions that the broker has not started loading, but OffsetFetch fails for
+            // them.
             fetch(broker, id, &samples).await?;
             let groups = list(broker, id).await?;
             // Check again, because ListGroups also omits partitions that the broker has handed over
@@ -66,7 +67,7 @@ pub(super) async fn gather(broker: &Services) -> Result<BTreeMap<String, GroupOf
         };
         offsets.await.map_err(|error| format!("failed to read group offsets from broker {id}: {error}"))
     };
-    // Concurrently, because commits are paused meanwhile.
+    // Query the coordinators concurrently, because transaction commits are paused meanwhile.
     let requests: Vec<_> = coordinators.into_iter().map(of_broker).collect();
     let mut all: BTreeMap<_, _> = try_join_all(requests).await?.into_iter().flatten().collect();
     all.retain(|_, offsets: &mut GroupOffsets| !offsets.is_empty());
@@ -150,7 +151,8 @@ pub(super) async fn commit(broker: &Services, group: &str, offsets: &GroupOffset
     let image = broker.node.view().image.clone();
     let leader = coordinator_of(&image, OFFSETS_TOPIC, group);
     let leader = leader.ok_or("it has no coordinator yet")?;
-    // The origin may have allowed larger metadata. Drop the metadata then, and keep the offset.
+    // The cluster that the offsets are restored from may have allowed larger metadata. Drop the metadata
+    // then, and keep the offset.
     let most = broker.node.config().offset_metadata_max_bytes;
     let metadata = |one: &Committed| Some(one.metadata.clone()).filter(|metadata| metadata.len() <= most);
     if leader != broker.node.id {
@@ -194,7 +196,7 @@ pub(super) async fn commit(broker: &Services, group: &str, offsets: &GroupOffset
     let groups = &broker.coordinators.groups;
     match groups
         .ask(group, |shard, token, now_ms, effects| {
-            // A restored group is existing state, which the memory budget never refuses.
+            // The memory limit for new groups does not apply, because a restored group is existing state.
             shard.refuse_new_groups(false);
             shard.commit(request, token, now_ms, effects);
         })

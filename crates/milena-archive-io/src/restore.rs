@@ -1,4 +1,4 @@
-//! Restores a cluster from another cluster's catalog.
+//! Restores a cluster from a restore point in another cluster's bucket.
 //!
 //! One broker creates the topics, ACLs and offsets, as a client would. Every step is idempotent, so any
 //! broker can resume after a crash. The other brokers wait until the claim marks the restore as done.
@@ -34,9 +34,10 @@ use tracing::{info, warn};
 use super::{RETRY_DELAYS, Storage, claim, offsets, runs_cluster_tasks};
 use crate::Services;
 
-/// Interval at which waiting brokers read the claim.
+/// Interval at which waiting brokers read `cluster.json` to see whether the restore is done.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Time to wait for leaders. After it, the condition names a waiting topic, and the restore is retried.
+/// Time to wait for the restored partitions to get leaders. After it, the `ObjectStorage` condition names a
+/// waiting topic, and the restore is retried.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum number of concurrent requests to the control plane, the bucket or the coordinators.
 const MAX_CONCURRENT_REQUESTS: usize = 16;
@@ -68,7 +69,8 @@ pub(super) async fn run(storage: &Storage, broker: &Services) {
 
 async fn restore(storage: &Storage, broker: &Services) -> Result<(), String> {
     let (node, said) = (&broker.node, |error: BucketError| error.to_string());
-    // Do not use the cached claim, because offsets must not be reset after clients have connected.
+    // Read the claim from the bucket, because the cached one may not show that the restore is done. Running
+    // it again would reset offsets after clients have connected.
     let Some((mut claim, version)) = Claim::read(&storage.ungated).await.map_err(said)? else {
         return Ok(());
     };
@@ -92,7 +94,7 @@ async fn restore(storage: &Storage, broker: &Services) -> Result<(), String> {
     create_topics(node, &catalog, beginning, target).await?;
     restore_acls_and_quotas(node, &catalog).await?;
     commit_offsets(storage, broker, &catalog, beginning).await?;
-    // This comes last, because some configs restart the brokers.
+    // Broker configs are restored last, because some of them restart the brokers.
     restore_configs(node, &catalog, target)
         .await
         .map_err(|refusal| format!("failed to restore configs: {refusal}"))?;
@@ -113,7 +115,8 @@ async fn restore(storage: &Storage, broker: &Services) -> Result<(), String> {
     }
 }
 
-/// Returns the message for the condition if the restore found records missing from the bucket.
+/// Returns the message for the `ObjectStorage` condition if the restore found records missing from the
+/// bucket.
 pub(super) fn incomplete_topics(storage: &Storage) -> Option<String> {
     storage.args.restore_from.as_ref()?;
     let claimed = storage.claimed.borrow().clone()?;
@@ -297,8 +300,8 @@ async fn commit_offsets(
 }
 
 /// Returns the offset of the first record that will be appended to a restored partition, or 0 if `folder` is
-/// `None`. It reads the partition's own first manifest, because the origin's may have grown since the leader
-/// read it.
+/// `None`. It reads the partition's own first manifest, because the original cluster's manifest may have
+/// grown since the leader read it.
 async fn restored_end(bucket: &Bucket, folder: Option<PartitionFolder>) -> Result<i64, String> {
     let Some(folder) = folder else { return Ok(0) };
     let deadline = Instant::now() + LEADERS_TIMEOUT;

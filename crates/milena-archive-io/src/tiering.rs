@@ -1,5 +1,5 @@
-//! Tiered storage on this broker: a keeper for each partition that it leads, and periodic maintenance of all
-//! replicas.
+//! Tiered storage on this broker: a task (the keeper) for each led partition that uploads, expires and
+//! compacts its segments in the bucket, and periodic maintenance of all replicas.
 
 mod deleted;
 mod keepers;
@@ -26,7 +26,7 @@ use super::{Storage, claim};
 
 /// Uploads and reads may each use `1 / MEMORY_PART` of the memory limit.
 const MEMORY_PART: usize = 16;
-/// Memory per upload in bytes: one multipart part and the next chunk.
+/// Memory per upload in bytes: one part of a multipart upload, and the next chunk read from the log.
 const COPY_BYTES: usize = 3 * CHUNK_BYTES;
 /// Number of additional blocking threads, for retention and compaction.
 const EXTRA_BLOCKING_THREADS: usize = 4;
@@ -57,7 +57,8 @@ fn fit_to_memory(wanted: usize, bytes: usize) -> usize {
 
 /// Attaches tiered storage to a newly opened replica. `is_new` is whether its log was just created.
 pub fn attach_bucket(node: &Node, topic: &Topic, replica: Partition, is_new: bool) -> Partition {
-    // Coordinators read their whole logs when they load, and must not depend on the bucket.
+    // Internal topics are never tiered, because coordinators read their whole logs when they load and must
+    // not depend on the bucket.
     if topic.is_internal() {
         return replica;
     }
@@ -75,7 +76,8 @@ pub fn attach_bucket(node: &Node, topic: &Topic, replica: Partition, is_new: boo
     replica
 }
 
-/// Sets the origin of an empty replica if the cluster was restored from another. Returns whether it set one.
+/// Makes an empty replica start with the records of the cluster that this one was restored or copied from, if
+/// any. Returns whether it did.
 fn find_origin(storage: &Storage, replica: &Partition) -> bool {
     if replica.reader().log_end_offset() > 0
         || replica.archived().is_none_or(|archived| archived.has_origin())
@@ -94,8 +96,8 @@ fn find_origin(storage: &Storage, replica: &Partition) -> bool {
     true
 }
 
-/// Spawns the task that records remote states and, if the broker has a bucket, tiers its partitions. It runs
-/// until `stop`.
+/// Spawns the task that records in the control plane which partitions have records in the bucket and, if the
+/// broker has a bucket, tiers its partitions. It runs until `stop`.
 pub fn start(node: &Arc<Node>, mut stop: watch::Receiver<bool>) {
     let node = node.clone();
     tokio::spawn(async move {

@@ -18,21 +18,22 @@ use tokio::{task::block_in_place, time::Instant};
 
 use super::Claimant;
 
-/// Name of the file in each data directory.
+/// Name of the file in each data directory that stores the bucket ownership tokens.
 const FILE: &str = "object-storage-owner";
 /// Maximum size of the file, in bytes.
 const MAX_FILE: u64 = 64 << 10;
-/// Interval at which a running cluster replaces its token.
+/// Interval at which a running cluster replaces the token that proves its ownership of the prefix.
 pub(super) const RENEW_INTERVAL: Duration = Duration::from_secs(10);
-/// Time that a copy of a running broker's files waits before it takes the prefix. An original that still runs replaces the token
-/// meanwhile. This only chooses which side is fenced: safety does not depend on it.
+/// Time that a broker started from a copy of a running broker's files waits before it takes the prefix. If
+/// the original still runs, it replaces the ownership token meanwhile. This only chooses which of the two is
+/// fenced: safety does not depend on it.
 pub(super) const COPY_DELAY: Duration = Duration::from_secs(15);
 
 fn read_file(dir: &Path) -> Option<TokenFile> {
     TokenFile::decode(&private_file::read(&dir.join(FILE), MAX_FILE).ok()??)
 }
 
-/// Reads the file if it was written in another directory and copied to `dir`.
+/// Reads the ownership token file if it was written in another directory and copied to `dir`.
 fn read_copied_file(dir: &Path) -> Option<TokenFile> {
     let identity = DataDirectory::at(dir).ok()?.identity;
     read_file(dir).filter(|file| file.directory.identity != identity)
@@ -43,24 +44,26 @@ pub(super) fn was_stopped_owner(dirs: &LogDirs) -> bool {
     dirs.in_service().all(|dir| dir.open_mode() == OpenMode::Clean) && has_tokens(dirs)
 }
 
-/// Returns whether any data directory has saved tokens.
+/// Returns whether any data directory has saved bucket ownership tokens.
 pub(super) fn has_tokens(dirs: &LogDirs) -> bool {
     dirs.in_service().any(|dir| dir.path().join(FILE).exists())
 }
 
-/// Returns whether any data directory is a copy of one that has used a bucket, and has not used the bucket since.
+/// Returns whether any data directory was copied from a directory that has used a bucket, and has not used
+/// the bucket itself since.
 pub fn is_copy_of_bucket_owner(dirs: &LogDirs) -> bool {
     dirs.in_service().any(|dir| read_copied_file(dir.path()).is_some())
 }
 
-/// The token store of one process.
+/// Stores one process's bucket ownership tokens in its data directories and, in Kubernetes, its Lease.
 pub(super) struct ClusterTokens {
     url: Location,
     dirs: Vec<PathBuf>,
     /// End of [`COPY_DELAY`], if it applies.
     not_before: Option<Instant>,
     control: Arc<dyn ControlPlane>,
-    /// None in standalone mode.
+    /// The cluster's Kubernetes identity, through which tokens are shared in Leases. `None` in standalone
+    /// mode.
     claimant: Option<Arc<Claimant>>,
 }
 
@@ -77,7 +80,8 @@ impl ClusterTokens {
         }
     }
 
-    /// Returns the path of the directory that this one was copied from, if that still exists and can take the prefix with `token`.
+    /// Returns the path of the data directory that this one was copied from, if it still exists and can take
+    /// the prefix with `token`.
     fn find_original(&self, token: Token) -> Option<String> {
         let is_original = |path: &String| {
             let path = Path::new(path);
@@ -115,7 +119,8 @@ impl ClusterTokens {
             tokens: tokens.to_vec(),
         };
         private_file::replace(&dir.join(FILE), &file.encode()?)?;
-        // If a power cut undid the rename, the broker would be fenced by its own token.
+        // Sync the directory. If a power loss undid the rename, the broker would not recognize its own token
+        // in the bucket and would be fenced.
         File::open(dir)?.sync_all()
     }
 }
@@ -131,7 +136,8 @@ impl TokenStore for ClusterTokens {
         tokens
     }
 
-    /// One directory is enough, so a failed disk does not stop tiering for the others.
+    /// Saves the ownership tokens in the data directories. One successful write is enough, so that a failed
+    /// disk does not stop tiering on the others.
     fn save(&self, tokens: &[Token]) -> Result<(), String> {
         let mut result = Err("no data directory is in service".to_owned());
         for dir in &self.dirs {

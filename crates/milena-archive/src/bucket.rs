@@ -176,14 +176,15 @@ impl Bucket {
         bucket
     }
 
-    /// Returns a client for the same prefix whose writes wait until the gate is first set, and then obey its
-    /// latest value.
+    /// Returns a client for the same prefix, and the [`Gate`] that allows or rejects its writes. Writes wait
+    /// until the gate is first set.
     pub fn behind_gate(&self) -> (Bucket, Gate) {
         let (verdict, gate) = watch::channel(None);
         (Bucket { gate: Some(gate), ..self.clone() }, Gate(verdict))
     }
 
-    /// Returns the same prefix, on which writes and deletions first check `ownership`.
+    /// Returns a client for the same prefix whose writes and deletions first check that this cluster owns the
+    /// prefix.
     #[must_use]
     pub fn owned_by(&self, ownership: Arc<Ownership>) -> Bucket {
         Bucket { ownership: Some(ownership), ..self.clone() }
@@ -194,12 +195,14 @@ impl Bucket {
         self.ownership.as_ref()?.fenced()
     }
 
-    /// Returns the series of this cluster's token, if the series began with a takeover.
+    /// Returns the ID of the current period of ownership ([`Token::series`]), if it began with this cluster
+    /// taking the prefix over.
     pub(crate) fn takeover(&self) -> Option<uuid::Uuid> {
         self.ownership.as_ref()?.takeover()
     }
 
-    /// Checks that the objects read before this call were written by this cluster, and not by a copy of it.
+    /// Checks that the objects read before this call were written by this cluster, and not by a clone or
+    /// restored backup of it.
     ///
     /// # Errors
     /// See [`Ownership::verify`].
@@ -208,7 +211,7 @@ impl Bucket {
         ownership.verify().await
     }
 
-    /// Checks that this cluster may change what the prefix holds.
+    /// Checks that this cluster still owns the prefix, and may therefore write or delete objects.
     pub(crate) async fn confirm_owner(&self) -> Result<(), BucketError> {
         self.pass_gate().await?;
         let Some(ownership) = &self.ownership else { return Ok(()) };

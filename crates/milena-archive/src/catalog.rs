@@ -50,7 +50,8 @@ pub struct Catalog {
     pub quotas: SharedQuotas,
     /// Committed offsets, by group id.
     pub groups: BTreeMap<String, GroupOffsets>,
-    /// The number under which each partition's [`History`] has its records. None if the restore point is not a consistent cut.
+    /// The restore point's sequence number, under which each partition's [`History`] lists its records.
+    /// `None` if the restore point is not a consistent cut of the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sequence: Option<u64>,
 }
@@ -75,7 +76,8 @@ pub struct CatalogTopic {
     /// The end offset of each partition, if the topic is tiered and the restore point is a consistent cut.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ends: Vec<i64>,
-    /// Whether `ends` may not match the rest of the cut, because the topic is mirrored or its copying is disabled.
+    /// Whether `ends` may be inconsistent with the rest of the restore point, because the topic is mirrored
+    /// or has `remote.log.copy.disable` set.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub inconsistent: bool,
 }

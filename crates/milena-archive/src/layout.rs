@@ -50,7 +50,8 @@ impl PartitionFolder {
         self.object_of(name).filter(|id| !id.is_tail)
     }
 
-    /// Returns the segment or tail that a name in the bucket stands for, if it belongs to this partition.
+    /// Returns the ID of the object with this name, if it belongs to this partition. The object is a segment,
+    /// or a tail that a restore point uploaded.
     pub fn object_of(&self, name: &str) -> Option<ObjectId> {
         let id = name.rsplit('/').next()?.parse().ok()?;
         (self.segment(id) == name).then_some(id)

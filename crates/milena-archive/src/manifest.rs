@@ -10,9 +10,10 @@ use crate::{
     tier::TierError,
 };
 
-/// A manifest of a higher format is neither read nor replaced.
+/// Format version of a manifest. A manifest with a higher version is neither read nor replaced.
 const FORMAT: u32 = 1;
-/// The leader epoch of all records from an origin, because another cluster's epochs are meaningless here.
+/// The leader epoch of all records that were restored or copied from another cluster, whose own epochs are
+/// meaningless here.
 pub const BORROWED_EPOCH: i32 = 0;
 
 /// The index of one partition's segments in the bucket.
@@ -27,14 +28,17 @@ pub struct Manifest {
     pub leader_epoch: i32,
     /// Number of writes. Buckets derive versions from the content, so no two writes may be identical.
     pub sequence: u64,
-    /// Version of the partition's remote state when this was written; 0 if it had none or an earlier release wrote this.
+    /// Version of the partition's remote state in the control plane when this manifest was written. It is 0
+    /// if there was none, or if an earlier release wrote the manifest.
     #[serde(default)]
     pub remote_version: u32,
-    /// Series of the takeover after which the records were last found to be the owner's (rule 22).
+    /// ID of the last takeover of the prefix after which a leader verified that the listed records match its
+    /// log (rule 22).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) takeover: Option<Uuid>,
-    /// Log end offset at the first upload of a compacted partition. Replicas may have dropped different tombstones below it, so
-    /// all segments up to here have to come from one replica (rule 18).
+    /// Log end offset at the first upload of a compacted partition. The segments below it are the *baseline*.
+    /// They must all come from one replica, because replicas may have dropped different tombstones there
+    /// (rule 18).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) baseline_end: Option<i64>,
     /// The log start offset.
@@ -45,7 +49,7 @@ pub struct Manifest {
     pub segments: Vec<Segment>,
     /// Leader epochs, each with its first offset.
     pub epochs: Vec<(i32, i64)>,
-    /// The locations of borrowed segments.
+    /// The other clusters' topics from which segments are read in place.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub origins: Vec<OriginLocation>,
     /// Objects that no manifest will list again, each with its earliest deletion time in milliseconds (rule
@@ -74,7 +78,8 @@ pub struct Segment {
     pub newest_ms: i64,
     /// The time at which its last record was uploaded.
     pub copied_ms: i64,
-    /// The index into the manifest's `origins`; `None` for this cluster's own segments.
+    /// For a segment that is read from another cluster's prefix, the index into the manifest's `origins`.
+    /// `None` for this cluster's own segments.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<u16>,
 }
@@ -85,7 +90,7 @@ pub struct Segment {
 pub struct OriginLocation {
     /// The bucket and its prefix.
     pub url: String,
-    /// The topic ID in that cluster.
+    /// The topic ID in the other cluster.
     pub topic_id: Uuid,
 }
 
@@ -173,8 +178,8 @@ impl Manifest {
         !self.segments.is_empty() && self.baseline_end.is_some_and(|end| self.end() < end)
     }
 
-    /// Returns the manifest's end offset as of `moment_ms`. It is never inside the range compacted since,
-    /// because keys would be missing.
+    /// Returns the manifest's end offset as of `moment_ms`. The result is never inside a range that was
+    /// compacted later, because compaction may have removed the values that keys had at that time.
     pub fn end_at(&self, moment_ms: i64) -> i64 {
         let there = self.segments.iter().take_while(|segment| segment.copied_ms <= moment_ms).last();
         there.map_or(self.start, |last| last.end).max(self.cleaned_to).min(self.end())
@@ -266,8 +271,8 @@ impl Manifest {
         self.segments.retain(|segment| !goes(segment));
     }
 
-    /// Returns the first manifest of a partition that borrows the records below `end` from `theirs`, the
-    /// manifest at `place`.
+    /// Returns the first manifest of a restored or copied partition. It refers to the records below `end` in
+    /// `theirs`, another cluster's manifest at `place`.
     pub fn borrowed(theirs: &Manifest, place: &OriginLocation, end: i64) -> Manifest {
         let end = end.clamp(0, theirs.end().max(0));
         let mut manifest = Manifest::empty(theirs.start.min(end));
@@ -277,8 +282,8 @@ impl Manifest {
         manifest
     }
 
-    /// Updates the segments borrowed from `place` from its current manifest, after the origin has compacted
-    /// or deleted some.
+    /// Updates the segments that are read from another cluster's topic at `place`, after that cluster has
+    /// compacted or deleted some. `theirs` is its current manifest.
     pub fn refresh_borrowed(&mut self, theirs: &Manifest, place: &OriginLocation) {
         let origin =
             self.origins.iter().position(|known| known == place).and_then(|at| u16::try_from(at).ok());
@@ -298,7 +303,8 @@ impl Manifest {
         self.segments = segments;
     }
 
-    /// Returns the segments of `theirs` within `offsets` as borrowed segments, and registers their origins.
+    /// Returns the segments of another cluster's manifest `theirs` within `offsets`, to be read in place, and
+    /// adds their locations to `origins`.
     fn borrow(
         &mut self,
         theirs: &Manifest,
@@ -312,7 +318,7 @@ impl Manifest {
             if start >= end {
                 break;
             }
-            // The origin may have borrowed it, too.
+            // The other cluster may itself read the segment from a third cluster.
             let owner = segment.origin.and_then(|at| theirs.origins.get(usize::from(at))).unwrap_or(place);
             let at = self.origins.iter().position(|known| known == owner).unwrap_or_else(|| {
                 self.origins.push(owner.clone());

@@ -153,8 +153,9 @@ impl Partition {
         self.write_coordinator_batch(&built.map_err(|error| PartitionError::records(self.index, &error))?)
     }
 
-    /// Returns the guard for a transaction's first append, to be taken before the coordinator is consulted.
-    /// Returns `None` if the transaction is already open here or this broker is not the leader.
+    /// Returns the guard that rejects a transaction's first append if the transaction ends before it. Take it
+    /// before the coordinator is consulted. Returns `None` if the transaction is already open here or this
+    /// broker is not the leader.
     pub fn guard(&self, producer: Producer) -> Option<Guard> {
         let log = self.log.lock();
         let producers = log.as_ref()?.producers();

@@ -129,7 +129,7 @@ impl Partition {
         Ok(None)
     }
 
-    /// Registers a follower's slot for notifications about this partition.
+    /// Registers a follower's replication session for notifications about this partition.
     pub fn add_exchange(&self, follower: &Arc<FollowerSlot>) {
         self.followers.add(follower);
     }
@@ -143,7 +143,8 @@ impl Partition {
         }
         self.flush_waiters.add(waiter);
         self.with_log(|log| {
-            // No flush was requested for records from before the restart.
+            // Request a flush here, because no append has requested one for the records from before the
+            // restart.
             log.request_flush();
             is_behind(log)
         })

@@ -50,7 +50,8 @@ impl Signal {
         queue.idle
     }
 
-    /// Takes the slots with updates. The caller must call [`FollowerSlot::taken`] on each.
+    /// Takes the slot numbers of the partitions that have updates. The caller must call
+    /// [`FollowerSlot::taken`] on each of them.
     pub fn take(&self) -> Vec<u32> {
         std::mem::take(&mut self.queue.lock().slots)
     }
@@ -103,7 +104,7 @@ impl FollowerSlot {
         }
     }
 
-    /// Marks the update as handled, so that the next change queues the slot again.
+    /// Marks the update as handled, so that the next change queues the partition in its session again.
     pub fn taken(&self) {
         self.state.store(IDLE, Ordering::Release);
     }
@@ -117,7 +118,7 @@ pub struct FollowerSlots {
 }
 
 impl FollowerSlots {
-    /// Adds a follower's slot. It is dropped from the list once its session ends.
+    /// Adds a follower's replication session. It is dropped from the list once it ends.
     pub fn add(&self, follower: &Arc<FollowerSlot>) {
         let mut list = self.list.lock();
         list.retain(|follower| follower.strong_count() > 0);
@@ -132,7 +133,7 @@ impl FollowerSlots {
         its.map(|slot| slot.log_start.load(Ordering::Acquire)).max().unwrap_or(-1)
     }
 
-    /// Calls `tell` on every follower's slot.
+    /// Calls `tell` for this partition's entry in each follower's replication session.
     pub fn each(&self, tell: impl Fn(&FollowerSlot)) {
         if self.any.load(Ordering::Acquire) {
             self.list.lock().iter().filter_map(Weak::upgrade).for_each(|follower| tell(&follower));

@@ -5,7 +5,8 @@ use milena_coordinators::Guard;
 use milena_records::BatchHeader;
 use milena_storage::ProducerState;
 
-/// Returns a guard that stays valid until the leader changes or the producer's next marker is written.
+/// Returns a guard for a transactional append. It stays valid until the leader changes or the producer's next
+/// transaction marker is written.
 pub(super) fn now(producers: &ProducerState, producer_id: i64, leader_epoch: i32) -> Guard {
     Guard::Verified { leader_epoch, last_marker: producers.last_marker(producer_id) }
 }

@@ -15,8 +15,8 @@ use super::Partition;
 #[derive(Clone, Default)]
 pub struct Hosted {
     topics: HashMap<Uuid, Arc<HostedTopic>>,
-    /// Topics with a partition that cannot be served. Every metadata update needs them, so this avoids
-    /// scanning all topics.
+    /// Topics with a partition that cannot be served. Every metadata update needs this set, so it is kept to
+    /// avoid scanning all topics.
     lacking: HashSet<Uuid>,
 }
 

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use super::{Partition, PartitionError, follower_slots::FollowerSlot};
 use crate::{clock, stalls::watched};
 
-/// The client writes that are paused.
+/// Which client writes are paused during a mirror's failback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hold {
     /// No writes.
@@ -35,7 +35,7 @@ pub(super) struct Mirroring {
     hold: AtomicU8,
     /// Log end offset at the cutover, or -1 if this process did not observe the cutover.
     cut_at: AtomicI64,
-    /// The transactions that were last seen open at the source.
+    /// The transactions that were last seen open in the mirror's source cluster.
     pub(super) placeholders: Mutex<Vec<Placeholder>>,
 }
 
@@ -100,7 +100,8 @@ impl Partition {
         Some(self.mirroring.cut_at.load(Ordering::Acquire)).filter(|end| *end >= 0)
     }
 
-    /// Pauses these writes until the next call, or until the partition is mirrored again.
+    /// Pauses the client writes that `hold` selects, until the next call or until the partition is mirrored
+    /// again.
     pub fn hold_writes(&self, hold: Hold) {
         if self.mirroring.hold.load(Ordering::Acquire) != hold as u8 {
             let _log = self.log.lock();
@@ -114,7 +115,8 @@ impl Partition {
         self.with_log(|log| self.mirroring.holds(batch, log.producers())).unwrap_or(false)
     }
 
-    /// Returns the log end offset if it is final: all writes are paused and no transaction is open.
+    /// Returns the log end offset if it is final for a failback: all writes are paused and no transaction is
+    /// open.
     pub fn held_end(&self) -> Option<i64> {
         self.with_log(|log| {
             let is_held = self.mirroring.hold.load(Ordering::Acquire) == Hold::All as u8;
@@ -128,8 +130,8 @@ impl Partition {
             && self.with_log(|log| !log.producers().knows(batch.producer_id)) == Some(true)
     }
 
-    /// Returns whether such a batch must be retried, because it may have overtaken the producer's first
-    /// batch.
+    /// Returns whether a batch with a nonzero sequence number from an unknown producer must be retried,
+    /// because it may have overtaken the producer's first batch.
     pub fn sends_back(&self, batch: &BatchHeader) -> bool {
         self.early.sends_back(batch)
     }
@@ -185,7 +187,8 @@ impl Partition {
                 );
             }
             let changed = change(open, clock::now_ms());
-            // Advance even after an error, because the batches before the invalid one were appended.
+            // Advance the high watermark even after an error, because the batches before the invalid one were
+            // appended.
             self.advance();
             drop(log);
             self.followers.each(FollowerSlot::urgent);
@@ -193,7 +196,7 @@ impl Partition {
         })
     }
 
-    /// Raises the log start offset to the source's, but not above the high watermark.
+    /// Raises the log start offset to that of the mirror's source, but not above the high watermark.
     pub fn follow_log_start(&self, source_start: i64) {
         let start = source_start.min(self.high_watermark());
         let on_disk = self.reader().log_start_offset();

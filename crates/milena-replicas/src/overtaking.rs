@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 /// Maximum number of producers tracked per partition.
 const MAX_EARLY_PRODUCERS: usize = 1000;
 
-/// The epoch and sequence number of the batch last rejected as too early, by producer ID.
+/// The epoch and sequence number of the batch last rejected because it may have overtaken its producer's
+/// first batch, by producer ID.
 #[derive(Default)]
 pub struct EarlyBatches(Mutex<HashMap<i64, (i16, i32)>>);
 

@@ -53,17 +53,18 @@ pub struct Partition {
     pub(super) state: ArcSwap<PartitionState>,
     /// A new leader that a departing follower reported. It applies until a state with that epoch arrives.
     pub(super) successor: ArcSwapOption<Successor>,
-    /// Replaced when the log moves to another directory.
+    /// The log's reader. It is replaced when the log moves to another directory.
     reader: ArcSwap<LogReader>,
     /// A weak reference to this partition, for callbacks.
     myself: OnceLock<Weak<Partition>>,
-    /// `None` after the replica is closed or deleted.
+    /// The log, or `None` after the replica is closed or deleted.
     pub(super) log: Mutex<Option<Log>>,
     /// The replication state machine. Lock it after `log`. The only I/O under this lock happens when the
     /// replica becomes leader.
     pub(super) replica: Mutex<Replica>,
     pub(super) high_watermark: AtomicI64,
-    /// Changed only under the `replica` lock.
+    /// The leader epochs in which this broker has led without interruption. Changed only under the `replica`
+    /// lock.
     pub(super) leadership: LeadershipEpochs,
     /// Offset below which records are flushed as `flush.messages` requires.
     pub(super) durable_end: AtomicI64,
@@ -80,9 +81,10 @@ pub struct Partition {
     pub(super) followers: FollowerSlots,
     /// Whether the partition is queued for an ISR check.
     pub(super) isr_queued: AtomicBool,
-    /// Whether the marker file for a rebuilt replica exists.
+    /// Whether the file exists that marks this replica as being rebuilt from an empty log.
     pub(super) is_copy_noted: AtomicBool,
-    /// Batches of unknown producers that were rejected as too early.
+    /// Batches of unknown producers that were rejected because they may have overtaken the producer's first
+    /// batch.
     pub(super) early: EarlyBatches,
     /// The mirror state, which restricts appends.
     pub(super) mirroring: Mirroring,
@@ -224,7 +226,8 @@ impl Partition {
             return Err(self.error(ResponseError::OffsetOutOfRange, message));
         }
         if self.may_have_remote_records() {
-            // The keeper updates the manifest first, so that it never ends before the local log starts (rule 18).
+            // A tiered partition's records are deleted from the manifest first, so that the manifest never
+            // ends before the local log starts (rule 18).
             let message = "the partition has records in a bucket, and this broker has no bucket";
             let start = self.delete_in_bucket(offset);
             self.watchers.mark();
@@ -279,13 +282,13 @@ impl Partition {
         self.waiters.add(waiter);
     }
 
-    /// Marks `slot` in `mailbox` whenever the readable records change. Earlier changes are not marked, so
-    /// read after this call.
+    /// Notifies a fetch session whenever the readable records change, by marking `slot` in its `mailbox`.
+    /// Earlier changes are not marked, so read after this call.
     pub fn watch(&self, mailbox: &Arc<Mailbox>, slot: u32) {
         self.watchers.add(mailbox, slot);
     }
 
-    /// Removes a watch.
+    /// Stops the notifications that [`Partition::watch`] started.
     pub fn unwatch(&self, mailbox: &Arc<Mailbox>, slot: u32) {
         self.watchers.remove(mailbox, slot);
     }
@@ -329,7 +332,7 @@ impl Partition {
     /// Reports the log's end for a recovery election in leader epoch `stored` (rule 8). Returns `None` if
     /// this replica has not seen that epoch or the partition has a leader.
     pub fn report(&self, stored: i32) -> Option<Report> {
-        // With both locks held no append is in progress, and without a leader none can follow.
+        // With both locks held, no append is in progress. Without a leader, no append can happen afterward.
         let log = self.log.lock();
         log.as_ref()?;
         self.replica.lock().report(stored, &DiskLogView(&self.reader()))

@@ -1,4 +1,5 @@
-//! Appends the markers that reserve offsets for a mirror's source. See [`Placeholder`].
+//! Appends placeholders: abort markers that reserve the offsets at which a mirror's source cluster writes its
+//! own transaction markers. See [`Placeholder`].
 
 use bytes::Bytes;
 use milena_coordinators::{
@@ -14,17 +15,19 @@ use super::{Partition, PartitionError, follower_slots::FollowerSlot};
 use crate::{clock, stalls::watched};
 
 impl Partition {
-    /// Records the transactions that are open at the source, for the next cutover.
+    /// Records the transactions that are open in the mirror's source cluster, for the next cutover.
     pub fn plan_placeholders(&self, placeholders: Vec<Placeholder>) {
         *self.mirroring.placeholders.lock() = placeholders;
     }
 
-    /// Appends one placeholder for each transaction that is open at the source. The caller has held the log's lock since the
-    /// partition stopped following, so the placeholders get the first offsets after the source's records.
+    /// Appends one placeholder marker for each transaction that is open in the mirror's source cluster. The
+    /// caller has held the log's lock since mirroring stopped, so the placeholders get the first offsets
+    /// after the source's records.
     pub(super) fn reserve_offsets(&self, replica: &mut Replica, log: &mut Log) {
         let mut placeholders = std::mem::take(&mut *self.mirroring.placeholders.lock());
         let Some(leader_epoch) = replica.leader().map(|leader| leader.epoch()) else { return };
-        // The plan may be outdated after a cutover without the source. The log decides which transactions have records.
+        // The recorded list of open transactions may be outdated if the source was unreachable at the
+        // cutover. The log decides which transactions have records.
         let open = log.producers().active().filter(|one| one.current_txn_first_offset.is_some());
         let with_records: Vec<Placeholder> = open
             .map(|one| {
@@ -57,7 +60,8 @@ impl Partition {
         self.followers.each(FollowerSlot::urgent);
     }
 
-    /// Fills offset `end` with a placeholder, because the source has a marker there.
+    /// Fills offset `end` with a placeholder marker, because the mirror's source cluster has a transaction
+    /// marker there.
     ///
     /// # Errors
     /// This broker does not lead in `leader_epoch`, the log does not end at `end`, or the append fails.

@@ -300,7 +300,8 @@ impl Partition {
     /// Detects whether the client's log diverges from this one, by the epoch of its last record (KIP-595).
     fn divergence(&self, from: FetchFrom) -> Result<Option<(i32, i64)>, PartitionError> {
         let epoch = from.last_fetched_epoch;
-        // Only the leader can tell, and it checked before it redirected the consumer here.
+        // Only the leader can detect divergence, and it checked before it redirected the consumer to this
+        // follower.
         if epoch < 0 || (from.any_replica && !self.is_leader()) {
             return Ok(None);
         }

@@ -25,7 +25,8 @@ impl Partition {
         self.with_log(is_noted).unwrap_or(false)
     }
 
-    /// Creates the marker file when an empty, out-of-sync log gets its first records.
+    /// Creates the file that marks a replica as rebuilding, when an empty, out-of-sync log gets its first
+    /// records.
     pub(super) fn note_copy_begun(&self, log: &Log) {
         if self.state().isr.contains(&self.me) {
             return;
@@ -38,7 +39,7 @@ impl Partition {
         }
     }
 
-    /// Removes the marker file if `state` has this replica in the ISR.
+    /// Removes the file that marks a replica as rebuilding, if `state` has this replica in the ISR.
     pub(super) fn note_copy_done(&self, log: &Log, state: &PartitionState) {
         if state.isr.contains(&self.me) && self.is_copy_noted.swap(false, Ordering::Relaxed) {
             // A leftover file only throttles catching up after the next restart, and is removed then.

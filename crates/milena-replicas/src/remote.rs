@@ -16,19 +16,20 @@ use super::Partition;
 /// Marker file in the log's directory: the log was created empty for a partition that may have records in the bucket.
 pub(super) const HOLD_FILE: &str = "begins-in-bucket";
 
-/// The remote state of one replica.
+/// What one replica knows about whether its partition has records in the bucket.
 #[derive(Default)]
 pub(super) struct Remote {
     tracker: Mutex<RemoteTracker>,
-    /// Whether the tracker is present or unverified, so that requests for other partitions need not lock it.
+    /// Whether `tracker` says that the partition has, or may have, a manifest. Requests for other partitions
+    /// then need not lock `tracker`.
     is_relevant: AtomicBool,
     /// Whether the log is empty and serves nothing until the manifest or a leader tells where it starts (rule 20).
     pub(super) is_held: AtomicBool,
 }
 
 impl Partition {
-    /// Sets the remote state of a replica that has just been opened. `may_be_legacy` says that a release which records no remote
-    /// state may have tiered the partition.
+    /// Tells a newly opened replica whether the control plane records it as having records in the bucket.
+    /// `may_be_legacy` says that an earlier release may have tiered the partition without recording that.
     #[must_use]
     pub fn with_remote_state(self, recorded: Option<RemoteState>, may_be_legacy: bool) -> Partition {
         self.update_remote(|tracker| {
@@ -43,7 +44,7 @@ impl Partition {
         self
     }
 
-    /// Returns a snapshot of the remote state.
+    /// Returns a snapshot of what is known about whether the partition has records in the bucket.
     pub fn remote(&self) -> RemoteTracker {
         *self.remote.tracker.lock()
     }
@@ -55,7 +56,7 @@ impl Partition {
         result
     }
 
-    /// Takes in the remote state that the control plane shows.
+    /// Applies the control plane's remote state, which says whether the partition has records in the bucket.
     pub fn observe_remote_state(&self, shown: Option<RemoteState>) {
         if !self.update_remote(|tracker| tracker.observe(shown)) {
             return;
@@ -75,8 +76,8 @@ impl Partition {
             && self.remote().may_have_records(self.reader().log_start_offset())
     }
 
-    /// Proposes the changes that need no access to the bucket, and returns what this leader has to write to a control plane
-    /// that shows `shown`.
+    /// Proposes the remote state changes that need no access to the bucket. Returns the change that this
+    /// leader has to write to the control plane, which currently has `shown`.
     pub fn next_remote_change(&self, shown: Option<RemoteState>) -> Option<RemoteChange> {
         let (leader_epoch, config) = (self.state().leader_epoch, self.config.load());
         if !self.leads_in(leader_epoch) {
@@ -111,12 +112,13 @@ impl Partition {
         }
     }
 
-    /// Returns whether the log is empty and waits to learn where it starts.
+    /// Returns whether the log is empty and waits to learn its start offset from the manifest or the leader.
     pub fn is_held(&self) -> bool {
         self.remote.is_held.load(Ordering::Acquire)
     }
 
-    /// Lets a held log serve, and returns whether it was held.
+    /// Lets an empty log that waited to learn its start offset serve requests. Returns whether it was
+    /// waiting.
     pub(super) fn release_hold(&self, log: &Log) -> bool {
         if !self.is_held() {
             return false;

@@ -25,7 +25,8 @@ impl Partition {
     pub fn with_bucket(mut self, log: Arc<ArchivedLog>, is_new: bool) -> Partition {
         let (reader, state) = (self.reader(), self.state());
         let note = reader.dir().join(HOLD_FILE);
-        // The initial replicas of a new topic need not wait for the bucket.
+        // The initial replicas of a new topic can serve at once, because the bucket cannot hold earlier
+        // records for them. Replicas that are created later must first learn where the log starts.
         let is_late =
             reader.log_end_offset() == 0 && (state.leader_epoch > 0 || !state.isr.contains(&self.me));
         let must_wait = is_late && is_new && self.config().tier.enabled;
@@ -43,7 +44,8 @@ impl Partition {
         self
     }
 
-    /// During an upgrade, a leader of an earlier release tiers the partition without recording a remote state.
+    /// Notes that a tiered partition may have records in the bucket that the control plane does not know of.
+    /// During an upgrade, a leader of an earlier release uploads them without recording that.
     pub(super) fn suspect_legacy_if_tiered(&self) {
         if self.is_tiered() {
             self.update_remote(RemoteTracker::suspect_legacy);
@@ -178,7 +180,8 @@ impl LocalLog for Partition {
 
     fn drop_below(&self, leader_epoch: i32, offset: i64) {
         let drop = |log: &mut Log| {
-            // A mirror compares its last batch on disk with the source's.
+            // A mirrored partition keeps its last batch on disk, because the mirror compares it with the
+            // source's.
             let most = self.high_watermark() - i64::from(self.is_mirrored());
             Partition::leads_in(self, leader_epoch)
                 .then(|| log.delete_records(offset.min(most).max(0)).inspect(|_| log_start::save(log)))

@@ -25,12 +25,14 @@ struct Marks {
 }
 
 impl Mailbox {
-    /// Waits until a slot is marked or [`Mailbox::interrupt`] is called. An earlier mark is not lost.
+    /// Waits until a watched partition changes or [`Mailbox::interrupt`] is called. An earlier change is not
+    /// lost.
     pub async fn marked(&self) {
         self.notify.notified().await;
     }
 
-    /// Replaces the contents of `slots` with the marked slots, and clears the marks.
+    /// Replaces the contents of `slots` with the slot numbers of the changed partitions, and resets them to
+    /// unchanged.
     pub fn take(&self, slots: &mut Vec<u32>) {
         slots.clear();
         let mut marks = self.marks.lock();
@@ -76,7 +78,7 @@ fn place(slot: u32) -> (usize, u64) {
     (usize::try_from(slot / 64).unwrap_or(usize::MAX), 1 << (slot % 64))
 }
 
-/// The mailboxes that watch one partition.
+/// The fetch sessions that watch one partition, each through its [`Mailbox`].
 #[derive(Debug, Default)]
 pub struct Watchers {
     any: AtomicBool,
@@ -90,7 +92,8 @@ struct Watcher {
 }
 
 impl Watchers {
-    /// Marks `slot` in `mailbox` on every change. Earlier changes are not marked, so read after this call.
+    /// Notifies a fetch session of every change, by marking `slot` in its `mailbox`. Earlier changes are not
+    /// marked, so read after this call.
     pub fn add(&self, mailbox: &Arc<Mailbox>, slot: u32) {
         let mut list = self.list.lock();
         if list.len() == list.capacity() {
@@ -113,7 +116,7 @@ impl Watchers {
         }
     }
 
-    /// Marks the partition in every mailbox.
+    /// Notifies every watching fetch session that the partition has changed.
     pub fn mark(&self) {
         fence(Ordering::SeqCst);
         if !self.any.load(Ordering::Relaxed) {

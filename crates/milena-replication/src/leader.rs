@@ -221,9 +221,11 @@ impl Leader {
             self.followers.push((fetch.replica.broker, position));
             return;
         };
-        // A follower stays stuck while it keeps fetching the offset that it failed to append.
+        // A follower that reported a failed append stays marked as stuck while it keeps fetching the same
+        // offset.
         position.stuck &= log_end <= position.log_end && log_end < leader_end;
-        // Requests may be late or duplicated, so a position never moves backward within an epoch.
+        // Requests may be late or duplicated, so a follower's recorded log end offset never moves backward
+        // within an epoch.
         position.log_end = position.log_end.max(log_end);
         if log_end >= leader_end {
             position.caught_up_ms = position.caught_up_ms.max(now_ms);

@@ -38,7 +38,8 @@ struct RunResult {
     cuts: u64,
     /// Number of partition states recovered after an etcd restore.
     put_back: u32,
-    /// Number of times that a broker changed a restored state before any operator could detect the restore.
+    /// Number of times that a broker changed an outdated partition state after an etcd restore, before any
+    /// operator could detect the restore.
     undetected_restores: u32,
 }
 

@@ -59,12 +59,12 @@ struct FailedRange {
     cause: Cause,
 }
 
-/// Writes a queue's dead letters as they occur, until the queue ends.
+/// Writes a share partition's dead letters as they occur, until this broker stops serving it.
 pub(super) async fn write_all(queues: &Queues, queue: &Queue) {
     loop {
         queue.failed.notified().await;
         let (mut delays, mut is_reported) = (RETRY_DELAYS.build(), false);
-        // Boxed, because most queues never need this large future.
+        // The future is boxed, because it is large and most share partitions never need it.
         while let Err(why) = Box::pin(write_waiting(queues, queue)).await {
             if queue.why_ended().is_some() {
                 return;
@@ -157,7 +157,8 @@ async fn write(
     send(queues, queue, (name, index), batch, causes).await
 }
 
-/// Writes a batch and archives its records, so that a retry does not repeat it. `causes` has the offset and cause of each record.
+/// Writes a batch of dead letters and archives the original records, so that a retry does not repeat the
+/// batch. `causes` has the offset and cause of each record.
 async fn send(
     queues: &Queues,
     queue: &Queue,
@@ -197,7 +198,7 @@ fn invalid_config(why: &dyn std::fmt::Display) -> Refusal {
     Refusal::new(ResponseError::InvalidConfig, why.to_string())
 }
 
-/// The partition that receives a queue's dead letters.
+/// The partition of the dead-letter topic that receives a share partition's dead letters.
 struct Destination {
     /// The group's config, which names the topic.
     settings: Arc<Settings>,
@@ -207,8 +208,8 @@ struct Destination {
     max_bytes: usize,
 }
 
-/// Finds the destination. A failure counts only with current metadata, because the topic may just have been created or configured
-/// through another broker.
+/// Finds the dead-letter topic's partition. After a failure, refreshes the metadata and tries again, because
+/// the topic may just have been created or configured through another broker.
 async fn find_destination(queues: &Queues, queue: &Queue) -> Result<Destination, Refusal> {
     if let Ok(found) = find_in_view(queues, queue).await {
         return Ok(found);

@@ -42,7 +42,7 @@ pub use session::{
     ConnectionSessions, FINAL_EPOCH, FetchAttempt, FetchParams, INITIAL_EPOCH, Outcome, PartitionId, Session,
 };
 
-/// The share sessions and queues of this broker.
+/// This broker's share sessions, and its queues: one for each share group and partition in use.
 pub struct Queues {
     node: Arc<Node>,
     coordinators: Arc<Coordinators>,
@@ -168,7 +168,8 @@ impl Queues {
         self.metrics.show(self.sessions.lock().len(), queues.len(), in_flight);
     }
 
-    /// Joins the queue of a partition that this broker leads, and creates the queue if necessary.
+    /// Adds a session to a share group's queue for a partition that this broker leads, and creates the queue
+    /// if necessary.
     fn join(self: &Arc<Self>, key: SharePartitionKey, replica: &Arc<Partition>) -> QueueHandle {
         let mut queues = self.queues.lock();
         if let Some(handle) = queues.get(&key).filter(|queue| queue.is_of(replica)).and_then(Queue::join) {

@@ -13,7 +13,7 @@ const TYPES: [&str; 5] = ["gap", "accept", "release", "reject", "renew"];
 
 type Labelled = Family<[(&'static str, &'static str); 1], Counter>;
 
-/// Counters and gauges of all queues of a broker.
+/// Counters and gauges of all share partitions on a broker.
 #[derive(Default)]
 pub struct QueueMetrics {
     pub(super) delivered: Counter,

@@ -30,11 +30,12 @@ pub(super) struct Queue {
     pub(super) replica: Arc<Partition>,
     pub(super) leader_epoch: i32,
     pub(super) inner: Mutex<Inner>,
-    /// The version that the share coordinator has persisted, and the error that ended the queue, if any.
+    /// The version of the record states that the share coordinator has persisted, and the error that ended
+    /// the queue, if any.
     written: watch::Sender<Written>,
     /// Notified when there is a change to persist, or the last session has left.
     pub(super) changed: Notify,
-    /// Notified when a new lock expires before the task's next wakeup.
+    /// Notified when a new record lock expires before the background task's next wakeup.
     pub(super) locked: Notify,
     /// Notified when dead letters are pending.
     pub(super) failed: Notify,
@@ -53,12 +54,12 @@ pub(super) struct Inner {
     /// The record states; `None` before they are loaded and after the queue has ended.
     pub(super) records: Option<SharePartition>,
     pub(super) sessions: usize,
-    /// Time of the next check for expired locks, on the queue's clock.
+    /// Time of the next check for expired record locks, in milliseconds since the queue was created.
     pub(super) wakes_at_ms: Option<i64>,
     /// Whether the start offset was derived from the log end and is not persisted yet. A reload would choose
     /// a different one.
     pub(super) is_start_unwritten: bool,
-    /// Nothing is delivered before this version is written.
+    /// Version of the record states that the share coordinator must persist before any record is delivered.
     usable_from: u64,
     written: u64,
     has_ended: bool,
@@ -70,7 +71,8 @@ pub(super) struct Inner {
 /// A session's reference to a queue, which keeps the queue loaded.
 pub(super) struct QueueHandle {
     pub(super) queue: Arc<Queue>,
-    /// The session gets nothing before this version is written: the group may have been reset since the queue was loaded.
+    /// Version of the record states that the share coordinator must persist before this session gets records.
+    /// That write detects whether the group's offsets were reset since the queue was loaded.
     usable_from: u64,
 }
 
@@ -166,7 +168,7 @@ impl Queue {
         Some(QueueHandle { queue: self.clone(), usable_from })
     }
 
-    /// Returns whether the queue belongs to this replica, and no other broker has led since the queue was
+    /// Returns whether this share partition belongs to `replica`, and no other broker has led since it was
     /// created.
     pub(super) fn is_of(&self, replica: &Arc<Partition>) -> bool {
         Arc::ptr_eq(replica, &self.replica)
@@ -270,7 +272,7 @@ impl Queue {
         self.written.send_modify(|written| written.version = version);
     }
 
-    /// Ends the queue and wakes all waiters with the reason.
+    /// Stops serving the share partition, and wakes all waiters with the reason.
     pub(super) fn end(&self, inner: &mut Inner, why: Refusal) {
         (inner.has_ended, inner.records) = (true, None);
         self.written.send_modify(|written| {
@@ -279,7 +281,7 @@ impl Queue {
         inner.waiters.drain(..).chain(inner.blocked.drain(..)).for_each(|fetch| fetch.notify_one());
     }
 
-    /// Returns why the queue ended, if it has.
+    /// Returns why the share partition is no longer served, if it has stopped.
     pub(super) fn why_ended(&self) -> Option<Refusal> {
         self.written.borrow().end.clone()
     }

@@ -1,4 +1,4 @@
-//! Reads and acquires records from the log for one fetch and one queue.
+//! Reads and acquires records from the log for one share fetch and one share partition.
 
 use std::{ops::Range, sync::Arc};
 

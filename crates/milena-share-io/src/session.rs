@@ -26,7 +26,7 @@ use super::{
 
 /// The epoch of the request that opens a session.
 pub const INITIAL_EPOCH: i32 = 0;
-/// The epoch of the request that closes it.
+/// The epoch of the request that closes a session.
 pub const FINAL_EPOCH: i32 = -1;
 /// Maximum number of partitions in a session beyond the number that this broker hosts.
 const MAX_UNHOSTED_PARTITIONS: usize = 10_000;

@@ -1,4 +1,5 @@
-//! The background task of a queue, which loads its state, persists changes and expires locks.
+//! The background task of a share partition (`Queue`), which loads its state, persists changes and expires
+//! record locks.
 
 use std::{future::pending, sync::Arc, time::Duration};
 
@@ -25,7 +26,7 @@ const OFFSET_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// starts at the latest offset would miss records that arrive while the partition moves between members.
 const EMPTY_LOG_LINGER: Duration = Duration::from_secs(300);
 
-/// Serves a queue until no session is left, another broker leads, or the group is reset.
+/// Serves a share partition until no session is left, another broker leads, or the group's offsets are reset.
 pub(super) async fn run(queues: Arc<Queues>, queue: Arc<Queue>) {
     let why = tokio::select! {
         why = persist_state(&queues, &queue) => why,
@@ -65,7 +66,7 @@ async fn persist_state(queues: &Queues, queue: &Queue) -> Refusal {
                 || inner.records.iter().flat_map(SharePartition::dead_letters).next().is_some();
             let is_unused = change.is_none() && inner.sessions == 0 && !has_dead_letters();
             if is_unused && (has_lingered || !inner.is_start_unwritten) {
-                // Under the lock, so that no session joins in between.
+                // End the queue under the lock, so that no session joins in between.
                 queue.end(inner, not_leader());
                 return not_leader();
             }

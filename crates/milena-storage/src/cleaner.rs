@@ -83,7 +83,7 @@ impl Pace for () {
 #[must_use = "the old segments remain until this is passed to `Log::install`"]
 pub struct Cleaned {
     groups: Vec<Group>,
-    /// First dirty offset for the next run. `None` if another part of this result follows.
+    /// First uncompacted offset for the next cleaner run. `None` if another part of this result follows.
     first_dirty: Option<i64>,
     /// Shared state of the log that was cleaned.
     shared: Arc<Shared>,

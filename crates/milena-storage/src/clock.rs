@@ -15,7 +15,8 @@ use crate::{
 };
 use jumps::Jumps;
 
-/// File in each data directory that stores the last clock reading and the untrusted jumps.
+/// File in each data directory that stores the last clock reading and the forward clock jumps that are not
+/// trusted yet.
 const FILE_NAME: &str = "last-known-time";
 
 static JUMPS: Mutex<Jumps> = Mutex::new(Jumps::NONE);
@@ -65,8 +66,8 @@ pub fn compare(own_ms: i64, other_ms: i64) {
     }
 }
 
-/// Saves the state for the next broker run. If that run finds an outdated file, it only trusts the clock
-/// less.
+/// Saves the clock's history for the next broker run. If that run finds an outdated file, it only trusts the
+/// clock less.
 pub fn persist(dirs: &LogDirs) {
     let text = JUMPS.lock().text();
     for dir in dirs.in_service() {
@@ -89,7 +90,8 @@ pub fn lead_ms() -> i64 {
     JUMPS.lock().lead_ms()
 }
 
-/// Returns the clock reading from `age_ms` before `now_ms`, not counting untrusted jumps toward the age.
+/// Returns the clock reading from `age_ms` before `now_ms`. Forward clock jumps that are not trusted yet do
+/// not count toward the age.
 pub(crate) fn before(now_ms: i64, age_ms: i64) -> i64 {
     JUMPS.lock().before(now_ms, age_ms)
 }

@@ -156,8 +156,8 @@ impl LockedDir {
             (false, true) => OpenMode::SameBoot,
             (false, false) => OpenMode::Recover,
         };
-        // Store the generation first. Otherwise, a crash between the two steps would look like a crash in the
-        // old generation.
+        // Store the log generation before removing the clean shutdown marker. Otherwise, a crash between the
+        // two steps would look like a crash in the old generation.
         boot.store(&path)?;
         clean_shutdown::remove_marker(&path)?;
         partitions::purge_deleted(&path)?;

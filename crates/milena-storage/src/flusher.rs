@@ -27,13 +27,13 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct Flusher {
     queue: Mutex<Queue>,
     wake: Condvar,
-    /// Callback that receives the duration of each round.
+    /// Callback that receives the duration of each group commit round.
     pub(crate) listener: OnceLock<Box<dyn Fn(Duration) + Send + Sync>>,
 }
 
 #[derive(Default)]
 struct Queue {
-    /// Logs for the next round, without duplicates.
+    /// Logs for the next group commit round, without duplicates.
     due: Vec<Arc<Shared>>,
     /// Logs whose sealed segments need a sync. No request waits for these.
     sealed: Vec<Arc<Shared>>,
@@ -61,7 +61,7 @@ struct ScheduledFlush {
 }
 
 impl Flusher {
-    /// Queues a log for the next round.
+    /// Queues a log for the next group commit round.
     pub(crate) fn flush(&self, disk: &Arc<Disk>, log: &Arc<Shared>) {
         if log.flush.mark_queued() {
             return;
@@ -81,7 +81,8 @@ impl Flusher {
         self.wake_thread(&mut queue, disk);
     }
 
-    /// Schedules a log for the round that starts at `at`. The caller has already set the log's deadline.
+    /// Schedules a log for the group commit round that starts at `at`. The caller has already set the log's
+    /// deadline.
     pub(crate) fn flush_at(&self, disk: &Arc<Disk>, log: &Arc<Shared>, at: Instant) {
         let mut queue = self.queue.lock();
         let first = queue.later.peek().is_none_or(|Reverse(next)| at < next.at);

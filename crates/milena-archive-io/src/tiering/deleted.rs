@@ -1,5 +1,5 @@
 //! Deletes the objects of topics whose deletion is recorded (rule 12). One broker records the deletion in the
-//! bucket, and deletes the objects once no restore point has the topic (rule 23).
+//! bucket, and deletes the objects once no restore point contains the topic (rule 23).
 
 use std::{collections::HashMap, sync::atomic::Ordering, time::Duration};
 
@@ -35,8 +35,8 @@ pub(super) async fn run(node: &Node, storage: &Storage, archive: &Archive) {
     loop {
         sleep(INTERVAL).await;
         let image = node.view().image.clone();
-        // Keep unfinished entries, because the control plane may drop a deletion record while the bucket is
-        // unavailable.
+        // Keep topics whose objects are not deleted yet, because the control plane may drop a deletion record
+        // while the bucket is unavailable.
         topics.retain(|id, progress| image.deleted.contains(id) || !matches!(progress, Progress::Done));
         if !runs_cluster_tasks(node) {
             continue;

@@ -1,5 +1,5 @@
-//! Starts and stops keepers as leadership changes, wakes them, and rolls idle segments so that they can be
-//! uploaded.
+//! Starts, wakes and stops keepers as leadership changes. A keeper is the task that uploads, expires and
+//! compacts one partition's segments in the bucket. Also rolls idle segments so that they can be uploaded.
 
 use std::{
     collections::HashMap,
@@ -27,16 +27,17 @@ use super::{COPY_BYTES, Storage, find_origin, fit_to_memory};
 const TICK: Duration = Duration::from_millis(500);
 /// Minimum interval between iterations, so that a burst of metadata changes is handled at once.
 const VIEW_PAUSE: Duration = Duration::from_millis(20);
-/// Delays after failed rounds.
+/// Delays before a partition's tiering work (upload, expiry, compaction) is retried after a failure.
 const RETRY_WAITS: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(200))
     .with_max_delay(Duration::from_secs(10))
     .with_jitter()
     .without_max_times();
-/// Delays after rounds that a change of the partition has interrupted.
+/// Delays before a partition's tiering work is retried after a change of its leadership, log or manifest
+/// interrupted it.
 const CHANGED_WAITS: ExponentialBuilder =
     RETRY_WAITS.with_min_delay(Duration::from_millis(25)).with_max_delay(Duration::from_millis(500));
-/// The cache uses at most `1 / CACHE_PART` of a volume.
+/// The cache of reads from the bucket uses at most `1 / CACHE_PART` of a volume.
 const CACHE_PART: u64 = 10;
 
 /// A task that is aborted when its handle is dropped.
@@ -52,7 +53,7 @@ impl Drop for Task {
 struct Watched {
     replica: Arc<Partition>,
     archived: Arc<ArchivedLog>,
-    /// The keeper task and its leader epoch.
+    /// The task that maintains the partition's segments in the bucket, and the leader epoch that it runs in.
     keeper: Option<(i32, Task)>,
     config: Arc<TopicConfig>,
     /// Base offset of the active segment, and whether all earlier records are below the last stable offset.
@@ -64,7 +65,7 @@ struct Watched {
     producers: Option<(u64, Option<Task>)>,
 }
 
-/// Tracks this broker's replicas forever.
+/// Periodically checks this broker's replicas, and starts or stops their tiering tasks. Never returns.
 pub(super) async fn run(node: &Arc<Node>, storage: &Storage, archive: &Arc<Archive>) {
     let mut all: HashMap<PartitionKey, Watched> = HashMap::new();
     let (mut views, mut ticks) = (node.view_changes(), interval(TICK));
@@ -112,7 +113,8 @@ fn follow_view(node: &Arc<Node>, storage: &Storage, all: &mut HashMap<PartitionK
     for replica in view.hosted.replicas() {
         let Some(archived) = replica.archived() else { continue };
         if find_origin(storage, replica) {
-            // Restart the keeper, because it started without the origin.
+            // Restart the partition's tiering task, because it started before it was known which cluster the
+            // partition is restored from.
             all.remove(&replica.key());
         }
         // A topic that is no longer tiered may still have objects that wait for deletion, or that an earlier release wrote.
@@ -155,7 +157,7 @@ impl Watched {
         }
     }
 
-    /// Maintains the local log, and wakes the keeper if it has work.
+    /// Maintains the local log, and wakes the partition's tiering task if it has work.
     fn maintain(&mut self, broker: &BrokerConfig, checks_retention: bool) {
         let (replica, config) = (self.replica.clone(), self.replica.config());
         if !Arc::ptr_eq(&std::mem::replace(&mut self.config, config.clone()), &config) {
@@ -216,13 +218,14 @@ impl Watched {
     }
 }
 
-/// Runs the rounds of one partition for as long as this broker leads it in that epoch.
+/// Uploads, expires and compacts one partition's segments in the bucket, for as long as this broker leads it
+/// in `leader_epoch`.
 async fn keep(node: Arc<Node>, replica: Arc<Partition>, archived: Arc<ArchivedLog>, leader_epoch: i32) {
     let mut keeper = Keeper::new(archived.clone(), replica.clone(), leader_epoch);
     let (mut waits, mut has_failed) = (RETRY_WAITS.build(), false);
     let mut changed_waits = CHANGED_WAITS.build();
     loop {
-        // Boxed, so that an idle keeper uses little memory.
+        // The future is boxed, so that an idle partition uses little memory.
         let round = Box::pin(async { keeper.run_round(&policy(&node, &replica)).await }).await;
         match round {
             Ok(has_more) => {

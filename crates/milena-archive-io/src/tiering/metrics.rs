@@ -17,17 +17,19 @@ pub struct Status {
     pub lag_bytes: u64,
     /// Number of sealed segments that are not in the bucket yet.
     pub lag_segments: u64,
-    /// Time for which the oldest of those segments has been due, in seconds.
+    /// Time for which the oldest sealed segment that is not in the bucket has been due for upload, in
+    /// seconds.
     pub lag_seconds: u64,
     /// Bytes of records in the bucket.
     pub bytes: u64,
-    /// Bytes of records that are read from the prefix of another cluster.
+    /// Bytes of records that are still read from the bucket of the cluster that this one was restored or
+    /// copied from.
     pub origin_bytes: u64,
     /// Segments in the bucket.
     pub segments: u64,
-    /// Objects that wait for their deletion.
+    /// Number of objects that are no longer in use and wait for deletion.
     pub retired: u64,
-    /// Tiered partitions whose last round has failed.
+    /// Number of tiered partitions whose last attempt to upload, expire or compact segments failed.
     pub failing: u64,
     /// The name and the error of one failing partition.
     pub trouble: Option<String>,

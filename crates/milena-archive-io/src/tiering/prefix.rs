@@ -1,5 +1,6 @@
-//! Detects a prefix that is not the one in which this cluster's records are stored. If the cluster claimed it, other partitions
-//! would be tiered there, and their records would be out of reach once the URL is corrected.
+//! Detects a bucket URL that points to a different prefix than the one with this cluster's records. If the
+//! cluster claimed the wrong prefix, other partitions would be tiered there, and their records would be
+//! unreachable once the URL is corrected.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -19,7 +20,7 @@ use uuid::Uuid;
 
 use crate::claim;
 
-/// Maximum number of manifests that are looked for.
+/// Maximum number of partition manifests that are looked for to verify the prefix.
 const MAX_PROBES: usize = 16;
 
 /// Checks that the prefix holds the manifest of at least one partition that has records in the bucket, if there is any.
@@ -51,8 +52,9 @@ pub async fn check_prefix(bucket: &Bucket, node: &Node) -> Result<(), BucketErro
     )))
 }
 
-/// Refuses a changed URL if the previous prefix has records that the new one lacks. This covers partitions that an earlier release
-/// has tiered on other brokers, which have no remote state yet.
+/// Rejects a changed bucket URL if the previous prefix has records that the new one lacks. This covers
+/// partitions that an earlier release tiered on other brokers, because the control plane does not record yet
+/// that they have records in the bucket.
 async fn check_previous_prefix(bucket: &Bucket, node: &Node) -> Result<(), BucketError> {
     let url = bucket.location();
     let Some(previous_url) = block_in_place(|| claim::previous_url(node, url)) else { return Ok(()) };
@@ -71,7 +73,7 @@ async fn check_previous_prefix(bucket: &Bucket, node: &Node) -> Result<(), Bucke
             ))),
             found => found.map(drop),
         },
-        // The prefix was moved, with its claim.
+        // The objects were moved to the new prefix, including `cluster.json`.
         Err(_) if Claim::read(bucket).await?.is_some() => Ok(()),
         Err(error) => {
             let (config, view) = (node.config(), node.view());
@@ -94,7 +96,8 @@ async fn check_previous_prefix(bucket: &Bucket, node: &Node) -> Result<(), Bucke
     }
 }
 
-/// Returns a partition that has segments in `bucket` and no remote state, with the name of its topic.
+/// Returns a partition that has segments in `bucket` although the control plane does not record that, with
+/// the name of its topic.
 async fn find_unrecorded_partition(
     bucket: &Bucket,
     image: &ClusterImage,

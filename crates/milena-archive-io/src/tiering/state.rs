@@ -1,5 +1,6 @@
-//! Writes the remote state of the partitions that this broker leads to the control plane (rule 18), and reports partitions whose
-//! records in the bucket are unavailable.
+//! Writes the remote state of each partition that this broker leads to the control plane (rule 18). The
+//! remote state says whether a partition has records in the bucket. Also reports partitions whose records in
+//! the bucket are unavailable.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,10 +17,11 @@ use crate::{RETRY_DELAYS, Storage, claim};
 
 /// Interval between checks of the replicas.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// Proposals that arrive within this time are written together.
+/// Remote state changes that are proposed within this time are written to the control plane together.
 const BATCH_DELAY: Duration = Duration::from_millis(20);
 
-/// Records proposed states until the task is dropped.
+/// Writes the remote states that this broker's leaders propose to the control plane, until the task is
+/// dropped.
 pub(super) async fn run(node: &Node) {
     let archive = archive(node);
     if archive.is_none() && !claim::has_had_bucket(node) {
@@ -50,7 +52,8 @@ pub(super) async fn run(node: &Node) {
     }
 }
 
-/// Waits until some partition has a remote state, so that a cluster that never had a bucket runs no periodic check.
+/// Waits until the control plane has a tiered storage state for some partition, so that a cluster that never
+/// had a bucket runs no periodic check.
 async fn until_any_remote_state(node: &Node) {
     let (mut views, mut seen) = (node.view_changes(), Arc::new(ClusterImage::default()));
     loop {
@@ -69,7 +72,8 @@ async fn until_any_remote_state(node: &Node) {
 fn pending_changes(view: &View) -> Vec<RemoteChange> {
     let change = |replica: &Arc<Partition>| {
         let topic = view.image.topic_by_id(replica.topic_id).filter(|topic| !topic.is_internal())?;
-        // A replica's config lags behind the image, and an outdated default must not delete records.
+        // Skip a replica whose config lags behind the metadata image, because an outdated
+        // `remote.storage.enable=false` must not delete its records in the bucket.
         if is_tiered_by_default(&view.image, topic) && !replica.config().tier.enabled {
             return None;
         }
@@ -101,7 +105,8 @@ fn report_missing_bucket(node: &Node, is_reported: &mut bool) {
     *is_reported = !*is_reported;
 }
 
-/// Returns a message for the log and the condition if a partition's records in the bucket are unavailable.
+/// Returns a message for the log and the `ObjectStorage` condition if a partition's records in the bucket are
+/// unavailable.
 pub(super) fn describe_failure(replica: &Partition) -> Option<String> {
     let cause = replica.remote_failure()?;
     Some(format!(

@@ -142,8 +142,8 @@ impl Cloud {
         })
     }
 
-    /// Rebuilds the client if its variables have changed, and returns whether they have. Kubernetes changes the files of a Secret
-    /// while the pod runs.
+    /// Rebuilds the client if its environment variables or credential files have changed, and returns whether
+    /// they have. Kubernetes changes the files of a Secret while the pod runs.
     fn update_client(&self) -> bool {
         let Ok(mut variables) = read_variables(&self.location, &self.options) else { return false };
         if self.needs_checksums.load(Relaxed)
@@ -187,7 +187,7 @@ fn read_variables(location: &Location, options: &Options) -> Result<Variables, S
     Ok(all)
 }
 
-/// Returns the variables with the prefix `start` that a builder recognizes.
+/// Returns the variables whose names begin with `start` and that the `object_store` builder recognizes.
 fn known<'a, K: std::str::FromStr>(
     all: &'a Variables,
     start: &'a str,
@@ -257,7 +257,8 @@ fn build(location: &Location, options: &Options, variables: &Variables) -> Resul
             if let Some(key) = variables.get("azure_storage_key") {
                 builder = builder.with_access_key(key);
             }
-            // Applied last because it overrides the other variables, as in Azure's own tools.
+            // The connection string is applied last because it overrides the other variables, as in Azure's
+            // own tools.
             if let Some(connection) = &connection {
                 builder = apply_connection(builder, connection);
             }
@@ -269,8 +270,9 @@ fn build(location: &Location, options: &Options, variables: &Variables) -> Resul
                 .map(|one| Arc::new(one) as _)
         }
         Scheme::S3 | Scheme::File => {
-            // Hashing the payload would cost more than all other processing of a record, and batches have
-            // their own checksums. Bulk delete is the feature that S3-compatible servers most often lack.
+            // Payload signing is off, because hashing would cost more than all other processing of a record,
+            // and batches have their own checksums. Bulk delete is off, because S3-compatible servers often
+            // lack it.
             let mut builder =
                 AmazonS3Builder::new().with_unsigned_payload(true).with_disable_bulk_delete(true);
             for (key, value) in known(variables, "aws_") {

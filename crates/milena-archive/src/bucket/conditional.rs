@@ -47,7 +47,8 @@ impl Bucket {
                  gateways and caches in front of the bucket"
             ))));
         }
-        // Ceph RGW compares If-Match with the ETag without its quotes. The other form is safe only if the server checks it.
+        // Ceph RGW compares If-Match with the ETag without its quotes. Before switching between the quoted
+        // and unquoted form, check that the server rejects a wrong ETag in the new form.
         self.expect_rejection(name, &bytes, Some(&Version::impossible()), !bare).await?;
         let Some(version) = self.try_put_if(name, &bytes, was, !bare).await? else {
             return Err(self.report_write_error(BucketError::Denied(format!(
@@ -70,7 +71,8 @@ impl Bucket {
         self.expect_rejection(name, &bytes, Some(&Version::impossible()), bare).await
     }
 
-    /// Returns None if the server rejects the write although a read shows that the condition holds.
+    /// Makes one conditional write. Returns `None` if the server rejects it although a read shows that the
+    /// condition holds.
     async fn try_put_if(
         &self,
         name: &str,
@@ -81,7 +83,8 @@ impl Bucket {
         match self.send_conditional(name, bytes, was, bare).await {
             Err(BucketError::LostRace) => match self.get(name).await {
                 Ok((_, version)) if was.is_some_and(|was| was.is_same_as(&version)) => Ok(None),
-                // The other writer was an attempt of this call whose response was lost.
+                // The object already has these bytes, so the write lost to an earlier attempt of this call
+                // whose response was lost.
                 Ok((found, version)) if found == *bytes => Ok(Some(version)),
                 Err(BucketError::NotFound) if was.is_none() => Ok(None),
                 Ok(_) | Err(BucketError::NotFound) => Err(BucketError::LostRace),
@@ -123,7 +126,8 @@ impl Bucket {
         self.put_pieces(name, std::slice::from_ref(bytes), condition).await
     }
 
-    /// Adds an error that no single response showed to the metrics and the condition.
+    /// Adds a write error to the metrics and the bucket's health. It is for errors that are inferred from
+    /// several responses.
     fn report_write_error(&self, error: BucketError) -> BucketError {
         self.counters().count_error(Request::Put);
         self.requests.health.note(Request::Put, Some(&error));

@@ -145,7 +145,8 @@ impl Store for Emulator {
         let path = ("/upload", format!("?uploadType=resumable&name={}", escape(key)));
         Box::pin(async move {
             let (headers, _) = self.send(Method::POST, path, None, &[]).await.map_err(map_missing_bucket)?;
-            // Use only the ID, because the URL's host may resolve only inside the emulator's container.
+            // Use only the upload ID from the returned URL, because its host may resolve only inside the
+            // emulator's container.
             let url = headers.get(LOCATION).and_then(|url| url.to_str().ok()).unwrap_or_default();
             let id = url.split(['?', '&']).find_map(|pair| pair.strip_prefix("upload_id="));
             id.map(str::to_owned).ok_or_else(|| unavailable("the emulator returned no upload ID"))

@@ -16,7 +16,7 @@ use object_store::{
 
 /// Timeout for connecting.
 const CONNECT: Duration = Duration::from_secs(5);
-/// S3 closes connections that were idle for 20 s.
+/// Time after which an idle connection is closed. S3 closes connections that were idle for 20 s.
 const IDLE: Duration = Duration::from_secs(15);
 const AGENT: &str = concat!("milena/", env!("CARGO_PKG_VERSION"));
 
@@ -37,7 +37,8 @@ impl Http {
     }
 }
 
-/// Connections are shared by all requests, so the one that opens a connection must not decide which threads serve it.
+/// Runs HTTP connections on the bucket's own threads. All requests share the connections, so a connection
+/// must not run on the runtime of the request that happened to open it.
 #[derive(Clone)]
 struct OwnThreads;
 

@@ -27,7 +27,8 @@ use super::{Bucket, BucketError, Scheme, Version};
 pub(crate) const OWNER_OBJECT: &str = "owner.json";
 /// Highest format of the object that this release reads.
 const FORMAT: u32 = 1;
-/// Maximum number of saved tokens. There are more than 2 only after failed writes or a change of prefix.
+/// Maximum number of ownership tokens that a broker saves. There are more than 2 only after failed writes or
+/// a change of prefix.
 const MAX_SAVED_TOKENS: usize = 64;
 /// Maximum number of compare-and-swap attempts per call. Brokers of one cluster that start together race each other.
 const MAX_ATTEMPTS: usize = 8;
@@ -39,14 +40,14 @@ const GOOGLE_WRITE_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Token {
     /// Identifier of an unbroken period of ownership. A takeover starts a new series.
     pub series: Uuid,
-    /// Position in the series.
+    /// Position of this token in its period of ownership (`series`).
     pub sequence: u64,
     /// Random value, written only by the process that generated it.
     pub nonce: Uuid,
 }
 
 impl Token {
-    /// Generates the successor of `current`, or the first token of a new series.
+    /// Generates the ownership token that follows `current`, or the first token of a new period of ownership.
     fn after(current: Option<Token>) -> Token {
         Token {
             series: current.map_or_else(Uuid::new_v4, |token| token.series),
@@ -62,11 +63,13 @@ impl Token {
 struct OwnerRecord {
     format: u32,
     token: Token,
-    /// The incarnation of the claim under which the token was written.
+    /// The `incarnation` in `cluster.json` when the token was written.
     incarnation: Option<Uuid>,
-    /// Whether the series began with a takeover, after which records may differ from those of the previous owner.
+    /// Whether this period of ownership began with a takeover, after which records may differ from those of
+    /// the previous owner.
     taken_over: bool,
-    /// Number of times that a running owner could not share a replacement for this token.
+    /// Number of times that the owner could not replace this token, because it could not share the new token
+    /// with its other brokers. A rising count shows that the owner still runs.
     #[serde(default)]
     heartbeats: u64,
 }
@@ -77,7 +80,7 @@ impl OwnerRecord {
     }
 }
 
-/// A cluster's relation to the token that it found in the bucket.
+/// Whether the ownership token found in the bucket lets this cluster use the prefix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// The token is this cluster's.
@@ -88,9 +91,9 @@ pub enum Standing {
     Fenced(String),
 }
 
-/// Durable storage for a cluster's tokens, outside the bucket.
+/// Durable storage, outside the bucket, for the tokens that prove a cluster's ownership of its prefix.
 pub trait TokenStore: Send + Sync {
-    /// Returns the tokens that this broker saved last.
+    /// Returns the ownership tokens that this broker saved last.
     fn load(&self) -> Vec<Token>;
 
     /// Replaces this broker's saved tokens durably.
@@ -99,10 +102,11 @@ pub trait TokenStore: Send + Sync {
     /// Why they could not be saved.
     fn save(&self, tokens: &[Token]) -> Result<(), String>;
 
-    /// Makes tokens known to the cluster's other brokers, and waits until they can see them.
+    /// Makes ownership tokens known to the cluster's other brokers, and waits until they can see them.
     fn share<'a>(&'a self, tokens: &'a [Token]) -> BoxFuture<'a, Result<(), String>>;
 
-    /// Decides whether `token` is this cluster's. `is_saved` says whether this broker has saved it.
+    /// Decides whether the ownership token `token` is this cluster's. `is_saved` says whether this broker has
+    /// saved it.
     fn standing(&self, token: Token, is_saved: bool) -> BoxFuture<'_, Standing>;
 }
 
@@ -111,14 +115,15 @@ pub trait TokenStore: Send + Sync {
 pub struct Fenced {
     /// The cause and the remedy.
     pub reason: String,
-    /// Whether the owner continues the history that this cluster had when the two separated.
+    /// Whether the prefix's current owner started from this cluster's records, so that the two agree on the
+    /// records from before they separated.
     pub shares_history: bool,
 }
 
-/// When the token is replaced, apart from [`Ownership::acquire`] and [`Ownership::renew`].
+/// When the ownership token is replaced, apart from [`Ownership::acquire`] and [`Ownership::renew`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewal {
-    /// Before every write, so a copy that lacks any uploaded record is fenced.
+    /// Before every write, so that any copy of the cluster that lacks an uploaded record is fenced.
     BeforeWrites,
     /// Never: writes only verify the token. Sharing a token needs the control plane, and writes must not depend on it.
     Explicit,
@@ -130,13 +135,13 @@ enum Check {
     Renew,
 }
 
-/// The number of a completed check, and its result.
+/// The sequence number of a completed ownership check, and its result.
 type Completed = Option<(u64, Result<(), BucketError>)>;
 
 #[derive(Default)]
 struct State {
     saved: Vec<Token>,
-    /// The record as last read or written, if it was this cluster's.
+    /// `owner.json` as last read or written, if its token was this cluster's.
     held: Option<(OwnerRecord, Version)>,
     /// The token to replace and its replacement, while the outcome of that write is unknown. Retries reuse the replacement.
     pending: Option<(Option<Token>, Token)>,
@@ -150,17 +155,18 @@ pub struct Ownership {
     bucket: Bucket,
     store: Box<dyn TokenStore>,
     renewal: Renewal,
-    /// Number of checks started so far.
+    /// Number of ownership checks started so far.
     started: AtomicU64,
-    /// Also the queue for requests to `owner.json`, which have to run one at a time.
+    /// The known tokens. The lock also serializes the requests for `owner.json`, which must run one at a
+    /// time.
     state: tokio::sync::Mutex<State>,
     fenced: Mutex<Option<Fenced>>,
-    /// Series of the token that was held last, if the series began with a takeover.
+    /// ID of the last period of ownership ([`Token::series`]), if it began with a takeover.
     takeover: Mutex<Option<Uuid>>,
 }
 
 impl Ownership {
-    /// Loads the saved tokens. `bucket` must have no gate.
+    /// Loads the saved ownership tokens. `bucket` must not come from [`Bucket::behind_gate`].
     pub fn new(bucket: Bucket, store: Box<dyn TokenStore>, renewal: Renewal) -> Ownership {
         let state = State { saved: store.load(), ..State::default() }.into();
         let (started, fenced, takeover) = Default::default();
@@ -176,8 +182,9 @@ impl Ownership {
         self.fenced.lock().clone()
     }
 
-    /// Takes the prefix, which fences every copy of this cluster. Call it before the first write, with the incarnation of a claim
-    /// that was just found to be this cluster's. A token that was written under another incarnation is void.
+    /// Takes ownership of the prefix, which fences every copy of this cluster. Call this before the first
+    /// write, with the `incarnation` from a `cluster.json` that was just found to be this cluster's. A token
+    /// that was written under another incarnation is void.
     ///
     /// # Errors
     /// [`BucketError::Denied`] if the cluster is fenced, or any error of the bucket.
@@ -196,7 +203,8 @@ impl Ownership {
             }
             match self.replace(state, found, is_own, incarnation).await {
                 Ok(()) if is_own => return Ok(()),
-                // A new token is replaced once more, which shows that the server accepts a matching If-Match.
+                // The first token of a new owner is replaced once more, to verify that the server accepts a
+                // matching If-Match.
                 Ok(()) | Err(BucketError::LostRace) => {}
                 Err(error) => return Err(error),
             }
@@ -204,7 +212,8 @@ impl Ownership {
         Err(self.contended())
     }
 
-    /// Checks that no owner which cannot replace its token is running during `wait`.
+    /// Checks that the heartbeat count in `owner.json` does not change during `wait`. A change shows that an
+    /// owner is running but cannot replace its token, because it cannot reach its API server.
     ///
     /// # Errors
     /// [`BucketError::Denied`] if such an owner is running, or any error of the bucket.
@@ -231,7 +240,7 @@ impl Ownership {
         self.check(Check::Verify).await
     }
 
-    /// Replaces the token, which fences every copy that was taken before this call.
+    /// Replaces the ownership token, which fences every copy of this cluster that was made before this call.
     ///
     /// # Errors
     /// As [`Ownership::acquire`].
@@ -243,8 +252,9 @@ impl Ownership {
         self.check(if self.renewal == Renewal::BeforeWrites { Check::Renew } else { Check::Verify }).await
     }
 
-    /// Runs a check, unless one that started after this call has completed meanwhile: concurrent callers share one request.
-    /// The future is boxed because bucket writes call this function, which writes to a bucket.
+    /// Runs an ownership check, unless a check that started after this call has completed meanwhile.
+    /// Concurrent callers thus share one request. The future is boxed because it is recursive: bucket writes
+    /// call this function, which writes to a bucket.
     fn check(&self, check: Check) -> BoxFuture<'_, Result<(), BucketError>> {
         Box::pin(async move {
             let started_before = self.started.load(SeqCst);
@@ -279,11 +289,12 @@ impl Ownership {
         Err(BucketError::Denied(format!("{}/{OWNER_OBJECT} {problem}", self.bucket.location())))
     }
 
-    /// Reads the record into `state.held` if it is this cluster's.
+    /// Reads `owner.json` into `state.held` if its token is this cluster's.
     async fn read_own(&self, state: &mut State) -> Result<(), BucketError> {
         state.held = None;
         let Some((record, version)) = self.read().await? else {
-            // A prefix from a release without tokens has no record until its first successful `acquire`.
+            // A prefix written by a release without ownership tokens has no `owner.json` until the first
+            // successful `acquire`.
             return if state.has_owned() || self.fenced().is_some() { Err(self.missing()) } else { Ok(()) };
         };
         let is_saved = state.saved.contains(&record.token);
@@ -319,7 +330,8 @@ impl Ownership {
         Err(self.contended())
     }
 
-    /// Saves and shares a new token, and then writes it in place of `found`.
+    /// Saves a new ownership token, shares it with the other brokers, and then writes it to the bucket in
+    /// place of `found`.
     async fn replace(
         &self,
         state: &mut State,
@@ -345,7 +357,8 @@ impl Ownership {
             state.saved.iter().filter(|one| one.series == token.series).copied().collect();
         if let Err(reason) = self.store.share(&series).await {
             if let Some(own) = own {
-                // A backup with this token would otherwise conclude that its original has stopped.
+                // The token cannot be replaced, so write a heartbeat. A restored backup with this token would
+                // otherwise conclude that this cluster has stopped.
                 let heartbeat = OwnerRecord { heartbeats: own.heartbeats.wrapping_add(1), ..own };
                 self.bucket.put_if(OWNER_OBJECT, heartbeat.encode()?, version.as_ref()).await?;
             }
@@ -413,14 +426,15 @@ impl State {
         }
     }
 
-    /// Returns whether a token of this cluster is known to have reached a bucket.
+    /// Returns whether this cluster is known to have written an ownership token to a bucket.
     fn has_owned(&self) -> bool {
         self.saved.iter().any(|token| token.sequence > 0)
     }
 }
 
-/// Returns the tokens that a bucket may hold from now on, given that it holds `current` and `next` is about to be written.
-/// Earlier proposals stay because their writes may still arrive. Other series stay because the URL may be changed back.
+/// Returns the ownership tokens that a bucket may hold from now on, given that it holds `current` and `next`
+/// is about to be written. Tokens of earlier attempts stay because their writes may still arrive. Tokens of
+/// other series stay because the bucket URL may be changed back.
 fn tokens_to_save(saved: &[Token], current: Option<Token>, next: Option<Token>) -> Vec<Token> {
     let is_superseded = |token: &Token| {
         current.is_some_and(|current| token.series == current.series && token.sequence <= current.sequence)

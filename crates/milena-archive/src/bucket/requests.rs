@@ -20,7 +20,7 @@ const RETRY_DELAYS: [Duration; 3] =
     [Duration::from_millis(100), Duration::from_millis(400), Duration::from_millis(1600)];
 /// Minimum interval between any two retries, so that retries do not overload a bucket that is throttling.
 const MIN_RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// Maximum time that a retry waits for its slot. Beyond it, the request fails.
+/// Maximum time that a retry waits for its turn under [`MIN_RETRY_INTERVAL`]. Beyond it, the request fails.
 const MAX_RETRY_WAIT: Duration = Duration::from_secs(5);
 /// Maximum number of concurrent reads, and separately of other requests, so that hanging uploads do not block
 /// consumers.

@@ -13,7 +13,7 @@ pub struct TokenFile {
     pub url: String,
     /// The data directory in which the file was written.
     pub directory: DataDirectory,
-    /// The tokens that the prefix may hold.
+    /// The ownership tokens that the prefix's `owner.json` may hold.
     pub tokens: Vec<Token>,
 }
 

@@ -96,7 +96,8 @@ impl Upload {
         let pieces = std::mem::take(&mut self.pieces);
         self.buffered = 0;
         self.broken.clone().map_or(Ok(()), Err)?;
-        // Set in advance, so that it stays set if this future is canceled.
+        // Mark the upload as broken before sending the part, so that it stays broken if this future is
+        // canceled.
         self.broken = Some(BucketError::Unavailable("a part of the upload is missing".to_owned()));
         let (bucket, key) = (&self.bucket, self.bucket.location.key(&self.name));
         bucket.pass_gate().await?;

@@ -15,7 +15,8 @@ const NAME: &str = "cluster.json";
 const FOLDERS: [&str; 2] = ["topics", store::FOLDER];
 const MAX_CONCURRENT_DELETIONS: usize = 16;
 
-/// A cluster's claim to a prefix. The first claim written wins.
+/// The content of `cluster.json`, which names the cluster that owns a bucket prefix. The first claim written
+/// wins.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Claim {
@@ -25,11 +26,12 @@ pub struct Claim {
     /// standalone mode.
     #[serde(default)]
     pub name: String,
-    /// The UID of the KafkaCluster, followed by those of its other objects. A restored backup has the same
-    /// cluster ID and possibly the same name, but none of these UIDs. Empty in standalone mode.
+    /// The UID of the KafkaCluster, followed by those of its other custom resources. A restored backup has
+    /// the same cluster ID and possibly the same name, but none of these UIDs. Empty in standalone mode.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub uids: Vec<String>,
-    /// A random value that changes when the claim is re-created or taken over, which voids the previous owner's token.
+    /// A random value that changes when the claim is re-created or taken over. The change voids the previous
+    /// owner's token in `owner.json`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incarnation: Option<Uuid>,
     /// The restore that initialized the cluster; `None` if it started empty.
@@ -37,12 +39,12 @@ pub struct Claim {
     pub beginning: Option<RestorePlan>,
 }
 
-/// What a cluster is restored or copied from. It is stored in the claim, so that all brokers use the same
-/// plan.
+/// What a cluster is restored or copied from. It is stored in `cluster.json`, so that all brokers use the
+/// same plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RestorePlan {
-    /// The prefix of the origin cluster.
+    /// The bucket URL of the origin: the cluster that this one is restored or copied from.
     pub url: String,
     /// Whether this cluster is a disposable copy, whose objects are deleted with it.
     pub is_copy: bool,
@@ -63,7 +65,8 @@ pub struct RestorePlan {
     pub incomplete: BTreeSet<String>,
 }
 
-/// A topic that starts with the records of a topic in the origin cluster.
+/// A topic that starts with the records of a topic in the origin, the cluster that this one is restored or
+/// copied from.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoredTopic {
@@ -71,12 +74,13 @@ pub struct RestoredTopic {
     pub origin_id: Uuid,
     /// The partition count in the origin.
     pub partitions: i32,
-    /// Whether the bucket has its records.
+    /// Whether the topic was tiered in the origin cluster, so that the bucket has its records.
     pub tiered: bool,
     /// The topic ID in this cluster, once the restore is complete. A topic that is re-created under the same
     /// name starts empty.
     pub id: Option<Uuid>,
-    /// Sequence number of the consistent cut that has its records. None: they come from the origin's manifests.
+    /// Sequence number of the consistent restore point that has the topic's records. If `None`, they come
+    /// from the origin cluster's manifests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sequence: Option<u64>,
     /// The partitions that were never written to, in ascending order.
@@ -85,7 +89,7 @@ pub struct RestoredTopic {
 }
 
 impl Claim {
-    /// Reads the claim to a prefix, if there is one.
+    /// Reads `cluster.json`, which names the prefix's owner, if it exists.
     ///
     /// # Errors
     /// See [`BucketError`].
@@ -135,7 +139,7 @@ impl Claim {
             && (self.uids.is_empty() || self.uids.iter().any(|uid| own.uids.contains(uid)))
     }
 
-    /// Returns whether the cluster is a copy.
+    /// Returns whether the cluster is a disposable copy of another cluster (`--copy-of`).
     pub fn is_copy(&self) -> bool {
         self.beginning.as_ref().is_some_and(|beginning| beginning.is_copy)
     }
@@ -145,8 +149,8 @@ impl Claim {
         self.beginning.as_ref().is_some_and(|beginning| !beginning.done)
     }
 
-    /// Rejects a prefix that already has objects in the folders that a cluster uses, because deleting the
-    /// copy would delete them.
+    /// Checks that a new disposable copy (`--copy-of`) can use the prefix. Rejects a prefix that already has
+    /// objects in the folders that a cluster uses, because deleting the copy would delete them.
     ///
     /// # Errors
     /// See [`BucketError`].
@@ -165,7 +169,8 @@ impl Claim {
     }
 }
 
-/// Deletes the objects that a copy wrote below its prefix, and returns their number.
+/// Deletes the objects that a disposable copy of a cluster (`--copy-of`) wrote below its prefix, and returns
+/// their number.
 ///
 /// `own` is the claim as a broker of the copy knows it. Another broker may already have deleted the claim in
 /// the bucket.
@@ -195,6 +200,6 @@ pub async fn delete_copy(bucket: &Bucket, own: Option<&Claim>) -> Result<usize, 
         deletions.buffer_unordered(MAX_CONCURRENT_DELETIONS).try_collect::<()>().await?;
     }
     bucket.delete(OWNER_OBJECT).await?;
-    // The claim is deleted last, so that an interrupted deletion can be retried.
+    // `cluster.json` is deleted last, so that an interrupted deletion can be retried.
     bucket.delete(NAME).await.map(|()| count)
 }

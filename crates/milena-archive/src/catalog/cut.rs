@@ -1,4 +1,5 @@
-//! Takes a consistent cut of a cluster (rule 23).
+//! Takes a consistent cut of a cluster for a restore point: partition end offsets and group offsets that
+//! match each other (rule 23).
 //!
 //! While commits are paused, every transaction has either all of its commit markers or none. Group offsets are read before the
 //! end offsets, so no group is ahead of the records that it consumed or produced. The cut is discarded unless every partition
@@ -18,9 +19,9 @@ pub trait Cluster {
     /// Returns the current metadata.
     ///
     /// # Errors
-    /// A partition that the cut needs has no leader.
+    /// A partition that the restore point needs has no leader.
     fn metadata(&self) -> Result<ClusterMetadata, String>;
-    /// Sends one step to a broker.
+    /// Asks a broker to carry out one step of taking the restore point.
     fn ask(&self, broker: i32, question: &Request) -> impl Future<Output = Response>;
     /// Reads the committed offsets of all groups.
     fn group_offsets(&self) -> impl Future<Output = Result<BTreeMap<String, GroupOffsets>, String>>;
@@ -28,7 +29,7 @@ pub trait Cluster {
     fn now_ms(&self) -> i64;
 }
 
-/// The metadata that a cut is checked against.
+/// The cluster metadata that the brokers' responses are checked against while a restore point is taken.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterMetadata {
     /// Ids of the live brokers.
@@ -44,7 +45,7 @@ pub struct ClusterMetadata {
 /// The reason why no restore point was written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CutError {
-    /// Another attempt has used this sequence number.
+    /// Another attempt to take a restore point has used this sequence number.
     #[error("another broker is taking a restore point")]
     Superseded(u64),
     /// A broker or the bucket failed, or the cluster changed.
@@ -58,13 +59,15 @@ impl From<BucketError> for CutError {
     }
 }
 
-/// Takes a cut and saves its records. Returns its catalog and a time that is later than all of its records.
+/// Takes a consistent cut of the cluster and saves its records to the bucket. Returns the restore point's
+/// metadata and a time that is later than all of its records.
 pub(super) async fn take(cluster: &impl Cluster, sequence: u64) -> Result<(Catalog, i64), CutError> {
     let before = cluster.metadata().map_err(CutError::Failed)?;
     ask_all(cluster, &before.brokers, Request::Prepare).await?;
     let taken = mark_and_save(cluster, sequence, &before).await;
     if taken.is_err() {
-        // Marks expire by themselves on a broker that does not get this request.
+        // Errors are ignored, because a broker that misses this request drops its state for the restore point
+        // after a timeout.
         let _ = ask_all(cluster, &before.brokers, Request::Cancel(sequence)).await;
     }
     taken
@@ -100,7 +103,8 @@ fn key(led: &LedPartition) -> (Uuid, i32) {
     (led.topic_id, led.partition)
 }
 
-/// Fills in the end offsets of the tiered topics. Fails unless the brokers and the catalog agree on the partitions.
+/// Fills in the end offsets of the tiered topics. Fails unless the brokers reported exactly the partitions
+/// that `catalog` expects.
 fn set_ends(
     catalog: &mut Catalog,
     marked: &[LedPartition],
@@ -123,11 +127,13 @@ fn set_ends(
             }
         }
     }
-    // A transaction may have written to a partition that the catalog does not have.
+    // A broker reported a partition that the restore point's metadata lacks, and a transaction may have
+    // written to it.
     if remaining.is_empty() { Ok(()) } else { Err("a topic is being created or deleted".to_owned()) }
 }
 
-/// Sends a step to all brokers at once, and returns the partitions of all responses in sorted order.
+/// Sends one step of a restore point to all brokers at once, and returns the partitions of all responses in
+/// sorted order.
 pub(super) async fn ask_all(
     cluster: &impl Cluster,
     brokers: &[i32],

@@ -14,7 +14,7 @@ use crate::{
     tier::TierError,
 };
 
-/// A file of a higher format is neither read nor replaced.
+/// Format version of `restore-points.json`. A file with a higher version is neither read nor replaced.
 const FORMAT: u32 = 1;
 
 /// The contents of one partition at every retained restore point.
@@ -24,11 +24,13 @@ pub struct History {
     format: u32,
     /// Leader epoch of the last writer. It fences earlier leaders.
     pub(crate) leader_epoch: i32,
-    /// Number of writes. Buckets tell versions apart by content, so no two may be equal.
+    /// Number of writes. It makes the content of each write unique, because buckets derive an object's
+    /// version from its content.
     pub(crate) revision: u64,
-    /// Sequence number of the last change.
+    /// Sequence number of the restore point that last changed the partition's contents.
     changed_at: u64,
-    /// One entry for each change. If an entry is present, so are all segments of its restore points.
+    /// The partition's state after each change. While an entry is listed here, `segments` lists all segments
+    /// of its restore points.
     states: Vec<Entry<State>>,
     segments: Vec<Entry<Segment>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -69,7 +71,8 @@ pub(crate) fn is_needed((since, until): (u64, u64), retained: &[u64]) -> bool {
 }
 
 impl History {
-    /// Reads the history of a partition. A partition without the file has an empty history and no version.
+    /// Reads a partition's `restore-points.json`. A partition without the file has an empty history and no
+    /// version.
     ///
     /// # Errors
     /// The bucket does not respond, or the file is damaged.
@@ -119,10 +122,11 @@ impl History {
         Manifest::decode(&manifest.encode()).ok()
     }
 
-    /// Records the partition's contents from `sequence` on; None if it has no records in restore points.
+    /// Records the partition's contents from the restore point `sequence` on. `contents` is `None` if it has
+    /// no records to restore.
     ///
     /// # Errors
-    /// The sequence number of a change that is at least as new.
+    /// The history already has a change at or after `sequence`. The error is that change's sequence number.
     pub fn record(&mut self, sequence: u64, contents: Option<&Manifest>) -> Result<(), u64> {
         if sequence <= self.changed_at {
             return Err(self.changed_at);
@@ -167,18 +171,19 @@ impl History {
         self.segments.iter().filter(|entry| entry.until.is_none()).map(|entry| &entry.value)
     }
 
-    /// Returns this cluster's objects that the history names.
+    /// Returns this cluster's objects that restore points refer to, and that must therefore not be deleted.
     pub(crate) fn pinned_objects(&self) -> BTreeSet<ObjectId> {
         let own = self.segments.iter().filter(|entry| entry.value.origin.is_none());
         own.map(|entry| entry.value.id).collect()
     }
 
-    /// Returns the ranges of sequence numbers for which objects are kept that the newest restore point no longer needs.
+    /// Returns the sequence number ranges of the entries that only older restore points use.
     pub(crate) fn past_ranges(&self) -> BTreeSet<(u64, u64)> {
         self.segments.iter().filter_map(|entry| Some((entry.since, entry.until?))).collect()
     }
 
-    /// Removes the entries that no retained restore point needs, and returns the objects that are no longer pinned.
+    /// Removes the entries that no retained restore point needs, and returns the objects that the history no
+    /// longer refers to.
     pub fn prune(&mut self, retained: &[u64]) -> Vec<ObjectId> {
         let before = self.pinned_objects();
         self.states.retain(|entry| entry.is_needed(retained));

@@ -1,5 +1,5 @@
-//! Selects the parts of a catalog that apply to a new cluster, which may be smaller and has its own
-//! configuration. No I/O.
+//! Selects the parts of a restore point's metadata that apply to a new cluster, which may be smaller and has
+//! its own configuration. No I/O.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,8 @@ use super::{Catalog, CatalogTopic, RestoredTopic};
 const RETENTION_CONFIGS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
 /// Name fragments of configs whose values cannot exceed the number of brokers.
 const LIMITED_BY_BROKER_COUNT: [&str; 3] = ["replication.factor", "min.insync.replicas", "min.isr"];
-/// Name fragments of configs that are specific to the origin's brokers or network, and are not restored.
+/// Name fragments of configs that are specific to the original cluster's brokers or network, and are not
+/// restored.
 const ORIGIN_SPECIFIC: [&str; 3] = [".throttled.", "milena.page.", "remote.log.copy.disable"];
 
 /// Returns whether a name matches a pattern in which `*` matches any text.
@@ -40,7 +41,7 @@ pub struct Filter<'a> {
     pub excluded: &'a [String],
 }
 
-/// The cluster into which a catalog is restored.
+/// The cluster into which a restore point is restored.
 #[derive(Clone, Copy, Debug)]
 pub struct Target<'a> {
     /// The desired number of brokers.
@@ -81,10 +82,11 @@ impl Catalog {
         Ok(chosen.map(|(name, topic)| (name.clone(), borrow(topic))).collect())
     }
 
-    /// Returns the broker configs to add to the target's own.
+    /// Returns the broker configs to restore, in addition to those that the new cluster sets itself.
     pub fn settings_for(&self, target: Target<'_>) -> Config {
         let is_own = |name: &str| target.settings.contains_key(name);
-        // Otherwise the origin's `log.retention.ms` would override the target's `log.retention.hours`.
+        // Skip configs for which the new cluster sets a synonym. Otherwise a restored `log.retention.ms`
+        // would override its own `log.retention.hours`.
         let has_own_synonym = |name: &str| {
             let mut families = TOPIC_SETTINGS.iter().map(|setting| setting.synonyms);
             families
@@ -105,7 +107,7 @@ impl Catalog {
         settings
     }
 
-    /// Returns the config that a topic gets in the target.
+    /// Returns the config that a restored topic gets in the new cluster.
     pub fn topic_config_for(&self, topic: &CatalogTopic, target: Target<'_>) -> Config {
         let mut config = topic.config.clone();
         config.retain(|name, value| {

@@ -16,14 +16,14 @@ use super::{
 };
 use crate::bucket::{Bucket, BucketError};
 
-/// Has an empty object for each deleted topic whose objects are still in the bucket. The control plane's record of a deletion
-/// does not last as long as restore points do.
+/// Folder with an empty object for each deleted topic whose objects are still in the bucket. It is needed
+/// because the control plane's record of a deletion does not last as long as restore points do.
 const DELETED_TOPICS: &str = "catalog/deleted-topics/";
 
 /// The restore points of one cluster, as known to the broker that takes them.
 pub struct RestorePoints {
     bucket: Bucket,
-    /// By time. Restore points are immutable, so each is read once.
+    /// The restore points by time in milliseconds. They are immutable, so each is read once.
     points: BTreeMap<i64, Point>,
     deleted_topics: Vec<Uuid>,
     /// The highest sequence number known to be used.
@@ -31,13 +31,13 @@ pub struct RestorePoints {
 }
 
 struct Point {
-    /// None if the restore point is not a consistent cut.
+    /// The restore point's sequence number, or `None` if it is not a consistent cut of the cluster.
     sequence: Option<u64>,
     /// Ids of its tiered topics, loaded when a topic is deleted.
     topics: Option<Arc<BTreeSet<Uuid>>>,
 }
 
-/// Records that a topic's objects are to be deleted once no restore point has the topic.
+/// Records that a topic's objects are to be deleted once no restore point contains the topic.
 ///
 /// # Errors
 /// See [`BucketError`].
@@ -54,7 +54,7 @@ pub async fn forget_topic_deletion(bucket: &Bucket, topic_id: Uuid) -> Result<()
 }
 
 impl RestorePoints {
-    /// Creates an empty index. It sends no request yet.
+    /// Creates an empty list of restore points, without reading the bucket.
     pub fn new(bucket: Bucket) -> RestorePoints {
         RestorePoints { bucket, points: BTreeMap::new(), deleted_topics: Vec::new(), last_sequence: 0 }
     }
@@ -78,13 +78,16 @@ impl RestorePoints {
         Ok(())
     }
 
-    /// Takes a consistent cut and writes it as a restore point. Returns its catalog.
+    /// Takes a consistent cut of the cluster and writes it as a restore point. Returns the restore point's
+    /// metadata.
     ///
     /// # Errors
     /// The reason why there is no new restore point. Earlier ones are not affected.
     pub async fn take(&mut self, cluster: &impl Cluster) -> Result<Catalog, CutError> {
         self.refresh().await?;
-        // The clock only saves a rejected attempt after another broker has used numbers without writing a restore point.
+        // Another broker may have used sequence numbers without writing a restore point. Starting at the
+        // current time skips them, which only saves one rejected attempt: correctness does not depend on the
+        // clock.
         let sequence = self.last_sequence.saturating_add(1).max(u64::try_from(cluster.now_ms()).unwrap_or(0));
         self.last_sequence = sequence;
         let taken = cut::take(cluster, sequence).await;
@@ -95,7 +98,8 @@ impl RestorePoints {
         catalog.write(&self.bucket, time_ms).await?;
         self.points.insert(time_ms, Point { sequence: Some(sequence), topics: None });
         self.refresh().await?;
-        // Leaders release the objects of unfinished restore points once they learn of a later one.
+        // If a later restore point appeared meanwhile, delete this one. Leaders may have considered it
+        // abandoned and released its objects.
         if self.last_sequence > sequence {
             self.bucket.delete(&store::name_of(time_ms)).await?;
             return Err(CutError::Superseded(self.last_sequence));
@@ -125,10 +129,11 @@ impl RestorePoints {
         cut::ask_all(cluster, brokers, Request::Retain(retained)).await.map(drop)
     }
 
-    /// Returns the deleted topics that no restore point has, as of the last call to [`RestorePoints::expire`].
+    /// Returns the deleted topics that no restore point contains, as of the last call to
+    /// [`RestorePoints::expire`].
     ///
     /// # Errors
-    /// A restore point cannot be read, so it may have any topic.
+    /// A restore point cannot be read, so it may contain any topic.
     pub async fn unreferenced_topics(&mut self) -> Result<Vec<Uuid>, BucketError> {
         let (mut unreferenced, mut previous) =
             (self.deleted_topics.clone(), Arc::<BTreeSet<Uuid>>::default());

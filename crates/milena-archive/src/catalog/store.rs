@@ -1,4 +1,4 @@
-//! Stores catalogs in the bucket: one object per restore point, named by its time.
+//! Stores the metadata of restore points in the bucket: one object per restore point, named by its time.
 
 use std::collections::BTreeSet;
 
@@ -111,7 +111,7 @@ pub async fn read_summary(bucket: &Bucket, time_ms: i64) -> Result<Summary, Buck
 
 /// Reads the sequence number of a restore point. Returns None if it has none, or is too damaged to be restored.
 pub(super) async fn read_sequence(bucket: &Bucket, time_ms: i64) -> Result<Option<u64>, BucketError> {
-    // The whole object, because a bucket rejects a range of an empty one.
+    // Read the whole object, because a bucket rejects a range read of an empty object.
     let (bytes, _) = bucket.get(&name_of(time_ms)).await?;
     Ok(parse_line::<Summary>(&bytes, 0, time_ms).ok().and_then(|summary| summary.sequence))
 }

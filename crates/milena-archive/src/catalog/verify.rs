@@ -62,7 +62,7 @@ impl RestorePlan {
     /// Decides where the records of each topic come from, and fills in `warnings` and `incomplete`.
     ///
     /// # Errors
-    /// The origin's bucket does not respond.
+    /// The bucket of the cluster to restore from does not respond.
     pub async fn verify(&mut self, catalog: &Catalog, origin: &Bucket) -> Result<(), BucketError> {
         if catalog.sequence.is_some() {
             self.until_ms = Some(self.catalog_ms);
@@ -150,7 +150,8 @@ async fn check_cut(
     Ok((!has_all_objects(origin, folder, &contents, end).await?).then_some(Shortfall::MissingObjects))
 }
 
-/// Checks a partition of a restore point that is not a cut. Such a restore reads the current manifest.
+/// Checks a partition of a restore point that is not a consistent cut. Such a restore reads the partition's
+/// current manifest.
 async fn check_manifest(
     origin: &Bucket,
     folder: PartitionFolder,
@@ -171,7 +172,8 @@ async fn check_manifest(
     })
 }
 
-/// Returns whether every object with records below `end` exists, including those that the origin itself reads in place.
+/// Returns whether every object with records below `end` exists, including those that the original cluster
+/// itself reads from a third cluster's prefix.
 async fn has_all_objects(
     origin: &Bucket,
     folder: PartitionFolder,

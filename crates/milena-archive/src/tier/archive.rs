@@ -105,9 +105,10 @@ pub struct Archive {
     pub(super) fetch_quota: Quota,
     pub(super) indexes: Slots<ObjectId, Index>,
     pub(super) chunks: Slots<(ObjectId, u64), CachedChunk>,
-    /// Whether the prefix is valid only while it holds the cluster's claim.
+    /// Whether `cluster.json` must exist in the prefix before a missing manifest is trusted.
     requires_claim: AtomicBool,
-    /// Signaled when a keeper proposes a remote state.
+    /// Signaled when a leader proposes a change to whether its partition is recorded as having records in the
+    /// bucket.
     pub(super) proposals: Notify,
     /// Sorted sequence numbers of the retained restore points; empty until they are known.
     pub(super) retained: Mutex<Arc<[u64]>>,
@@ -147,13 +148,14 @@ impl Archive {
         })
     }
 
-    /// Makes keepers check for the cluster's claim before they conclude that a partition has no manifest.
+    /// Makes leaders check that `cluster.json` is in the prefix before they conclude that a partition has no
+    /// manifest.
     pub fn require_claim(&self) {
         self.requires_claim.store(true, Ordering::Relaxed);
     }
 
-    /// Checks that the prefix is this cluster's, and that its objects are visible right now. A volume can be unmounted
-    /// between two of the periodic checks of the claim.
+    /// Checks that the prefix is this cluster's, and that its objects are visible right now. A `file://`
+    /// volume can be unmounted between two periodic checks of `cluster.json`.
     pub(super) async fn verify_prefix(&self) -> Result<(), TierError> {
         self.bucket.pass_gate().await?;
         if self.requires_claim.load(Ordering::Relaxed) && Claim::read(&self.bucket).await?.is_none() {
@@ -165,7 +167,8 @@ impl Archive {
         Ok(())
     }
 
-    /// Waits until a keeper has proposed a remote state.
+    /// Waits until a leader has proposed a new remote state, which says whether its partition has records in
+    /// the bucket.
     pub async fn until_proposal(&self) {
         self.proposals.notified().await;
     }
@@ -182,7 +185,7 @@ impl Archive {
         let before = std::mem::replace(&mut *self.copier_count.lock(), count);
         self.copiers.add_permits(count.saturating_sub(before));
         let too_many = before.saturating_sub(count);
-        // Queue for the permits that are in use, because under load none is ever free.
+        // Wait for the permits that are in use and remove them, because under load no permit is ever free.
         for _ in self.copiers.forget_permits(too_many)..too_many {
             let archive = self.clone();
             crate::threads::spawn(async move {
@@ -238,7 +241,8 @@ impl Archive {
         Ok(deleted?)
     }
 
-    /// Registers the bucket of an origin, so that it need not be opened by URL. Returns the URL.
+    /// Registers the bucket of a cluster that this one was restored or copied from, so that it need not be
+    /// opened by URL. Returns the URL.
     pub(super) fn add_origin(&self, bucket: &Bucket) -> String {
         let (url, mut origins) = (bucket.location().to_string(), self.origins.lock());
         if origins.iter().all(|(known, _)| *known != url) {
@@ -295,8 +299,8 @@ impl Archive {
         Index::decode(&bytes, object.segment.bytes).map_err(|reason| object.damaged(reason))
     }
 
-    /// Reads the producer snapshot at the end of a segment. An origin's is ignored, because this cluster
-    /// reuses the same producer IDs.
+    /// Reads the producer snapshot at the end of a segment. The snapshot in another cluster's segment is
+    /// ignored, because this cluster reuses the same producer IDs.
     pub(super) async fn read_producers(&self, object: &Object) -> Result<Bytes, TierError> {
         match object.segment.origin {
             Some(_) => Ok(Bytes::new()),
@@ -304,7 +308,8 @@ impl Archive {
         }
     }
 
-    /// Reads and verifies the batches of a chunk. Borrowed batches get [`BORROWED_EPOCH`].
+    /// Reads and verifies the batches of one chunk of a segment. Batches from another cluster get the leader
+    /// epoch [`BORROWED_EPOCH`].
     pub(super) async fn read_chunk(&self, object: &Object, chunk: &Chunk) -> Result<Bytes, TierError> {
         let bytes = self.read_range(object, chunk.range()).await?;
         run_blocking(|| {

@@ -1,5 +1,5 @@
-//! Caches recent reads from the bucket. Indexes are kept in memory, and chunks in files, from which they are
-//! sent like local records.
+//! Caches recent reads from the bucket. Segment indexes are kept in memory. Chunks (the batches that one
+//! request reads) are kept in files, from which they are sent like local records.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -51,7 +51,7 @@ struct State<K, V> {
     evicted_early: VecDeque<K>,
 }
 
-/// How far readers have read an entry.
+/// How far readers have read a cache entry.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Progress {
     Unread,
@@ -297,7 +297,7 @@ impl CachedChunk {
         }))
     }
 
-    /// Returns the individual batches of the run at index `number`.
+    /// Returns the individual batches of the group of adjacent batches ([`Run`]) at index `number`.
     fn batches_of(&self, number: usize) -> io::Result<Vec<Run>> {
         let Some(run) = self.runs.get(number) else { return Ok(Vec::new()) };
         if run.is_one_batch {

@@ -78,8 +78,8 @@ impl Keeper {
         let sources =
             sources.get(..sources.partition_point(|segment| segment.start < end)).unwrap_or_default();
         let groups = plan::group_to_clean(sources, policy.log.segment_bytes.into());
-        // Replace the groups one by one, oldest first, so that no tombstone is removed before the value that
-        // it deletes.
+        // Replace the groups of segments one by one, oldest first, so that no tombstone is removed before the
+        // value that it deletes.
         for (number, group) in groups.iter().enumerate() {
             let cleaned = self.rewrite_group(Some(&mut compaction), manifest, group).await?;
             self.change(|next| {
@@ -93,7 +93,8 @@ impl Keeper {
         Ok(())
     }
 
-    /// Runs the first pass, which finds the newest offset of each key until the key map is full.
+    /// Runs the first pass of compaction, which finds the newest offset of each key until the key map is
+    /// full.
     async fn collect_keys(
         &self,
         compaction: &mut Compaction,
@@ -132,7 +133,8 @@ impl Keeper {
         let (mut writer, mut aborted) = ((group.len() > 1 || compaction.is_none()).then(begin), Vec::new());
         for segment in group {
             let (object, index) = log.open(manifest, segment).await?;
-            // Compaction removes all aborted records.
+            // Compaction removes all aborted records, so the aborted transactions are carried over only
+            // without it.
             if compaction.is_none() {
                 aborted.extend_from_slice(&index.aborted);
             }
@@ -174,8 +176,8 @@ impl Keeper {
     }
 }
 
-/// Waits for the broker's single rewrite permit. Returns `None` if other work arrives first, so that uploads
-/// are not delayed.
+/// Waits for the permit that lets one partition per broker compact or merge segments at a time. Returns
+/// `None` if the partition gets other work first, so that uploads are not delayed.
 async fn acquire_rewrite_permit(log: &ArchivedLog) -> Option<SemaphorePermit<'_>> {
     tokio::select! {
         biased;

@@ -1,9 +1,10 @@
-//! The leader's work on a partition's objects, which runs in rounds. The keeper is the only writer of the
-//! manifest.
+//! The keeper: a partition leader's task that uploads, expires and compacts segments in the bucket. It works
+//! in rounds, each of which does what is due. It is the only writer of the manifest.
 //!
-//! Every change is a compare-and-swap on the version that the keeper holds. After any failed change, the
-//! keeper rereads the manifest and forgets its uploads. An object that is listed neither before nor by a
-//! change can therefore never be listed later, so a change can safely retire orphaned objects (rule 19).
+//! Every change is a compare-and-swap on the manifest version that the keeper holds. After any failed change,
+//! the keeper rereads the manifest and forgets its uploads. So an object that the manifest lists neither
+//! before nor after a change can never be listed later, and the change can safely schedule it for deletion
+//! (rule 19).
 
 use std::{
     pin::pin,
@@ -28,16 +29,17 @@ use crate::{
 
 /// Time for which objects with diverging records are kept for inspection, in milliseconds.
 const SET_ASIDE_MS: i64 = 7 * DAY_MS;
-/// Maximum number of objects deleted per round, because uploads wait meanwhile.
+/// Maximum number of objects deleted in one call of [`Keeper::run_round`], because uploads wait meanwhile.
 const MAX_DELETES_PER_ROUND: usize = 256;
-/// Number of consecutive lost races for the manifest that count as a failure. A leader change explains only one or two.
+/// Number of consecutive failed compare-and-swap writes of the manifest that count as a failure. A leader
+/// change explains only one or two.
 const MAX_LOST_RACES: u32 = 5;
 
 /// The local replica that a [`Keeper`] works on.
 pub trait LocalLog: Send + Sync {
     /// Returns a reader for its log.
     fn reader(&self) -> Arc<LogReader>;
-    /// Returns whether it leads in that epoch.
+    /// Returns whether the replica leads in `leader_epoch`.
     fn leads_in(&self, leader_epoch: i32) -> bool;
     /// Returns the last stable offset: all records below it are committed and outside open transactions.
     fn stable_end(&self) -> i64;
@@ -58,16 +60,18 @@ pub trait LocalLog: Send + Sync {
     fn is_mirrored(&self) -> bool {
         false
     }
-    /// Returns a snapshot of the partition's remote state. By default none is recorded: uploads start at once, and the keeper
-    /// looks for the partition's objects before it concludes that there is no manifest.
+    /// Returns what is known about whether the partition has records in the bucket. By default the control
+    /// plane records nothing: uploads start at once, and the keeper looks for the partition's objects before
+    /// it concludes that there is no manifest.
     fn remote(&self) -> RemoteTracker {
         RemoteTracker::without_control_plane()
     }
-    /// Proposes a remote state, which takes effect once the control plane has recorded it.
+    /// Proposes a new remote state, which says whether the partition has records in the bucket. It takes
+    /// effect once the control plane has recorded it.
     fn propose_remote(&self, _leader_epoch: i32, _data: RemoteData) {}
 }
 
-/// Manages one partition's objects during one leader epoch.
+/// Uploads, expires and compacts one partition's segments in the bucket during one leader epoch.
 pub struct Keeper {
     pub(super) log: Arc<ArchivedLog>,
     pub(super) local: Arc<dyn LocalLog>,
@@ -80,7 +84,8 @@ pub struct Keeper {
     lost_races: u32,
     /// Earliest time of the next compaction or merge.
     pub(super) clean_at_ms: i64,
-    /// An origin's objects at or above this offset are copied, or failed to be.
+    /// Offset below which segments may still have to be copied from the cluster that this one was restored
+    /// from. Those at or above it were copied, or their copy failed.
     pub(super) borrowed_below: i64,
 }
 
@@ -119,7 +124,8 @@ impl Keeper {
         let is_trouble = |error: &&TierError| !matches!(error, TierError::Changed);
         self.log.set_last_error(done.as_ref().err().filter(is_trouble));
         if done.is_err() {
-            // An upload may have been orphaned.
+            // The failure may have left an uploaded object that no manifest lists, so schedule a search for
+            // such objects.
             self.sweep_at_ms = self.sweep_at_ms.min(policy.now_ms.saturating_add(policy.delete_delay_ms));
         }
         done
@@ -153,7 +159,8 @@ impl Keeper {
     async fn take_over(&mut self, policy: &Policy) -> Result<(), TierError> {
         let (found, version) = self.read_manifest(policy).await?;
         if version.is_some() {
-            // After the read, because a copy of this cluster takes the prefix before it writes a manifest (rule 22).
+            // Verify ownership after the read. A copy of this cluster takes the prefix before it writes a
+            // manifest, so this check detects a manifest that a copy wrote (rule 22).
             let verified = self.log.archive.bucket.verify_owner().await;
             verified.inspect_err(|_| self.serve_shared_history(&found))?;
         }
@@ -172,7 +179,8 @@ impl Keeper {
         if takeover.is_some() && takeover != found.takeover {
             lineage = self.compare_records(&next, log.clone(), lineage, policy).await?;
         }
-        // A shorter log can still take records that collide with the manifest's, until it continues from the manifest's end.
+        // A log that is shorter than the manifest does not count as verified yet. Until it restarts at the
+        // manifest's end, it can still accept records that collide with the manifest's.
         if lineage != Lineage::Shorter {
             next.takeover = takeover.or(next.takeover);
         }
@@ -195,8 +203,8 @@ impl Keeper {
         }
         let is_new = version.is_none();
         if is_new {
-            // Sweep now: only the first manifests can distinguish the objects of a lost manifest from
-            // orphans.
+            // Search for unlisted objects now. Only while the manifest is new can the objects of a lost
+            // manifest be distinguished from those of failed uploads.
             self.sweep_at_ms = 0;
         }
         let must_write = next != found
@@ -214,7 +222,8 @@ impl Keeper {
         if must_write {
             self.publish(next).await?;
         } else if !is_new {
-            // The manifest may describe other records if this is a copy of the data directory that owns the prefix.
+            // Wait until this cluster's ownership of the prefix is confirmed. If this data directory is a
+            // copy of the owner's, the manifest may describe other records.
             self.log.archive.bucket.pass_gate().await?;
         }
         if lineage == Lineage::Shorter {
@@ -238,7 +247,8 @@ impl Keeper {
     fn serve_shared_history(&self, theirs: &Manifest) {
         let local_start = self.local.reader().log_start_offset();
         let is_shared = self.log.archive.bucket.fenced().is_some_and(|fenced| fenced.shares_history);
-        // Compaction beyond the shared records removes keys because of records that this cluster does not have.
+        // If the new owner has compacted beyond the shared records, it may have removed values that are
+        // superseded only by records that this cluster does not have.
         if is_shared && theirs.cleaned_to <= local_start && theirs.end() >= local_start {
             let mut shared = theirs.clone();
             shared.cut(local_start, i64::MAX);
@@ -266,7 +276,8 @@ impl Keeper {
         format!("{}/{}", self.log.archive.bucket.location(), self.log.folder.manifest())
     }
 
-    /// Returns whether no remote state is recorded although reads or compaction depend on it.
+    /// Returns whether the control plane does not record if the partition has records in the bucket, although
+    /// reads or compaction depend on that.
     fn must_verify(&self, policy: &Policy) -> bool {
         self.local.remote().is_unverified()
             && (self.local.reader().log_start_offset() > 0 || policy.log.cleanup_compact)
@@ -367,7 +378,8 @@ impl Keeper {
         Ok(())
     }
 
-    /// Removes the records that clients have deleted, that retention no longer keeps, or that a user has given up.
+    /// Removes the records that clients have deleted, that retention no longer keeps, or that
+    /// `remote.log.delete.on.disable` discards.
     async fn expire(&mut self, policy: &Policy) -> Result<(), TierError> {
         let (reader, delete_at_ms) = (self.local.reader(), delete_at_ms(policy));
         if self.local.remote().has_discarded(&*self.manifest()?) {
@@ -392,7 +404,8 @@ impl Keeper {
             let last_epoch = reader.epoch_at(start - 1);
             self.change(|next| {
                 next.raise_start(start, delete_at_ms);
-                // By this epoch the next leader recognizes a log that still has the deleted records.
+                // Keep the epoch of the last deleted record, so that the next leader recognizes a log that
+                // still has the deleted records.
                 if let Some(epoch) = last_epoch.filter(|_| next.segments.is_empty()) {
                     next.epochs = vec![(epoch, start)];
                 }
@@ -486,20 +499,22 @@ impl Keeper {
         Ok(true)
     }
 
-    /// Writes the first manifest and then proposes the remote state, so that a partition which is recorded as having a manifest
-    /// always has one. Nothing is uploaded before that, because replicas keep tombstones only from then on.
+    /// Writes the first manifest, and then asks the control plane to record that the partition has one. In
+    /// this order, a partition that is recorded as having a manifest always has one. Nothing is uploaded
+    /// until it is recorded, because only then do replicas keep their tombstones.
     async fn begin_tiering(&mut self) -> Result<(), TierError> {
         if self.held.as_ref().is_some_and(|held| held.version.is_none()) {
             self.publish(Manifest::clone(&*self.manifest()?)).await?;
             self.log.publish_to_readers(self.leader_epoch, self.manifest()?);
         }
-        // The volume may have been unmounted while the manifest was written.
+        // A `file://` volume may have been unmounted while the manifest was written.
         self.log.archive.verify_prefix().await?;
         self.propose(RemoteData::Present { since: self.local.reader().log_end_offset() });
         Ok(())
     }
 
-    /// Proposes the remote state that matches the manifest, if another one is recorded.
+    /// Asks the control plane to record whether the partition has records in the bucket, if the recorded
+    /// state does not match the manifest.
     fn propose_remote_state(&self, policy: &Policy) -> Result<(), TierError> {
         let (manifest, remote, reader) = (self.manifest()?, self.local.remote(), self.local.reader());
         if manifest.segments.is_empty() {
@@ -519,8 +534,8 @@ impl Keeper {
         self.log.archive.proposals.notify_one();
     }
 
-    /// Retires objects orphaned by crashes and lost races. Runs at the start, again after the uploads of
-    /// earlier leaders have ended, and then daily.
+    /// Finds objects that crashes and lost races left without a manifest entry, and schedules their deletion.
+    /// Runs at the start, again after the uploads of earlier leaders have ended, and then daily.
     async fn sweep(&mut self, policy: &Policy) -> Result<(), TierError> {
         let has_manifest = self.held.as_ref().is_some_and(|held| held.version.is_some());
         if policy.now_ms < self.sweep_at_ms || !has_manifest {
@@ -534,7 +549,8 @@ impl Keeper {
         let folder = self.log.folder;
         let left =
             listed.iter().filter_map(|entry| folder.segment_of(&entry.name)).filter(|id| !known.contains(id));
-        // Objects below the start of the first manifests belonged to a lost manifest.
+        // If the manifest is new, objects below its start belonged to a lost manifest, and are kept longer
+        // for inspection.
         let (manifest, aside_ms) = (self.manifest()?, policy.now_ms.saturating_add(SET_ASIDE_MS));
         let lost_below = if manifest.sequence <= 2 { manifest.start } else { 0 };
         let left: Vec<_> = left
@@ -556,7 +572,7 @@ impl Keeper {
         Ok(())
     }
 
-    /// Deletes the retired objects that are due, and returns whether there were any.
+    /// Deletes the unused objects whose deletion delay has passed, and returns whether there were any.
     async fn delete_retired(&mut self, policy: &Policy) -> Result<bool, TierError> {
         let manifest = self.manifest()?;
         let due = manifest.retired.iter().filter(|(_, delete_at_ms)| *delete_at_ms <= policy.now_ms);
@@ -564,7 +580,8 @@ impl Keeper {
         if due.is_empty() {
             return Ok(false);
         }
-        // A pinned object is retired again when its last restore point expires (rule 23).
+        // An object that a restore point needs is kept. It is scheduled for deletion again when its last
+        // restore point expires (rule 23).
         let Some(pinned) = self.pinned_objects().await? else { return Ok(false) };
         for id in due.iter().filter(|id| !pinned.contains(id)) {
             let _turn = self.log.archive.manifests.acquire().await;
@@ -574,7 +591,8 @@ impl Keeper {
         Ok(true)
     }
 
-    /// Reloads the borrowed segments from their origins if a reader found one missing.
+    /// Reloads the list of segments that are read from another cluster's prefix, if a reader found one of
+    /// them missing.
     async fn follow_origins(&mut self) -> Result<(), TierError> {
         if !self.log.misses_borrowed.swap(false, Ordering::AcqRel) {
             return Ok(());
@@ -591,7 +609,7 @@ impl Keeper {
     }
 }
 
-/// Returns the earliest deletion time of an object that is retired now.
+/// Returns the earliest deletion time of an object that leaves the manifest now.
 pub(super) fn delete_at_ms(policy: &Policy) -> i64 {
     policy.now_ms.saturating_add(policy.delete_delay_ms)
 }

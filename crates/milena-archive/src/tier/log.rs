@@ -13,17 +13,18 @@ use uuid::Uuid;
 use super::{Archive, TierError, pins::Pins};
 use crate::{bucket::Bucket, layout::PartitionFolder, manifest::Manifest};
 
-/// The topic in another cluster whose records a partition starts with.
+/// The topic in another cluster from which a restored or copied partition gets its first records.
 #[derive(Clone)]
 pub struct Origin {
-    /// That cluster's bucket and prefix.
+    /// The other cluster's bucket and prefix.
     pub bucket: Bucket,
-    /// The topic ID in that cluster.
+    /// The topic ID in the other cluster.
     pub topic_id: Uuid,
     /// The time up to which records are restored, in milliseconds since the Unix epoch; `None` for all
     /// records.
     pub moment_ms: Option<i64>,
-    /// Sequence number of the consistent cut to take instead, if there is one.
+    /// Sequence number of the consistent restore point to take the records from, if there is one. It takes
+    /// precedence over `moment_ms`.
     pub sequence: Option<u64>,
 }
 
@@ -36,7 +37,7 @@ pub struct ArchivedLog {
     shown: RwLock<Option<(i32, Arc<Manifest>)>>,
     /// The log start offset requested by DeleteRecords, which the manifest may not have yet.
     wanted_start: AtomicI64,
-    /// Whether a reader found an origin's object missing.
+    /// Whether a reader found that an object in another cluster's prefix is missing.
     pub(super) misses_borrowed: AtomicBool,
     pub(super) work: Notify,
     pub(super) pins: Pins,
@@ -66,8 +67,8 @@ impl ArchivedLog {
         self.origin.get().is_some()
     }
 
-    /// Makes the partition start with the origin's records, unless it already has a manifest. Later calls do
-    /// nothing.
+    /// Makes the partition start with the records of another cluster's topic, unless it already has a
+    /// manifest. Later calls do nothing.
     pub fn set_origin(&self, origin: Origin) {
         let _ = self.origin.set(Box::new(origin));
     }
@@ -117,17 +118,18 @@ impl ArchivedLog {
         let _ = self.wanted_start.compare_exchange(offset, 0, Ordering::AcqRel, Ordering::Acquire);
     }
 
-    /// Signals that there may be work for the keeper.
+    /// Wakes the partition's [`Keeper`](super::Keeper), because there may be segments to upload or delete.
     pub fn wake_keeper(&self) {
         self.work.notify_one();
     }
 
-    /// Waits until there may be work for the keeper.
+    /// Waits until the partition may have segments to upload or delete.
     pub async fn until_work(&self) {
         self.work.notified().await;
     }
 
-    /// Returns the error of the keeper's last round, if it failed.
+    /// Returns the error of the last attempt to upload, expire or compact the partition's segments, if it
+    /// failed.
     pub fn trouble(&self) -> Option<TierError> {
         self.trouble.lock().as_deref().cloned()
     }

@@ -1,4 +1,5 @@
-//! A partition's part of a restore point (rule 23): its leader marks the end, then saves the records up to there.
+//! A partition's part of a restore point (rule 23). Its leader first notes the partition's end offset, which
+//! is called a *mark*, and then saves the records up to there.
 //!
 //! The records that the manifest does not have yet are uploaded as *tail* objects. Batches of transactions that were open at the
 //! mark are emptied on the way, so a restored partition has no open transaction. Later restore points reuse the tails.
@@ -21,7 +22,8 @@ use crate::{
 
 /// Maximum bytes read from the log at a time.
 const READ_BYTES: usize = 512 << 10;
-/// Attempts to write the history, which the keeper may be pruning at the same time.
+/// Maximum attempts to write `restore-points.json`, which the partition's keeper may be pruning at the same
+/// time.
 const WRITE_ATTEMPTS: usize = 4;
 
 /// The committed part of a leader's log.
@@ -51,7 +53,7 @@ impl Bounds {
 pub enum Scope {
     /// All committed records.
     Committed,
-    /// The records in the manifest, because copying is disabled.
+    /// Only the records in the manifest, because `remote.log.copy.disable` is set.
     Copied,
     /// None, because the topic is not tiered.
     Nothing,
@@ -67,7 +69,7 @@ struct Position {
     bounds: Bounds,
 }
 
-/// The last mark that was saved.
+/// What was saved for the partition's last restore point.
 pub(super) struct Saved {
     position: Position,
     /// The transactions whose batches are emptied in `tails`.
@@ -75,10 +77,11 @@ pub(super) struct Saved {
     tails: Vec<Segment>,
 }
 
-/// Keeps compaction and deletion away from the marked records while it exists.
+/// A guard that blocks compaction and deletion of the records that a restore point is about to save.
 struct Hold {
     log: Arc<ArchivedLog>,
-    /// Whether a tail may be in the bucket without the history naming it.
+    /// Whether an object may have been uploaded for the restore point without `restore-points.json` listing
+    /// it.
     may_leave_orphan: bool,
 }
 
@@ -93,7 +96,7 @@ impl Drop for Hold {
     }
 }
 
-/// The state of a partition at a cut.
+/// The state of a partition at the instant of a restore point, kept until its records are saved.
 pub struct Mark {
     hold: Hold,
     local: Arc<dyn LocalLog>,
@@ -104,15 +107,17 @@ pub struct Mark {
 }
 
 impl Mark {
-    /// Marks a partition without any I/O. Returns None unless this broker leads it and has read its manifest.
+    /// Notes the partition's current end for a restore point, without any I/O. Returns `None` unless this
+    /// broker leads it and has read its manifest.
     pub fn new(
         log: &Arc<ArchivedLog>,
         local: Arc<dyn LocalLog>,
         scope: Scope,
         bounds: impl FnOnce() -> Option<Bounds>,
     ) -> Option<Mark> {
-        // The order matters. Nothing that is read after the hold can be deleted, and the manifest is neither behind the local
-        // start nor compacted with records beyond the high watermark.
+        // The order matters. Deletion is blocked first, so that nothing read afterward can be deleted. The
+        // manifest is read after the local start offset, so that it reaches that offset, and before the high
+        // watermark, so that its compaction used no later records.
         log.pins.holds.fetch_add(1, Ordering::SeqCst);
         let hold = Hold { log: log.clone(), may_leave_orphan: false };
         let reader = local.reader();
@@ -127,7 +132,7 @@ impl Mark {
         Some(Mark { hold, local, manifest, position, tail })
     }
 
-    /// Returns the leader epoch in which the partition was marked.
+    /// Returns the leader epoch in which the partition's end was noted for the restore point.
     pub fn leader_epoch(&self) -> i32 {
         self.position.leader_epoch
     }
@@ -148,14 +153,16 @@ impl Mark {
         self.hold.log.pins.saved.lock().as_ref().is_some_and(|saved| saved.position == self.position)
     }
 
-    /// Uploads the tail and records the partition's contents for the restore point `sequence`.
+    /// Uploads the records that the manifest does not have yet, and records the partition's contents for the
+    /// restore point `sequence`.
     ///
     /// # Errors
-    /// The bucket failed, or the partition changed in a way that invalidates the mark.
+    /// The bucket failed, or the partition's log or leader changed after its end was noted.
     pub async fn save(mut self, sequence: u64, now_ms: i64) -> Result<(), CutError> {
         let log = self.hold.log.clone();
         let failed = |error: TierError| CutError::Failed(error.to_string());
-        // If this save fails, the history may or may not have changed, so the next one must not rely on the previous one.
+        // If this save fails, `restore-points.json` may or may not have changed. Forget the previous save, so
+        // that the next restore point does not rely on it.
         let previous = log.pins.saved.lock().take();
         let (aborted, emptied) = self.transactions().map_err(failed)?;
         let reused = previous.map(|saved| self.reusable_tails(&saved, &emptied)).unwrap_or_default();
@@ -187,7 +194,8 @@ impl Mark {
         Err(failed(TierError::Changed))
     }
 
-    /// Returns whether the log is still the one that was marked, and the reused tails are still pinned.
+    /// Returns whether the log is still the one whose end was noted, and `history` still lists the objects
+    /// reused from earlier restore points.
     fn is_valid(&self, history: &History, reused: &[Segment]) -> bool {
         let current: BTreeSet<_> = history.current_segments().map(|segment| segment.id).collect();
         self.local.leads_in(self.position.leader_epoch)
@@ -195,7 +203,8 @@ impl Mark {
             && reused.iter().all(|tail| current.contains(&tail.id))
     }
 
-    /// Returns the transactions in the tail that were aborted before the mark, and those that were open at the mark.
+    /// Returns the transactions in the records to upload that were aborted before the restore point, and
+    /// those that were open at it.
     fn transactions(&self) -> Result<(Vec<AbortedTransaction>, OpenTransactions), TierError> {
         let mut open = self.position.bounds.open.clone();
         if self.tail.is_empty() {
@@ -204,12 +213,14 @@ impl Mark {
         let all = run_blocking(|| self.local.reader().aborted(self.tail.start, self.tail.end))?;
         let (aborted, later): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|one| one.last_offset < self.tail.end);
-        // An abort marker that was written but not yet committed had already closed its transaction in the producer state.
+        // A transaction whose abort marker is above the high watermark counts as open, although the producer
+        // state already shows it as ended.
         open.extend(later.iter().map(|one| (one.producer_id, one.first_offset)));
         Ok((aborted, open))
     }
 
-    /// Returns the parts of earlier tails that are still correct: those before the first transaction that has ended since.
+    /// Returns the parts of the objects uploaded for earlier restore points (tails) that can be reused: those
+    /// before the first transaction that was open then and has ended since.
     fn reusable_tails(&self, saved: &Saved, open: &OpenTransactions) -> Vec<Segment> {
         let (before, now) = (&saved.position, &self.position);
         let is_same_log = (before.leader_epoch, before.truncations) == (now.leader_epoch, now.truncations);

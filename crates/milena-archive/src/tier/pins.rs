@@ -17,49 +17,53 @@ use crate::{
     layout::ObjectId,
 };
 
-/// The state that a partition's marks share with its keeper.
+/// The state through which restore points keep a partition's [`Keeper`] from deleting or compacting records
+/// that they need.
 #[derive(Default)]
 pub(super) struct Pins {
-    /// Number of marks that are not saved yet.
+    /// Number of restore points that have noted the partition's end but not saved its records yet.
     pub(super) holds: AtomicUsize,
-    /// Whether the keeper postponed work because of a mark.
+    /// Whether the keeper postponed work because a restore point is saving the partition.
     pub(super) keeper_waits: AtomicBool,
-    /// Whether a failed save may have left a tail behind.
+    /// Whether a failed restore point may have left an unlisted object in the bucket.
     pub(super) has_orphans: AtomicBool,
     pub(super) saved: Mutex<Option<Box<Saved>>>,
     seen: Mutex<Option<Box<SeenHistory>>>,
 }
 
-/// Enough of the history to tell without a request whether it can be pruned.
+/// A summary of `restore-points.json` that shows, without a request, whether the file can be pruned.
 struct SeenHistory {
-    /// The leader epoch in which it was read, and its revision.
+    /// The leader epoch in which the file was read, and the file's revision.
     version: (i32, u64),
     past_ranges: BTreeSet<(u64, u64)>,
 }
 
 impl Archive {
-    /// Sets the sorted sequence numbers of the retained restore points. Keepers release the objects of all earlier others.
+    /// Sets the sorted sequence numbers of the retained restore points. Leaders then release the objects of
+    /// all other restore points that are older than the last of these.
     pub fn set_retained(&self, sequences: &[u64]) {
         *self.retained.lock() = sequences.into();
     }
 }
 
 impl ArchivedLog {
-    /// Returns whether a restore point has marked records that it has not saved yet. They must not be compacted meanwhile.
+    /// Returns whether a restore point has noted this partition's end but not saved its records yet. They
+    /// must not be compacted meanwhile.
     pub fn is_marked(&self) -> bool {
         self.pins.holds.load(Ordering::SeqCst) > 0
     }
 
-    /// Returns whether the keeper has to wait for a mark. If so, the keeper is woken when the mark is saved.
+    /// Returns whether the keeper has to wait because a restore point is saving this partition. If so, the
+    /// keeper is woken afterward.
     pub(super) fn waits_for_mark(&self) -> bool {
         self.is_marked() && {
             self.pins.keeper_waits.store(true, Ordering::SeqCst);
-            // The mark may have been dropped before it could see the flag.
+            // Check again, because the restore point may have finished before it could see the flag.
             self.is_marked()
         }
     }
 
-    /// Returns whether the history may name objects that no retained restore point needs.
+    /// Returns whether `restore-points.json` may list objects that no retained restore point needs.
     pub fn has_expired_pins(&self, leader_epoch: i32) -> bool {
         let retained = self.archive.retained.lock().clone();
         let seen = self.pins.seen.lock();
@@ -109,23 +113,25 @@ impl ArchivedLog {
 }
 
 impl Keeper {
-    /// Returns the objects that restore points need, or None while a mark may add more. An object that had left the manifest
-    /// before this call and is not in the result will never be needed.
+    /// Returns the objects that restore points need, or `None` while a restore point in progress may add
+    /// more. An object that had left the manifest before this call and is not in the result will never be
+    /// needed.
     pub(super) async fn pinned_objects(&self) -> Result<Option<BTreeSet<ObjectId>>, TierError> {
         if self.log.waits_for_mark() {
             return Ok(None);
         }
         let (history, version) = self.log.read_history(self.leader_epoch).await?;
         let pinned = history.pinned_objects();
-        // This write fences an earlier leader that is still saving a mark.
+        // This write fences an earlier leader that is still saving a restore point.
         if version.is_none() || history.leader_epoch < self.leader_epoch {
             self.log.write_history(history, version.as_ref(), self.leader_epoch).await?;
         }
         Ok(Some(pinned))
     }
 
-    /// Deletes the listed tails that no restore point needs. Returns the listed objects that the manifest or a restore point
-    /// names, or None while a mark may add more.
+    /// Deletes the `listed` objects that were uploaded for restore points (tails) and that none needs.
+    /// Returns the listed objects that the manifest or a restore point refers to, or `None` while a restore
+    /// point in progress may add more.
     pub(super) async fn sweep_tails(
         &self,
         listed: &[Entry],
@@ -138,14 +144,16 @@ impl Keeper {
             return Ok(Some(known));
         }
         let Some(pinned) = self.pinned_objects().await? else { return Ok(None) };
-        // A later leader may be about to name its own tails.
+        // Skip tails from later leader epochs, because their leader may be about to add them to a restore
+        // point.
         unknown.retain(|id| id.is_tail && id.leader_epoch <= self.leader_epoch && !pinned.contains(id));
         self.delete_objects(unknown).await?;
         known.extend(pinned);
         Ok(Some(known))
     }
 
-    /// Releases the objects that only expired restore points needed. If this is interrupted, the next sweep finds them.
+    /// Releases the objects that only expired restore points needed. If this is interrupted, the next search
+    /// for orphaned objects finds them.
     pub(super) async fn release_pins(&mut self, policy: &Policy) -> Result<(), TierError> {
         let log = Arc::clone(&self.log);
         if log.pins.has_orphans.swap(false, Ordering::SeqCst) {
@@ -167,7 +175,8 @@ impl Keeper {
         segments.retain(|id| !known.contains(id));
         self.change(|next| next.retired.extend(segments.iter().map(|id| (*id, delete_at_ms(policy)))))
             .await?;
-        // Tails are never in this cluster's manifest, so they have no readers here.
+        // Objects uploaded for restore points (tails) are deleted at once. They are never in this cluster's
+        // manifest, so they have no readers here.
         self.delete_objects(tails).await
     }
 

@@ -13,7 +13,7 @@ const MIN_SEGMENTS_TO_MERGE: usize = 8;
 /// Maximum size of a merged segment, in bytes.
 const MERGED_BYTES: u64 = 64 << 20;
 
-/// The configuration and the current time for one round of a [`Keeper`](super::Keeper).
+/// The configuration and the current time for one call of [`Keeper::run_round`](super::Keeper::run_round).
 #[derive(Clone, Debug)]
 pub struct Policy {
     /// The topic's retention and compaction config.
@@ -23,12 +23,13 @@ pub struct Policy {
     /// Whether every potential leader can read the bucket. Until then, no local records are deleted (rule
     /// 18).
     pub all_read_bucket: bool,
-    /// Delay between the retirement of an object and its deletion, in milliseconds.
+    /// Delay between the removal of an object from the manifest and its deletion, in milliseconds.
     pub delete_delay_ms: i64,
     /// Retention of restore points, in milliseconds. Segments are not merged for this long, so that they keep
     /// their upload times.
     pub moments_ms: i64,
-    /// Whether all of an origin's objects are copied to this cluster's prefix: true for a restore, false for a copy.
+    /// Whether all objects of the original cluster are copied to this cluster's prefix. It is true for a
+    /// restored cluster, and false for a disposable copy (`--copy-of`).
     pub copies_borrowed: bool,
     /// Resource limits for compaction; `None` if the cleaner is disabled.
     pub cleaner: Option<CleanerLimits>,
@@ -43,8 +44,8 @@ pub struct Backlog {
     pub segments: u64,
     /// Total size in bytes.
     pub bytes: u64,
-    /// Time for which the oldest segment has been due, in milliseconds; 0 while the topic's copy lag delays
-    /// it.
+    /// Time for which the oldest segment has been due for upload, in milliseconds. It is 0 while
+    /// `remote.copy.lag.ms` or `remote.copy.lag.bytes` delays the upload.
     pub waited_ms: i64,
 }
 
@@ -195,7 +196,8 @@ pub(super) fn segments_to_merge(manifest: &Manifest, policy: &Policy) -> Option<
     groups.find(|group| group.len() >= MIN_SEGMENTS_TO_MERGE)
 }
 
-/// Removes the segments of an earlier leader's partial baseline, so that the leader with this `log` uploads its own (rule 18).
+/// Removes the segments of a compacted partition's first upload if an earlier leader left it incomplete, so
+/// that the leader with this `log` uploads its own. All of them must come from one replica (rule 18).
 pub(super) fn restart_baseline(
     manifest: &mut Manifest,
     log: Range<i64>,
@@ -204,13 +206,15 @@ pub(super) fn restart_baseline(
 ) {
     manifest.baseline_end = Some(log.end);
     if log.end < manifest.end() {
-        // The bucket has the only copy, and the log is about to continue from its end.
+        // Keep the segments: the bucket has the only copy of some records, and the log is about to continue
+        // from the manifest's end.
         return;
     }
     let from = log.start.max(manifest.start);
     manifest.cut(from, delete_at_ms);
     if let Some(epoch) = epoch_at(manifest.start - 1).filter(|_| manifest.segments.is_empty()) {
-        // By this epoch the next leader recognizes a log that still has deleted records.
+        // Keep the epoch of the last deleted record, so that the next leader recognizes a log that still has
+        // deleted records.
         manifest.epochs = vec![(epoch, manifest.start)];
     }
 }

@@ -34,7 +34,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Delay before a corrupt object is read again.
 const DAMAGE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// The change counter for cache files, which are immutable.
+/// The truncation counter that slices of cache files refer to. It stays 0, because cache files are immutable.
 static NO_CHANGES: LazyLock<Arc<AtomicU64>> = LazyLock::new(Arc::default);
 
 /// The parameters of a read from the bucket.
@@ -220,8 +220,8 @@ impl ArchivedLog {
         self.wake_readers();
     }
 
-    /// Returns whether the error means that an origin deleted a borrowed segment. If so, the keeper reloads
-    /// the origin's manifest.
+    /// Returns whether the error means that the cluster that this one was restored or copied from has deleted
+    /// the segment. If so, the keeper reloads that cluster's manifest.
     pub(super) fn note_missing(&self, segment: &Segment, error: &TierError) -> bool {
         let is_gone = matches!(error, TierError::Missing(_)) && segment.origin.is_some();
         if is_gone {
@@ -239,7 +239,7 @@ impl Archive {
         let batches = self.read_chunk(object, chunk).await?;
         let write = || CachedChunk::write(&self.limits.cache_dirs, &batches);
         let written = run_blocking(write).or_else(|_| {
-            // The disk may be full.
+            // Empty the cache, because the disk may be full.
             self.chunks.close_unused_for(Duration::ZERO);
             run_blocking(write)
         });

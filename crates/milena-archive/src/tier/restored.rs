@@ -29,16 +29,19 @@ pub(super) async fn first_manifest(
 }
 
 impl Keeper {
-    /// Copies one of the origin's objects to this cluster's prefix. Returns whether there may be more.
+    /// Copies one object from the cluster that this one was restored or copied from to this cluster's prefix.
+    /// Returns whether there may be more.
     pub(super) async fn copy_borrowed(&mut self, policy: &Policy) -> Result<bool, TierError> {
         let manifest = self.manifest()?;
-        // A copy of a cluster takes only the objects whose records the origin's manifest will not have in the same form.
+        // A disposable copy (`--copy-of`) copies only the objects that it could not find again in the
+        // original cluster's manifest: compacted segments, and those uploaded for a restore point.
         let is_due = |segment: &&Segment| {
             segment.origin.is_some()
                 && segment.start < self.borrowed_below
                 && (policy.copies_borrowed || policy.log.cleanup_compact || segment.id.is_tail)
         };
-        // The newest objects come first because the fewest restore points name them.
+        // The newest objects are copied first, because the fewest restore points keep them from being
+        // deleted.
         let due = manifest.segments.iter().rfind(is_due).copied();
         let Some(segment) = due.filter(|_| policy.tier.copies()) else { return Ok(false) };
         let log = self.log.clone();

@@ -1,4 +1,5 @@
-//! A replica's view of its partition's remote state, and the change that it has proposed as leader (rule 18). Pure.
+//! A replica's view of its partition's remote state, which records in the control plane whether the partition
+//! has records in the bucket, and the change that it has proposed as leader (rule 18). No I/O.
 
 use milena_crds::partition::{RemoteData, RemoteState};
 use milena_storage::{LogConfig, TierConfig};
@@ -26,7 +27,8 @@ impl RemoteTracker {
 
     /// Applies the state from the control plane, and returns whether it changed.
     pub fn observe(&mut self, shown: Option<RemoteState>) -> bool {
-        // A restored backup, or an operator of an earlier release, can take an entry back.
+        // Ignore an older state. A restored backup, or an operator of an earlier release, can revert the
+        // state in the control plane.
         let is_outdated = self.is_present() && version(shown) < version(self.recorded);
         if is_outdated || shown == self.recorded {
             return false;
@@ -36,12 +38,13 @@ impl RemoteTracker {
         true
     }
 
-    /// Notes that the partition may have been tiered without a recorded state.
+    /// Notes that an earlier release may have tiered the partition without recording that in the control
+    /// plane.
     pub fn suspect_legacy(&mut self) {
         self.may_be_legacy = true;
     }
 
-    /// Returns the recorded state.
+    /// Returns the remote state that the control plane has recorded.
     pub fn recorded(&self) -> Option<RemoteState> {
         self.recorded
     }
@@ -51,7 +54,7 @@ impl RemoteTracker {
         matches!(self.recorded, Some(RemoteState { data: RemoteData::Present { .. }, .. }))
     }
 
-    /// Returns whether a user gave up the records in the bucket.
+    /// Returns whether a user discarded the records in the bucket (`remote.log.delete.on.disable`).
     pub fn is_discarded(&self) -> bool {
         matches!(self.recorded, Some(RemoteState { data: RemoteData::Discarded { .. }, .. }))
     }
@@ -77,7 +80,7 @@ impl RemoteTracker {
         self.lacks_control_plane || (self.is_present() && self.proposal(leader_epoch).is_none())
     }
 
-    /// Returns whether `manifest` names records that a user has given up.
+    /// Returns whether `manifest` lists records that a user has discarded (`remote.log.delete.on.disable`).
     pub fn has_discarded(&self, manifest: &Manifest) -> bool {
         let Some(RemoteState { version, data: RemoteData::Discarded { leader_epoch } }) = self.recorded
         else {
@@ -88,7 +91,8 @@ impl RemoteTracker {
             && manifest.remote_version < version
     }
 
-    /// Proposes a change. It is ignored while an earlier proposal of the same leader epoch is pending.
+    /// Proposes a new remote state. It is ignored while an earlier proposal of the same leader epoch is
+    /// pending.
     pub fn propose(&mut self, leader_epoch: i32, data: RemoteData) {
         if self.proposal(leader_epoch).is_none() {
             let version = version(self.recorded).saturating_add(1);
@@ -96,8 +100,8 @@ impl RemoteTracker {
         }
     }
 
-    /// Proposes the changes that need no access to the bucket. `is_held` says that the log is empty and waits for the manifest,
-    /// and `discards` is the result of [`discards_remote_data`].
+    /// Proposes the remote state changes that need no access to the bucket. `is_held` says that the log is
+    /// empty and waits for the manifest, and `discards` is the result of [`discards_remote_data`].
     pub fn propose_from_config(
         &mut self,
         leader_epoch: i32,
@@ -110,12 +114,14 @@ impl RemoteTracker {
                 self.propose(leader_epoch, RemoteData::Discarded { leader_epoch });
             }
         } else if self.recorded.is_none() && local_start > 0 {
-            // After a restart, the log would look like one that an earlier release has tiered.
+            // Record that the bucket has no records. Otherwise, after a restart, a log that starts above 0
+            // would look like one that an earlier release has tiered.
             self.propose(leader_epoch, RemoteData::Absent);
         }
     }
 
-    /// Returns the state that the leader of that epoch has to write to a control plane that shows `shown`.
+    /// Returns the remote state that the leader in `leader_epoch` has to write to the control plane, which
+    /// currently has `shown`.
     pub fn to_record(&self, leader_epoch: i32, shown: Option<RemoteState>) -> Option<RemoteState> {
         self.proposal(leader_epoch).or(self.recorded).filter(|state| state.version > version(shown))
     }
@@ -125,8 +131,8 @@ impl RemoteTracker {
     }
 }
 
-/// Returns whether a topic's config gives up its records in the bucket. A compacted topic never does, because the bucket may
-/// hold the only copy of a key's current value.
+/// Returns whether a topic's config discards its records in the bucket. A compacted topic's config never
+/// does, because the bucket may hold the only copy of a key's current value.
 pub fn discards_remote_data(tier: &TierConfig, log: &LogConfig) -> bool {
     !tier.enabled && tier.delete_on_disable && !log.cleanup_compact
 }

@@ -12,7 +12,8 @@ use super::{CHUNK_BYTES, Keeper, Policy, TierError, plan::Lineage, run_blocking}
 use crate::manifest::Manifest;
 
 impl Keeper {
-    /// Corrects `by_epochs`, which is the result of comparing the leader epochs of the manifest and the log at offsets `log`.
+    /// Compares the batches in the bucket with those of the local log, which spans the offsets `log`. This
+    /// corrects `by_epochs`, the result of comparing only their leader epochs.
     pub(super) async fn compare_records(
         &self,
         manifest: &Manifest,

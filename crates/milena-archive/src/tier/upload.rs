@@ -29,7 +29,7 @@ impl<'a> Writer<'a> {
         Writer::with_id(log, ObjectId { first_offset, leader_epoch, random: rand::random(), is_tail: false })
     }
 
-    /// Starts an object that only restore points will name.
+    /// Starts an object that only restore points will refer to, and no manifest.
     pub(super) fn for_tail(log: &'a ArchivedLog, first_offset: i64, leader_epoch: i32) -> Writer<'a> {
         Writer::with_id(log, ObjectId { first_offset, leader_epoch, random: rand::random(), is_tail: true })
     }
@@ -90,7 +90,7 @@ impl<'a> Writer<'a> {
         reader: &Arc<LogReader>,
         mut offsets: Range<i64>,
     ) -> Result<(), TierError> {
-        // Read these before the batches, because a concurrent compaction may remove both.
+        // Read the aborted transactions before the batches, because a concurrent compaction may remove both.
         self.index.aborted = run_blocking(|| reader.aborted(offsets.start, offsets.end))?;
         let epochs = reader.epochs();
         let begun = epochs.iter().take_while(|one| one.start_offset <= offsets.start).count();

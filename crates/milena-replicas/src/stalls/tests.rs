@@ -14,8 +14,8 @@ use tokio::{
 use super::*;
 use crate::testing::{TEST_TIMEOUT, until};
 
-/// Returns a watched runtime with two workers, neither recently blocked. Tests take turns, because they block
-/// both workers.
+/// Returns a runtime with two workers and the stall watchdog, with neither worker recently blocked. Tests
+/// take turns, because they block both workers.
 pub fn two_threads() -> MutexGuard<'static, Runtime> {
     static RUNTIME: LazyLock<Mutex<Runtime>> = LazyLock::new(|| {
         let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();

@@ -167,7 +167,8 @@ impl Partition {
         manifest.epoch_end(epoch).filter(|(_, end)| *end <= self.reader().log_start_offset())
     }
 
-    /// Makes the client retry if a search on disk found a deleted record that the keeper has not removed from there yet.
+    /// Makes the client retry if a search on disk found a record that is deleted, but not removed from the
+    /// disk yet.
     fn unless_deleted(&self, found: FoundOffset, start: i64) -> Result<FoundOffset, PartitionError> {
         if (0..start).contains(&found.offset) {
             return Err(self.error(ResponseError::OffsetNotAvailable, "records are being deleted"));

@@ -45,7 +45,7 @@ pub enum PeerHealth {
     Dead,
 }
 
-/// A proposed change whose outcome is unknown.
+/// A proposed ISR change whose outcome is unknown.
 #[derive(Clone, Debug)]
 pub(super) struct Pending {
     pub(super) change: Change,
@@ -207,7 +207,8 @@ impl Leader {
         joins.then_some(Member { broker, generation: position.generation })
     }
 
-    /// Returns whether a member blocks the high watermark because it cannot append, or is silent and lagging.
+    /// Returns whether an ISR member blocks the high watermark because it cannot append, or is silent and
+    /// lagging.
     fn blocks_watermark(&self, member: Member, now_ms: i64, belief: PeerHealth) -> bool {
         if member.broker == self.me {
             return false;

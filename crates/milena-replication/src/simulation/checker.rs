@@ -85,8 +85,8 @@ struct History {
     checked_up_to: Vec<i64>,
     /// Whether etcd was restored while brokers were running. The latest offset may then go backward.
     lenient: bool,
-    /// Whether a broker changed a restored state before any operator could detect the restore. No guarantee
-    /// holds after that.
+    /// Whether a broker changed an outdated partition state after an etcd restore, before any operator could
+    /// detect the restore. No guarantee holds after that.
     void: bool,
 }
 
@@ -147,7 +147,7 @@ impl Checker {
         self.seen[partition].void
     }
 
-    /// Stops checking the partition, because a broker changed a restored state.
+    /// Stops checking the partition, because a broker changed its outdated state after an etcd restore.
     pub fn void_guarantees(&mut self, partition: usize) {
         self.seen[partition].void = true;
     }
@@ -295,7 +295,8 @@ impl Checker {
         HeldSnapshot((0..self.seen.len()).map(held).collect())
     }
 
-    /// Exempts the records that every ISR and ELR member has lost since the snapshot `before`.
+    /// Exempts from the durability guarantee the records that every ISR and ELR member has lost since the
+    /// snapshot `before`.
     pub fn excuse(&mut self, before: &HeldSnapshot, store: &Store, nodes: &[Node]) {
         for (partition, (seen, before)) in self.seen.iter_mut().zip(&before.0).enumerate() {
             let state = store.true_state(partition);
@@ -377,7 +378,7 @@ fn has_entry(state: &PartitionState, broker: usize, generation: Generation) -> b
     state.in_isr(id).or(state.in_elr(id)) == Some(generation)
 }
 
-/// Returns whether an ISR or ELR member has the record on the disk that its entry names.
+/// Returns whether an ISR or ELR member has the record, on the same disk with which it is listed in `state`.
 fn holds(state: &PartitionState, nodes: &[Node], partition: usize, offset: i64, record: Record) -> bool {
     members_logs(state, nodes, partition).any(|log| log.record(offset) == Some(record))
 }

@@ -105,7 +105,8 @@ impl World {
             let own = &node.disk.logs[partition];
             let from = own.log_start().max(log.log_start());
             let same = (from..log.log_end()).all(|offset| own.record(offset) == log.record(offset));
-            // If a broker changed a restored state, two brokers may have led in the same epoch.
+            // If a broker changed an outdated state after an etcd restore, two brokers may have led in the
+            // same epoch.
             let same = same || self.checker.is_void(partition);
             if own.log_end() != log.log_end() || !same {
                 return Some(format!("the log of broker {broker} differs from the leader's log"));

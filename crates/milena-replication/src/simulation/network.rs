@@ -71,7 +71,7 @@ pub enum Message {
         life: u32,
         version: usize,
     },
-    /// An operator's update of the object, conditional on the version `decided_on`.
+    /// An operator's update of the KafkaPartitions object, conditional on the version `decided_on`.
     Put {
         from: usize,
         life: u32,

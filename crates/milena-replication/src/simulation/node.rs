@@ -50,9 +50,10 @@ pub struct Process {
     pub parts: Vec<HostedReplica>,
     /// Whether the process has registered in its Lease.
     pub registered: bool,
-    /// The last version of the object that the watch delivered, or `None` before the initial list.
+    /// The last version of the KafkaPartitions object that the watch delivered, or `None` before the initial
+    /// list.
     pub seen: Option<usize>,
-    /// The latest version of the object when the process started.
+    /// The latest version of the KafkaPartitions object when the process started.
     pub born: usize,
     /// Whether the process must do an uncached read before it acts on any state (rule 3).
     pub needs_read: bool,
@@ -63,7 +64,8 @@ pub struct Process {
     pub next_patch: u32,
     /// Partitions whose stored state is older than this broker's last known state.
     pub older: BTreeSet<usize>,
-    /// Partitions that are on hold in the last delivered version. No broker may act on them.
+    /// Partitions that are on hold after an etcd restore, as of the last delivered version. No broker may act
+    /// on them.
     pub held: BTreeSet<usize>,
     /// By partition: whether a write response has delivered a state that the watch has not delivered yet.
     pub ahead: Vec<bool>,
@@ -259,7 +261,8 @@ impl World {
         self.store.write_lease(broker, |lease| lease.released = true);
     }
 
-    /// Delivers the next version of the object from the broker's watch, possibly skipping versions.
+    /// Delivers the next version of the KafkaPartitions object from the broker's watch, possibly skipping
+    /// versions.
     fn poll_watch(&mut self, broker: usize) {
         if !self.net.reaches_api(broker) {
             return self.resume(broker);
@@ -321,8 +324,8 @@ impl World {
         }
     }
 
-    /// Delivers a version of the object. The broker saves and applies each state that is not older than its
-    /// last known state.
+    /// Delivers a version of the KafkaPartitions object. The broker saves and applies each partition state
+    /// that is not older than its last known state.
     pub fn see(&mut self, broker: usize, version: usize, source: Source) {
         let shown = self.store.version(version);
         let process = self.nodes[broker].process.as_mut().unwrap();

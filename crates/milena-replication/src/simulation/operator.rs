@@ -30,7 +30,7 @@ pub struct Operator {
     pub controller: Controller,
     leases: Leases,
     pub facts: BTreeMap<i32, Lease>,
-    /// The latest version of the object that this operator has seen.
+    /// The latest version of the KafkaPartitions object that this operator has seen.
     known: usize,
     /// By broker: the last version of its Lease that the watch delivered.
     shown: Vec<usize>,
@@ -63,7 +63,7 @@ impl Operator {
         }
     }
 
-    /// Returns the latest version of the object that this operator has seen.
+    /// Returns the latest version of the KafkaPartitions object that this operator has seen.
     pub fn known(&self) -> usize {
         self.known
     }

@@ -1,5 +1,5 @@
-//! Simulated etcd restores (rule 13). An older version of the object reappears, brokers report their last
-//! known states, and an operator recovers the latest state.
+//! Simulated etcd restores (rule 13). An older version of the KafkaPartitions object reappears, brokers
+//! report their last known states, and an operator recovers the latest state.
 
 use milena_controller::Cluster;
 use milena_crds::partition::{Generation, PartitionKey, PartitionState, RememberedState};
@@ -26,7 +26,7 @@ pub struct KnownStateReport {
 }
 
 impl World {
-    /// Restores an older version of the object.
+    /// Simulates an etcd restore, which brings back an older version of the KafkaPartitions object.
     pub fn restore(&mut self, _: usize) {
         let (newest, floor) = (self.store.newest(), self.store.floor);
         let stored = self.store.version(newest);
@@ -66,8 +66,8 @@ impl World {
         (0..self.operators.len()).for_each(|at| self.start_operator(at));
     }
 
-    /// Checks whether a change of the object recovered a partition's latest state, or built on the outdated
-    /// restored state.
+    /// Checks whether a change of the KafkaPartitions object after an etcd restore recovered a partition's
+    /// latest state, or built on the outdated state.
     pub fn check_restore(&mut self, before: usize) {
         if self.store.newest() == before {
             return;
@@ -142,7 +142,7 @@ impl World {
         let state = node.disk.memory[partition].clone();
         let Some(process) = &mut node.process else { return };
         if asked.refuse && !process.held.contains(&partition) && self.broken != Some(Broken::RestoreHolds) {
-            // The request is late: the partition is no longer on hold.
+            // The request is late: the partition's state has been recovered, so it is no longer on hold.
             return;
         }
         let generation = process.me.generation;

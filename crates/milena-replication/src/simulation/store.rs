@@ -114,7 +114,7 @@ impl Store {
         Some(self.newest())
     }
 
-    /// Replaces the object if `decided_on` is still the latest version.
+    /// Replaces the KafkaPartitions object if `decided_on` is still the latest version.
     pub fn put(&mut self, decided_on: usize, spec: KafkaPartitionsSpec) -> Option<usize> {
         if self.swaps && decided_on != self.newest() {
             return None;
@@ -139,7 +139,7 @@ impl Store {
         }));
     }
 
-    /// Restores an older version.
+    /// Simulates an etcd restore to an older version of the KafkaPartitions object.
     pub fn restore(&mut self, version: usize, declared: bool) {
         self.restores += 1;
         let declared = declared.then(|| format!("restore {}", self.restores));

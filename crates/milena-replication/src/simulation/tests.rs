@@ -78,7 +78,7 @@ fn nothing_is_lost_in_the_fixed_runs() {
     println!(
         "etcd restores: {put_back} states recovered, {undetected_restores} changed before an operator detected the restore"
     );
-    // The runs must exercise enough to be meaningful.
+    // The runs must include enough acknowledgments and faults to be meaningful.
     assert!(acknowledgements > 5000 && cuts > 30 && troubles > 2000);
     assert!(put_back > 100 && undetected_restores < put_back);
 }

@@ -41,7 +41,8 @@ pub struct World {
     pub lives: u32,
     pub profile: Profile,
     pub troubles: u32,
-    /// Number of times that a broker changed a restored state before any operator could detect the restore.
+    /// Number of times that a broker changed an outdated partition state after an etcd restore, before any
+    /// operator could detect the restore.
     pub undetected_restores: u32,
     /// Number of partition states recovered after an etcd restore.
     pub put_back: u32,
@@ -213,7 +214,8 @@ impl World {
                 let (newest, before) = (self.store.newest(), self.checker.before(&self.store, &self.nodes));
                 let version = self.store.put(decided_on, write.spec);
                 self.check_transitions(newest);
-                // A removal that violates the rules does not excuse a loss.
+                // If a disabled rule let an ISR member be removed, the resulting data loss still counts as a
+                // violation.
                 let broken = [Broken::LeaderShrinks, Broken::RecoveryKeeps, Broken::LeaderEndsMoves];
                 let by_rule = self.broken.is_none_or(|rule| !broken.contains(&rule));
                 self.forgive_removal(version.is_some() && by_rule, &before);
@@ -259,8 +261,8 @@ impl World {
         done
     }
 
-    /// Excuses records that only a removed member held, if its removal was already in flight when the other
-    /// members crashed.
+    /// Exempts from the durability guarantee the records that only a removed ISR member held, if its removal
+    /// was already in flight when the other members crashed.
     fn forgive_removal(&mut self, done: bool, before: &HeldSnapshot) {
         if done && self.all_crashed() {
             self.checker.excuse(before, &self.store, &self.nodes);
@@ -275,7 +277,7 @@ impl World {
         })
     }
 
-    /// Returns whether the member's log still has the generation that its entry names.
+    /// Returns whether an ISR or ELR member's log still has the generation that `member` names.
     pub fn has_kept(&self, member: &Member) -> bool {
         self.nodes[usize::try_from(member.broker).unwrap()].generation() == member.generation
     }
@@ -299,8 +301,8 @@ impl World {
         }
     }
 
-    /// Returns a leader's estimate of a broker's health, from the operator's mark or from its own
-    /// observation.
+    /// Returns a leader's estimate of a broker's health, based on whether the operator marked its Lease as
+    /// dead, or on the leader's own observation.
     pub fn belief(&mut self, broker: usize) -> PeerHealth {
         let wrong = self.rng.percent(self.profile.misjudged);
         let dead = self.store.lease(broker).believed_dead || self.nodes[broker].process.is_none() != wrong;

@@ -47,7 +47,7 @@ impl LogView for FakeLog {
     fn epoch_end(&self, epoch: i32) -> Option<(i32, i64)> {
         match self.epochs.iter().rposition(|of| *of <= epoch) {
             Some(at) => Some((self.epochs[at], self.start + i64::try_from(at).unwrap() + 1)),
-            // Older than all that is kept: it ended at the latest where the log begins.
+            // The epoch is older than all epochs in the log, so it ended at or before the log start.
             None => self.epochs.first().map(|_| (epoch, self.start)),
         }
     }

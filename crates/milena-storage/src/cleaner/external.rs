@@ -19,7 +19,7 @@ use crate::transactions::AbortedTransaction;
 pub struct Compaction {
     map: OffsetMap,
     first_dirty: i64,
-    /// First offset whose key is not in the map.
+    /// First offset whose key is not in the offset map. Compaction stops there.
     end: i64,
     delete_retention_ms: i64,
     now_ms: i64,
@@ -27,7 +27,7 @@ pub struct Compaction {
 }
 
 impl Compaction {
-    /// Starts a run for a log whose `dirty` offsets have not been compacted yet.
+    /// Starts a compaction run for a log whose `dirty` offsets have not been compacted yet.
     pub fn new(
         limits: &CleanerLimits,
         dirty: std::ops::Range<i64>,

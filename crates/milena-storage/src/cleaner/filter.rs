@@ -111,7 +111,8 @@ impl Filter<'_> {
         }
         let records = match batch.records(MAX_DECOMPRESSED) {
             Ok(records) => records,
-            // Skipping the batch would let its records outlive their tombstones.
+            // Fail the cleaner run. If the batch were retained unread, its records could outlive their
+            // tombstones.
             Err(error @ RecordsError::BeyondMemory { .. }) => return Err(error),
             Err(_) => return Ok(Retained::All),
         };

@@ -50,7 +50,7 @@ impl Log {
             if group.replacement.is_some()
                 && let Some(first) = group.sources.first()
             {
-                // The new segment reuses the transaction index file of the first source.
+                // The new segment reuses the transaction index file of the first segment that it replaces.
                 self.shared.guard(first.replace_aborted(std::mem::take(&mut group.aborted)))?;
                 // This rename is the commit point: after a crash, the next startup completes the swap. No
                 // sync is needed, because directory operations reach the disk in order.
@@ -111,18 +111,18 @@ pub(crate) fn adopt_swaps(
         // The file was synced before it was renamed to `.swap`. If it is unreadable now, the remaining
         // sources are kept.
         let mut scan = Segment::scan_file(&swap, base, size)?;
-        // Even an empty swap file replaces its first source.
+        // Even an empty swap file replaces the old segment with the same base offset.
         let mut end = base.saturating_add(1);
         while let Some(batch) = scan.next_header()? {
             end = batch.header.next_offset();
         }
         scan.finish()?;
         let covered: Vec<i64> = logs.range(base..end).map(|(&covered, _)| covered).collect();
-        // The first source's `.log` file may already be gone while its indexes remain.
+        // The first replaced segment's `.log` file may already be gone while its indexes remain.
         for source in covered.into_iter().chain([base]) {
             logs.remove(&source);
             for suffix in ["log", "index", "timeindex", "txnindex"] {
-                // The first source's transaction index already belongs to the new segment.
+                // The first replaced segment's transaction index already belongs to the new segment.
                 if source != base || suffix != "txnindex" {
                     fs::remove(&dir.join(file_name(source, suffix)))?;
                 }

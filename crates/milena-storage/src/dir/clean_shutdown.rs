@@ -13,7 +13,7 @@ pub(super) fn exists(dir: &Path) -> bool {
     dir.join(FILE_NAME).exists()
 }
 
-/// Returns the broker epoch in the marker, or `None` if the marker is missing or has no epoch.
+/// Returns the broker epoch in the clean shutdown marker, or `None` if the marker is missing or has no epoch.
 pub(super) fn broker_epoch(dir: &Path) -> Result<Option<i64>, StorageError> {
     let Some(bytes) = read_small(&dir.join(FILE_NAME))? else { return Ok(None) };
     let text = String::from_utf8_lossy(&bytes);
@@ -21,7 +21,7 @@ pub(super) fn broker_epoch(dir: &Path) -> Result<Option<i64>, StorageError> {
     Ok(value.and_then(|value| value.split(|c: char| c != '-' && !c.is_ascii_digit()).next()?.parse().ok()))
 }
 
-/// Removes the marker durably.
+/// Removes the clean shutdown marker durably.
 pub(super) fn remove_marker(dir: &Path) -> Result<(), StorageError> {
     remove(&dir.join(FILE_NAME))?;
     // Sync even if the marker was already gone: the process that removed it may have crashed before syncing.

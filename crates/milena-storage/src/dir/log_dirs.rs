@@ -19,12 +19,12 @@ pub struct LogDirs {
     restored: bool,
 }
 
-/// The broker's state from after the snapshot that its data was restored from.
+/// What is known about the broker's incarnations after the volume snapshot that its data was restored from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotRestore {
     /// Broker epoch of the latest incarnation.
     pub epoch: i32,
-    /// Log mark of the latest incarnation.
+    /// The latest incarnation's `log-mark` counter, which increases while records are written.
     pub mark: u64,
     /// Upper bound of the unclean start count that any incarnation has used.
     pub unclean_starts: u32,
@@ -155,7 +155,7 @@ impl LogDirs {
         Ok(())
     }
 
-    /// Makes the next start raise the generation and verify the logs, as after a power cut.
+    /// Makes the next startup raise the log generation and verify the logs, as after a power loss.
     ///
     /// # Errors
     /// A file cannot be written.

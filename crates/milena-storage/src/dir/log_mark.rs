@@ -34,20 +34,20 @@ pub enum VolumeContinuity {
 pub struct LastIncarnation {
     /// Its broker epoch, or 0 if there was no previous incarnation.
     pub epoch: i32,
-    /// Lowest log mark among the directories.
+    /// Lowest `log-mark` counter among the directories. The counter increases while records are written.
     pub mark: u64,
     /// Whether it shut down cleanly.
     pub clean: bool,
-    /// Weakest guarantee among the directories.
+    /// Whether the directories still have the same files, judging by the least certain one.
     pub whereabouts: VolumeContinuity,
 }
 
-/// The `log-mark` file of one directory.
+/// One directory's `log-mark` file, whose counter reveals a restore from a volume snapshot.
 #[derive(Debug)]
 pub(super) struct LogMark {
-    /// The state found at startup.
+    /// The counter found at startup, and whether the directory still had the same files.
     found: (u64, VolumeContinuity),
-    /// The value on disk.
+    /// The counter's value on disk.
     number: AtomicU64,
     /// Whether the broker has registered. Until then, the file is evidence of a restore and must not change.
     is_maintained: AtomicBool,
@@ -95,17 +95,18 @@ fn identity(inode: u64, disk: &Disk) -> String {
 }
 
 impl LogDir {
-    /// Returns the log mark that is on disk.
+    /// Returns the `log-mark` counter that is on disk. A lower value than in the broker's Lease reveals a
+    /// restore from a snapshot.
     pub fn mark(&self) -> u64 {
         self.mark.number.load(Ordering::Acquire)
     }
 
-    /// Starts maintaining the log mark. Called when the broker registers.
+    /// Allows updates of the `log-mark` file. Called when the broker registers.
     pub(super) fn start_maintaining_mark(&self) -> Result<(), StorageError> {
         if self.mark.is_maintained.swap(true, Ordering::AcqRel) { Ok(()) } else { self.write_mark(0) }
     }
 
-    /// Raises the log mark to `at_least` if it is lower, and writes it durably.
+    /// Raises the `log-mark` counter to `at_least` if it is lower, and writes it durably.
     pub(super) fn write_mark(&self, at_least: u64) -> Result<(), StorageError> {
         let _writing = self.mark.writing.lock();
         let (path, number) = (self.path.join(FILE_NAME), self.mark().max(at_least));
@@ -136,13 +137,13 @@ impl LogDirs {
         }
     }
 
-    /// Returns whether records were written since the log mark was last raised.
+    /// Returns whether records were written since the `log-mark` counter was last raised.
     pub fn is_beyond_mark(&self) -> bool {
         self.marked().any(|dir| dir.disk.has_written())
     }
 
-    /// Raises the log mark of all directories, if the broker has registered. Blocks until the files are
-    /// synced.
+    /// Raises the `log-mark` counter of all directories, so that a restore of an earlier snapshot can be
+    /// detected. Does nothing until the broker has registered. Blocks until the files are synced.
     pub fn raise_mark(&self) {
         let next = self.marked().map(|dir| dir.mark()).max().unwrap_or(0).saturating_add(1);
         for dir in self.marked() {

@@ -23,12 +23,13 @@ impl ParentDir {
         self.checkpoints.lower(&self.tp, offset)
     }
 
-    /// Records the log end offset in the witness, after an append and before anybody can see it.
+    /// Records the log end offset in the witness, the shared-memory file that reveals a rolled-back volume.
+    /// Call this after an append and before readers can see it.
     pub(crate) fn witness_end(&self, offset: i64) {
         self.witness.record(&self.tp, offset);
     }
 
-    /// Removes the log from the witness until its next append.
+    /// Removes the log's end offset from the shared-memory witness file until its next append.
     pub(crate) fn release_witness(&self) {
         self.witness.release();
     }

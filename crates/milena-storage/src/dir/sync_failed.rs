@@ -10,7 +10,7 @@ use crate::{error::StorageError, fs};
 
 const FILE_NAME: &str = "sync-failed";
 
-/// Creates the marker, so that the next startup does not trust the page cache.
+/// Creates the `sync-failed` marker, so that the next startup does not trust the page cache.
 pub(super) fn note(dir: &Path) {
     if let Err(error) = fs::open_or_create(&dir.join(FILE_NAME)) {
         tracing::error!(dir = %dir.display(), %error, "cannot create the sync-failed marker; reboot the machine before restarting the broker");
@@ -21,7 +21,7 @@ pub(super) fn exists(dir: &Path) -> bool {
     dir.join(FILE_NAME).exists()
 }
 
-/// Removes the marker once all logs have been verified.
+/// Removes the `sync-failed` marker once all logs have been verified.
 pub(super) fn forget(dir: &Path) -> Result<(), StorageError> {
     if exists(dir) { fs::remove(&dir.join(FILE_NAME)) } else { Ok(()) }
 }

@@ -24,45 +24,50 @@ use uuid::Uuid;
 use super::{LogDir, LogDirs, TopicPartition, short_logs};
 use crate::num::to_u64;
 
-/// Writable in every pod, also with a read-only root file system, and kept when a container restarts.
+/// Directory of the witness files. It is writable in every pod, even with a read-only root file system, and
+/// survives a container restart.
 const SHARED_MEMORY: &str = "/dev/shm";
 const SEQUENCE_FILE: &str = "witness-sequence";
 const SEQUENCE_BYTES: usize = 8;
-/// The log end offset (8 bytes), the partition (4 bytes) and the topic name, padded with zeros.
+/// Size in bytes of one log's entry in the witness file: the log end offset (8 bytes), the partition (4
+/// bytes) and the topic name, padded with zeros.
 const SLOT_BYTES: usize = 264;
-/// Largest witness that is read, in bytes: about a million logs.
+/// Maximum size of a witness file that is read, in bytes: about a million logs.
 const MAX_BYTES: u64 = 256 << 20;
 
-/// What the witness of the previous process says about the data, from the best case to the worst.
+/// The result of comparing the logs with the end offsets that the previous process recorded in shared memory
+/// (the witness), from the best case to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WitnessCheck {
     /// The logs have every record that the previous process appended.
     Complete,
-    /// The data has never had a witness: it is new, or an earlier release wrote it.
+    /// No witness file was ever kept for the data: it is new, or an earlier release wrote it.
     NeverUsed,
-    /// There is no witness, so the data may be incomplete.
+    /// The witness file is gone, so the data may be incomplete.
     Missing,
-    /// The data is older than the witness.
+    /// The logs are older than the witness file says, so the volume was rolled back.
     RolledBack,
 }
 
-/// The witness of one data directory.
+/// The shared-memory file that records where each log of one data directory ends, to detect a rolled-back
+/// volume.
 #[derive(Debug)]
 pub(super) struct Witness {
     dir: PathBuf,
     path: PathBuf,
-    /// Appends share the lock, which orders only changes of the sequence number. No write here waits for a sync.
+    /// The open files and their slots. Appends take the read lock, and only changes of the sequence number
+    /// take the write lock. No write here waits for a sync.
     state: RwLock<State>,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// None while appends are not recorded.
+    /// The witness file and the `witness-sequence` file. `None` while appends are not recorded.
     files: Option<Files>,
     sequence: u64,
-    /// Number of slots that were ever taken.
+    /// Number of per-log slots in the witness file, including released ones.
     slots: u64,
-    /// Positions of released slots.
+    /// File positions of the slots that logs have released.
     free: Vec<u64>,
 }
 
@@ -73,7 +78,8 @@ struct Files {
 }
 
 impl State {
-    /// Raises the sequence number. After a kill between the two writes, the data directory is ahead by 1.
+    /// Raises the sequence number in the data directory and then in the witness file. After a kill between
+    /// the two writes, the data directory is ahead by 1.
     fn advance(&mut self) -> io::Result<()> {
         let Some(files) = &self.files else { return Ok(()) };
         self.sequence = self.sequence.wrapping_add(1);
@@ -122,16 +128,19 @@ impl Witness {
 
     fn start(&self, continues: bool) -> io::Result<()> {
         let mut state = self.state.write();
-        // Logs that still hold a slot of a removed witness would not be recorded.
+        // Do not start a new witness file while logs still hold slots in a removed one, because their appends
+        // would not be recorded.
         if state.files.is_some() || state.slots > to_u64(state.free.len()) {
             return Ok(());
         }
-        // A random number matches no snapshot of an earlier history.
+        // Unless the data was found complete, start at a random number, which no earlier snapshot of the
+        // volume has.
         state.sequence = self.stored_sequence().filter(|_| continues).unwrap_or_else(rand::random);
         let open = |path: &Path, mode| {
             OpenOptions::new().write(true).create(true).truncate(false).mode(mode).open(path)
         };
-        // Written first, so that the next start knows that a witness is missing if it cannot be created.
+        // Write `witness-sequence` first. If the witness file then cannot be created, the next startup knows
+        // that it is missing.
         let sequence = open(&self.dir.join(SEQUENCE_FILE), 0o666)?;
         sequence.write_all_at(&state.sequence.to_le_bytes(), 0)?;
         state.files = Some(Files { witness: open(&self.path, 0o600)?, sequence });
@@ -145,7 +154,8 @@ impl Witness {
             .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
     }
 
-    /// Removes a witness that could not be written, because it would vouch for incomplete data.
+    /// Removes the witness file after a failed write, because its outdated end offsets would make incomplete
+    /// data look complete.
     fn remove_on_error(&self, result: io::Result<()>) {
         if let Err(error) = result {
             let removed = self.remove().is_ok();
@@ -170,7 +180,7 @@ fn encode_slot(tp: &TopicPartition, end: i64) -> Vec<u8> {
     bytes
 }
 
-/// Returns None for a free slot.
+/// Parses one log's partition and end offset from the witness file. Returns `None` for a free slot.
 fn decode_slot(bytes: &[u8]) -> Option<(TopicPartition, i64)> {
     let (end, rest) = bytes.split_first_chunk::<8>()?;
     let (partition, topic) = rest.split_first_chunk::<4>()?;
@@ -179,7 +189,8 @@ fn decode_slot(bytes: &[u8]) -> Option<(TopicPartition, i64)> {
     Some((tp, i64::from_le_bytes(*end)))
 }
 
-/// One log's slot in the witness. Only the owner of the log uses it.
+/// The place where one log's end offset is recorded in the shared-memory witness file. Only the owner of the
+/// log uses it.
 #[derive(Debug)]
 pub(super) struct WitnessSlot {
     witness: Arc<Witness>,
@@ -213,7 +224,7 @@ impl WitnessSlot {
         self.witness.remove_on_error(result);
     }
 
-    /// Releases the slot before the log is truncated or closed.
+    /// Removes the log's end offset from the witness file before the log is truncated or closed.
     pub(super) fn release(&self) {
         let position = self.position.swap(0, Ordering::Relaxed);
         if position == 0 {
@@ -228,13 +239,14 @@ impl WitnessSlot {
 }
 
 impl LogDir {
-    /// Starts to record appends in the witness, which vouches for the data as it is now. `continues` says that the check found
-    /// the data complete. A second call does nothing.
+    /// Starts recording log end offsets in the shared-memory witness file, taking the current data as
+    /// complete. `continues` says that [`LogDirs::check_witnesses`] found the data complete. A second call
+    /// does nothing.
     pub fn start_witness(&self, continues: bool) {
         self.witness.remove_on_error(self.witness.start(continues));
     }
 
-    /// Removes the witness. Nothing may be appended afterwards.
+    /// Removes the shared-memory witness file with the log end offsets. Nothing may be appended afterward.
     ///
     /// # Errors
     /// The file cannot be removed.
@@ -244,7 +256,8 @@ impl LogDir {
 }
 
 impl LogDirs {
-    /// Compares the directories with their witnesses and returns the worst result. Call it before logs are opened.
+    /// Compares the logs with the end offsets that the previous process recorded in shared memory, and
+    /// returns the worst result among the directories. Call this before logs are opened.
     pub fn check_witnesses(&self) -> WitnessCheck {
         let used = self.opened().iter().filter(|dir| dir.last_epoch > 0);
         used.map(|dir| dir.witness.check()).max().unwrap_or(WitnessCheck::NeverUsed)
@@ -261,7 +274,8 @@ mod tests {
     };
     use crate::Log;
 
-    /// Takes a snapshot, applies the change, and returns what the witness says about the live data and about the snapshot.
+    /// Takes a snapshot of the directory, applies `change`, and returns the witness check's result for the
+    /// live data and for the snapshot.
     fn check_after(before: usize, change: impl FnOnce(&mut Option<Log>)) -> [WitnessCheck; 2] {
         let folder = tempfile::tempdir().unwrap();
         let [live, snapshot] = ["live", "snapshot"].map(|name| folder.path().join(name));

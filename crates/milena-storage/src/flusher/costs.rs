@@ -1,10 +1,10 @@
-//! Chooses whether a round syncs each file or the whole file system. Syncing each file is faster for few
-//! files, and `syncfs` for many. However, `syncfs` can have much unrelated data to write, so both costs are
-//! measured.
+//! Chooses whether a group commit round syncs each file or the whole file system. Syncing each file is faster
+//! for few files, and `syncfs` for many. However, `syncfs` can have much unrelated data to write, so both
+//! costs are measured.
 
 use std::time::Duration;
 
-/// How a round is synced.
+/// How the logs of one group commit round are synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SyncMethod {
     /// `fdatasync` of each file.
@@ -44,7 +44,7 @@ impl SyncCosts {
         }
     }
 
-    /// Records the duration of a round.
+    /// Records the duration of a group commit round.
     pub(super) fn note(&mut self, method: SyncMethod, files: usize, took: Duration) {
         let files = u32::try_from(files).unwrap_or(u32::MAX);
         match method {

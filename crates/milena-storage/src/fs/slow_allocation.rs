@@ -14,7 +14,8 @@ const SLOW_ALLOCATION: Duration = Duration::from_millis(5);
 /// How long preallocation is suspended after a slow allocation.
 const BACKOFF: Duration = Duration::from_secs(10);
 
-/// Shared by all disks, because suspending preallocation unnecessarily costs little.
+/// The time until which preallocation is suspended. All disks share it, because an unnecessary suspension
+/// costs little.
 static ALLOCATION_BACKOFF: Backoff = Backoff(AtomicU64::new(0));
 static CLOCK_ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
 

@@ -10,7 +10,7 @@ use std::{
 
 /// A log's pending flush requests, and the listener that is notified when a flush ends.
 pub(crate) struct FlushState {
-    /// Whether the log is queued for the next round.
+    /// Whether the log is queued for the next group commit round.
     queued: AtomicBool,
     /// Whether the log's sealed segments are queued for a sync.
     sealed: AtomicBool,
@@ -65,13 +65,13 @@ impl FlushState {
         self.due_ms.store(u64::MAX, Ordering::Release);
     }
 
-    /// Registers a listener for the end of each round, successful or not. Only the first registration takes
-    /// effect.
+    /// Registers a listener for the end of each group commit round, successful or not. Only the first
+    /// registration takes effect.
     pub(crate) fn listen(&self, listener: Box<dyn Fn() + Send + Sync>) {
         let _ = self.listener.set(listener);
     }
 
-    /// Notifies the listener that a round has ended.
+    /// Notifies the listener that a group commit round has ended.
     pub(crate) fn notify_round_ended(&self) {
         if let Some(listener) = self.listener.get() {
             listener();

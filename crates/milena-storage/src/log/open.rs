@@ -295,7 +295,8 @@ fn recover(
         && report.log_end_offset < start.log_start_offset
         && let Some(first) = segments.first()
     {
-        // No data is missing, so records cannot have been deleted up to that offset.
+        // The checkpointed log start offset must be wrong. No data is missing, so the log never reached that
+        // offset.
         let (wrong, end) = (start.log_start_offset, report.log_end_offset);
         tracing::error!(log = %dir.display(), log_start_offset = wrong, log_end_offset = end, "DAMAGE: the checkpointed log start offset is past the log end offset; ignoring it");
         start.log_start_offset = first.base_offset;
@@ -351,10 +352,11 @@ fn known_epochs(
     if first <= log_start {
         return Ok(stored);
     }
-    // Either nothing is stored, or records were deleted, their epochs were dropped from the checkpoint, and a
-    // crash then undid the deletion.
+    // The checkpoint has no epochs for the start of the log. Either it is empty, or records were deleted,
+    // their epochs were dropped from it, and a crash then undid the deletion.
     let back = segments.iter().take_while(|segment| segment.base_offset < first).cloned().collect::<Vec<_>>();
-    // Or the records are legacy messages without leader epochs. Kafka drops all epochs before such a record.
+    // The uncovered records may also be legacy messages without leader epochs. Kafka drops all epochs before
+    // such a record.
     if let Some(last) = back.last()
         && has_message_before(last, first)?
     {

@@ -242,8 +242,8 @@ impl Shared {
         first.map_or(high_watermark, |first| first.min(high_watermark))
     }
 
-    /// Makes the log reject all further writes. Only the first reason is kept. A disk failure also takes the
-    /// whole directory offline.
+    /// Poisons the log: makes it reject all further writes. Only the first reason is kept. A disk failure
+    /// also takes the whole directory offline.
     pub(crate) fn poison(&self, reason: &StorageError) {
         if self.poison.set(reason.to_string()).is_ok() {
             tracing::error!(log = %self.dir.display(), %reason, "the log failed and rejects further writes");
@@ -293,13 +293,13 @@ impl Shared {
         }
     }
 
-    /// Treats any error as a failed sync and poisons the log. For operations that must complete durably once
-    /// started.
+    /// Treats any error as a failed sync, after which the log rejects all writes. For operations that must
+    /// complete durably once started.
     pub(crate) fn guard_all<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         result.inspect_err(|error| self.sync_failed(error))
     }
 
-    /// Poisons the log on errors that may have left it modified.
+    /// Makes the log reject all further writes if `result` is an error that may have left it modified.
     pub(crate) fn guard<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         if let Err(error) = &result
             && !error.leaves_log_intact()

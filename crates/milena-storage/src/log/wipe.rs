@@ -18,7 +18,7 @@ const CHUNK: u64 = 64 << 10;
 /// startup sees the leftover bytes and truncates them itself.
 ///
 /// # Errors
-/// The state after a crash would be unknown, so the caller must poison the log.
+/// The state after a crash would be unknown, so the caller must make the log reject all further writes.
 pub(super) fn wipe_after(file: &File, path: &Path, end: u64) -> Result<(), StorageError> {
     let len = fs::len(file).map_err(failed("stat", path))?;
     if len <= end {
@@ -125,8 +125,8 @@ mod tests {
         }
     }
 
-    /// The same holds if the process crashes during the wipe or the wipe fails: the data that the next
-    /// startup finds is stable.
+    /// If the process crashes while a failed write is being erased, or erasing it fails, the data that the
+    /// next startup finds is stable.
     #[test]
     fn recovered_log_is_stable_after_a_crash_during_the_wipe() {
         for (seed, errno) in (0..DISKS).flat_map(|seed| [(seed, Errno::NOSPC), (seed, Errno::IO)]) {
@@ -150,7 +150,7 @@ mod tests {
         }
     }
 
-    /// A log rejects further writes if the wipe fails.
+    /// A log rejects further writes if a failed write cannot be erased.
     #[test]
     fn failed_wipe_poisons_the_log() {
         for op in [Op::Write, Op::Sync, Op::SetLen] {

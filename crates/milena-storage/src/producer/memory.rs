@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::ProducerEntry;
 
-/// Bytes per entry. A hash table that has just grown is less than half full.
+/// Estimated bytes per producer entry. The size is doubled because a hash table that has just grown is less
+/// than half full.
 const ENTRY_BYTES: usize = 2 * size_of::<(i64, ProducerEntry)>();
 
 static ENTRIES: AtomicUsize = AtomicUsize::new(0);
@@ -14,8 +15,8 @@ pub fn memory_bytes() -> usize {
     ENTRIES.load(Ordering::Relaxed).saturating_mul(ENTRY_BYTES)
 }
 
-/// Counts its own instances. Every entry has one, so that no way of creating or dropping entries can bypass
-/// the count.
+/// Counts its own instances. Every producer entry contains one, so that no way of creating or dropping
+/// entries can bypass the count.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Counted(());
 

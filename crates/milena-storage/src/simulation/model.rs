@@ -23,8 +23,8 @@ pub(super) struct Model {
     pub(super) seen_start: i64,
     /// Checkpointed log start offset.
     pub(super) kept_start: i64,
-    /// Whether a power loss dropped a transaction marker that compaction may have acted on. The coordinator
-    /// writes it again.
+    /// Whether a power loss dropped a transaction marker that compaction may have acted on. The transaction
+    /// coordinator writes the marker again.
     pub(super) lost_marker: bool,
     /// Whether a full truncation failed midway, after which nothing is guaranteed.
     pub(super) given_up: bool,

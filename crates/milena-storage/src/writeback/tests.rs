@@ -16,7 +16,7 @@ use crate::{
 
 const OWNER: Owner<'_> = Owner { cluster_id: None, node_id: 0 };
 const NOW: i64 = 1_700_000_000_000;
-/// Generous enough for the slowest machine. Only a failing test waits this long.
+/// Timeout that is generous enough for the slowest machine. Only a failing test waits this long.
 const TEST_TIMEOUT: Duration = Duration::from_secs(240);
 
 fn open(path: &Path) -> LogDir {

@@ -73,7 +73,7 @@ fn corrupt_record_loses_only_its_batch() {
 #[test]
 fn corrupt_header_loses_batches_up_to_the_next_index_entry() {
     for field in [8, 16, 20] {
-        // The positions are in the length, the magic byte and the CRC.
+        // The corrupted bytes are in the batch's length, magic byte and CRC.
         let dir = scratch();
         let path = dir.path().join("sample-0");
         let positions = written(&path);

@@ -25,7 +25,7 @@ fn logs(dir: &LogDir, count: i32, config: LogConfig) -> Vec<Log> {
     (0..count).map(create).collect()
 }
 
-/// Generous enough for the slowest machine. Only a failing test waits this long.
+/// Timeout that is generous enough for the slowest machine. Only a failing test waits this long.
 const TEST_TIMEOUT: Duration = Duration::from_secs(240);
 
 fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {

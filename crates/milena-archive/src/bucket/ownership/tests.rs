@@ -1,4 +1,5 @@
-//! Rule 22, in single cases and in a seeded simulation of clones, kills, failing disks and lost responses.
+//! Tests that only one copy of a cluster owns a prefix (rule 22), in single cases and in a seeded simulation
+//! of clones, kills, failing disks and lost responses.
 
 use std::sync::Arc;
 
@@ -12,9 +13,9 @@ use crate::bucket::Request;
 /// What a cluster keeps outside the bucket. Cloning it stands for a copied directory or a restored backup.
 #[derive(Clone, Default)]
 struct Durable {
-    /// Saved tokens, by broker.
+    /// The ownership tokens on each broker's disk.
     disks: [Vec<Token>; 2],
-    /// Shared tokens, by broker.
+    /// The ownership tokens in each broker's Lease.
     leases: [Vec<Token>; 2],
     /// The records that the cluster has acknowledged.
     log: Vec<u64>,
@@ -110,7 +111,8 @@ impl Process {
         }
         let log = serde_json::to_vec(&self.cluster.lock().log).unwrap();
         if self.ownership.renewal == Renewal::Explicit {
-            // Stands for the periodic renewal: a backup that is younger than its interval is not told from the original.
+            // Simulates the periodic token renewal. A backup made since the last renewal cannot be
+            // distinguished from the original.
             self.ownership.renew().await?;
         }
         self.bucket.put_if("log", log.into(), found.as_ref().map(|(_, version)| version)).await.map(drop)
@@ -165,7 +167,7 @@ async fn simulate(seed: u64, renewal: Renewal) -> usize {
         assert!(now.starts_with(&uploaded), "seed {seed}: uploaded records were overwritten");
         uploaded = now;
     }
-    // Once the faults end, exactly one cluster can go on, with all of its brokers.
+    // Once the faults end, exactly one cluster can still write, with all of its brokers.
     let mut works = Vec::new();
     for _ in 0..2 {
         works.clear();

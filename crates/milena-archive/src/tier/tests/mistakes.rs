@@ -46,7 +46,7 @@ struct World {
     nodes: Vec<Arc<Node>>,
     leader: usize,
     epoch: i32,
-    /// The leader's current round, which returns its keeper.
+    /// The leader's [`Keeper::run_round`] call in progress, which returns its keeper.
     round: Option<LocalBoxFuture<'static, Keeper>>,
     /// The remote state in the control plane.
     recorded: Option<RemoteState>,
@@ -54,7 +54,7 @@ struct World {
     /// A copy of a former leader that does not own the prefix.
     clone: Option<Arc<Node>>,
     acknowledged: Vec<Record>,
-    /// Offset below which a user has deleted or given up the records.
+    /// Offset below which a user has deleted or discarded the records.
     given_up: i64,
     /// Situations that this run has reached.
     reached: BTreeSet<&'static str>,
@@ -91,7 +91,7 @@ impl World {
         world.nodes = (0..3).map(|_| world.empty_node(&world.bucket)).collect();
         world.elect(0);
         if !world.policy.tier.enabled {
-            // No round has run, so nothing suggests that an earlier release has tiered the partition.
+            // No keeper has run yet, so nothing suggests that an earlier release has tiered the partition.
             world.nodes.iter().for_each(|node| *node.remote.lock() = RemoteTracker::default());
             world.run_without_tiering();
         }
@@ -158,7 +158,8 @@ impl World {
         node.clean(self.policy.now_ms, self.policy.tier.enabled || node.remote().keeps_tombstones());
     }
 
-    /// Gives a topic that is not tiered yet a history, of which each replica has compacted a different part.
+    /// Writes records to a topic that is not tiered yet, and lets each replica compact a different part of
+    /// them.
     fn run_without_tiering(&mut self) {
         for _ in 0..UNTIERED_RECORDS {
             self.policy.now_ms += 1;
@@ -207,9 +208,10 @@ impl World {
         }
     }
 
-    /// Restarts all brokers without a recorded state, as after an upgrade from a release that records none.
+    /// Restarts all brokers without a remote state in the control plane, as after an upgrade from a release
+    /// that records none.
     fn drop_state(&mut self) {
-        // An earlier release cannot give records up while the bucket is unavailable.
+        // An earlier release cannot discard records while the bucket is unavailable.
         if self.leader().remote().is_discarded() {
             return;
         }
@@ -258,7 +260,7 @@ impl World {
                     self.bucket.put(&name, bytes).await.unwrap();
                 }
             }
-            // The partition has a new manifest if its records were given up in the meantime.
+            // The partition has a new manifest if its records were discarded in the meantime.
             Some(Mistake::MissingManifest(bytes)) => {
                 _ = self.bucket.put_if(&FOLDER.manifest(), bytes, None).await
             }
@@ -267,7 +269,8 @@ impl World {
         }
     }
 
-    /// Starts a copy of the leader's directory in the same leader epoch. The claim rejects its writes.
+    /// Starts a copy of the leader's directory in the same leader epoch. Its writes to the bucket are
+    /// rejected, because it does not own the prefix.
     fn clone_leader(&mut self) {
         let (clone, leader) = (self.empty_node(&self.bucket.read_only()), self.leader());
         clone.follow(&leader);
@@ -275,7 +278,8 @@ impl World {
         self.clone = Some(clone);
     }
 
-    /// Lets the clone accept a record of its own, and checks that it does not take the original's objects for copies of its log.
+    /// Lets the clone accept a record of its own, and checks that it does not mistake the original's objects
+    /// for copies of its log.
     async fn run_clone(&mut self) {
         let Some(clone) = &self.clone else { return };
         clone.append(&batch(self.policy.now_ms, b"clone", Some(b"own"), None));

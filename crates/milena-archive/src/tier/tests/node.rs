@@ -265,7 +265,7 @@ impl LocalLog for Node {
     }
 }
 
-/// Runs rounds until nothing is left to do.
+/// Runs the keeper until it has nothing left to upload, expire or compact.
 pub async fn settle(keeper: &mut Keeper, policy: &Policy) {
     for _ in 0..1000 {
         let before = keeper.local.remote();

@@ -81,20 +81,20 @@ struct Leader {
 
 #[derive(Default)]
 struct Pipeline {
-    /// The group's committed offset, and the input that the open transaction has reached.
+    /// The group's committed offset. `position` is the input offset that the open transaction has reached.
     committed: i64,
     position: i64,
     /// Whether the transaction commits, and the partitions that lack its marker.
     ending: Option<(bool, Vec<usize>)>,
-    /// Whether the transaction committed during a pause.
+    /// Whether the transaction committed while a restore point had paused commits.
     is_held: bool,
 }
 
-/// The least that a restore point must have: the state of the cluster before its cut began.
+/// The minimum that a restore point must contain: the state of the cluster just before it was taken.
 struct Floor {
     input_end: i64,
     committed: Vec<i64>,
-    /// The offset below which input had been deleted when the cut ended.
+    /// The offset below which input had been deleted when the restore point was complete.
     input_start: i64,
 }
 
@@ -113,7 +113,7 @@ struct World {
     /// The time at which each input was written.
     inputs: Vec<i64>,
     input_start: i64,
-    /// How often the events occurred without which a run shows nothing.
+    /// How often each event occurred that the simulation must cover.
     counts: BTreeMap<&'static str, usize>,
 }
 
@@ -561,7 +561,8 @@ impl Simulation {
         for (topic, leader) in &mut world.leaders {
             let (history, _) = History::read(&bucket, folder(*topic)).await.unwrap();
             let (kept, pinned) = (history.at(last.sequence.unwrap()), history.pinned_objects());
-            // Pinned objects go at once. The uploads of deposed leaders may wait for the daily sweep.
+            // Objects that only restore points needed are deleted at once. The uploads of deposed leaders may
+            // wait for the daily search for orphans.
             for later_ms in [10, DAY_MS + 20] {
                 settle(&mut leader.keeper, &topic_policy(*topic, self.now_ms() + later_ms)).await;
                 let manifest = leader.node.manifest().unwrap();

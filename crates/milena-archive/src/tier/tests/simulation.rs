@@ -26,7 +26,7 @@ const STEP: Duration = Duration::from_secs(7);
 
 struct Broker {
     node: Arc<Node>,
-    /// The current round, which returns its keeper.
+    /// The [`Keeper::run_round`] call in progress, which returns its keeper.
     round: Option<LocalBoxFuture<'static, Keeper>>,
     /// Whether it is partitioned from the other brokers.
     is_cut_off: bool,
@@ -62,7 +62,7 @@ impl World {
         policy.log.delete_retention_ms = random.random_range(0..30);
         policy.tier.local_retention_bytes = random.random_range(0..3) * 300;
         policy.delete_delay_ms = random.random_range(0..3) * 10;
-        // Room for a few keys, or for all.
+        // The cleaner's key map has room for either a few keys or all of them.
         policy
             .cleaner
             .iter_mut()
@@ -215,8 +215,8 @@ impl World {
                     Keeper::new(node.archived.clone(), node.clone(), node.epoch.load(SeqCst)),
                 );
             }
-            // Only without an open transaction: if the bucket has its records but not its marker, the outcome
-            // is lost.
+            // Lose the disks only without an open transaction. If the bucket has its records but not its
+            // marker, the outcome is lost.
             102 if self.open.is_none() => {
                 self.count("all disks were lost");
                 self.lose_all_disks().await;

@@ -11,7 +11,7 @@ use crate::{
     tier::{LocalLog as _, Policy, TierError},
 };
 
-/// Recognizes only the tokens that its process has written.
+/// A token store that recognizes only the ownership tokens that its process has written.
 struct Volatile;
 
 impl TokenStore for Volatile {

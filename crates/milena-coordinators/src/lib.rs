@@ -13,7 +13,8 @@
 //!
 //! # Invariants
 //!
-//! - Every request token is returned exactly once, with its response.
+//! - Every request carries a reply token, the handle of the waiting client. It is returned exactly once, with
+//!   the response.
 //! - A response that depends on a record is withheld until that record is committed.
 //! - Writes must be appended in id order. If one fails, the broker drops the coordinator and reloads it from
 //!   the log.

@@ -8,9 +8,9 @@ use crate::{Effects, WriteId};
 
 /// The state machine that owns one partition of an internal topic.
 ///
-/// Every token is returned exactly once, in [`Effects::replies`] or from [`Machine::unload`]. The in-memory
-/// state assumes that all requested writes succeed. If an append fails, the caller drops the machine and
-/// reloads it from the log.
+/// Every reply token (the handle of a waiting client) is returned exactly once, in [`Effects::replies`] or
+/// from [`Machine::unload`]. The in-memory state assumes that all requested writes succeed. If an append
+/// fails, the caller drops the machine and reloads it from the log.
 pub trait Machine: Sized {
     /// A handle for a client that waits for a response.
     type Token;
@@ -59,7 +59,7 @@ pub trait Machine: Sized {
         effects: &mut Effects<Self::Token, Self::Response, Self::Event>,
     );
 
-    /// Reports topics whose deletion has been recorded.
+    /// Reports topics whose deletion the control plane has recorded.
     fn topics_deleted(
         &mut self,
         topics: &[DeletedTopic],

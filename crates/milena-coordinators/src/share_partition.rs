@@ -83,7 +83,7 @@ pub struct Run {
     pub deliveries: i16,
     /// The range that was first delivered together with these records. It is redelivered whole or in halves.
     span: Range<i64>,
-    /// Whether the run has changes that the share coordinator has not received.
+    /// Whether these records have state changes that the share coordinator has not received.
     is_changed: bool,
 }
 
@@ -156,7 +156,8 @@ pub struct SharePartition {
     state_epoch: i32,
     leader_epoch: i32,
     end_offset: i64,
-    /// Contiguous runs up to the end offset. The first run is never complete.
+    /// The in-flight records up to the end offset, as contiguous ranges of equal state. The first range is
+    /// never acknowledged or archived.
     runs: Vec<Run>,
     version: u64,
     taken_version: u64,
@@ -175,7 +176,7 @@ impl SharePartition {
             }
             end_offset = batch.last_offset + 1;
             let deliveries = batch.delivery_count.max(0);
-            // The cause is not persisted, so infer it.
+            // The reason for dead-lettering is not persisted, so infer it.
             let cause =
                 if deliveries < limits.max_deliveries { Cause::Rejected } else { Cause::DeliveryLimit };
             let state = match batch.delivery_state {
@@ -192,7 +193,7 @@ impl SharePartition {
         partition
     }
 
-    /// Returns the start offset. All records before it are complete.
+    /// Returns the start offset. All records before it are acknowledged or archived.
     #[must_use]
     pub fn start_offset(&self) -> i64 {
         self.runs.first().map_or(self.end_offset, |run| run.offsets.start)
@@ -356,7 +357,8 @@ impl SharePartition {
         self.compact_runs();
     }
 
-    /// Advances the start offset past complete records, and merges equivalent adjacent runs.
+    /// Advances the start offset past acknowledged and archived records, and merges adjacent ranges of equal
+    /// state.
     fn compact_runs(&mut self) {
         let done = self.runs.iter().take_while(|run| run.is_done()).count();
         self.runs.drain(..done);

@@ -59,9 +59,9 @@ pub struct Summary {
     pub state_epoch: i32,
     /// The epoch of the last leader that read the state.
     pub leader_epoch: i32,
-    /// The offset before which all records are complete, or [`NO_START_OFFSET`].
+    /// The offset before which all records are acknowledged or archived, or [`NO_START_OFFSET`].
     pub start_offset: i64,
-    /// The number of complete records at or after the start offset, or -1 if unknown.
+    /// The number of acknowledged or archived records at or after the start offset, or -1 if unknown.
     pub delivery_complete_count: i32,
 }
 

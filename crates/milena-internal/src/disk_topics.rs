@@ -57,7 +57,7 @@ pub struct Response {
     pub epoch: i64,
     /// The broker's log generation.
     pub generation: Generation,
-    /// The topics, or `None` until the broker knows its cluster.
+    /// The topics, or `None` until the broker knows which cluster it belongs to.
     pub topics: Option<BTreeMap<Uuid, DiskTopic>>,
     /// Whether another page follows.
     pub more: bool,

@@ -18,7 +18,7 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Formats the annotation for a broker epoch: `epoch=7 port=9091 key=…`.
+    /// Formats the Lease annotation with this port and key for a broker epoch: `epoch=7 port=9091 key=…`.
     #[must_use]
     pub fn annotation(&self, epoch: i32) -> String {
         format!("epoch={epoch} {self}")
@@ -47,7 +47,8 @@ impl FromStr for Endpoint {
     }
 }
 
-/// Formats the annotation that gives the operator's key to a broker in that broker epoch: `epoch=7 key=…`.
+/// Formats the Lease annotation that gives the operator's public key to a broker in broker epoch `epoch`:
+/// `epoch=7 key=…`.
 #[must_use]
 pub fn operator_annotation(key: PublicKey, epoch: i32) -> String {
     format!("epoch={epoch} key={key}")

@@ -25,7 +25,7 @@ const OVERHEAD: usize = 128;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PartitionRequest {
-    /// The stored leader epoch.
+    /// The leader epoch that is stored in KafkaPartitions.
     pub leader_epoch: i32,
     /// Whether the broker must from now on reject the stored epoch, every epoch that it knows, and all lower
     /// epochs. If false, the request only checks whether the broker knows a newer state.
@@ -46,7 +46,7 @@ pub struct Response {
     pub broker: i32,
     /// The broker's log generation.
     pub generation: Generation,
-    /// The last known state and the highest rejected epoch of each partition.
+    /// For each partition, the last state that the broker knew and the highest leader epoch that it rejects.
     pub partitions: BTreeMap<PartitionKey, RememberedState>,
 }
 

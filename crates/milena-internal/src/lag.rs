@@ -23,7 +23,7 @@ pub enum GroupName {
     Sha256(String),
 }
 
-/// The request for one of the two steps.
+/// A request for one step of measuring a group's lag: its committed offsets, or the lag behind them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Request {
@@ -78,7 +78,7 @@ pub enum Response {
         /// Age of the oldest next record among the partitions, in milliseconds.
         age_ms: i64,
     },
-    /// The broker cannot respond at the moment, for this reason.
+    /// The broker cannot respond at the moment. The text gives the reason.
     Unknown(String),
 }
 

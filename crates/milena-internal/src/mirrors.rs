@@ -22,7 +22,7 @@ pub struct Request {}
 pub struct Response {
     /// Id of the responding broker.
     pub broker: i32,
-    /// One report for each mirror plan that the broker has.
+    /// One report for each mirror that the broker runs.
     pub mirrors: Vec<MirrorReport>,
 }
 

@@ -9,21 +9,25 @@ use crate::frame;
 /// API key of the request, far above Kafka's range.
 const KEY: i16 = 0x4d70;
 
-/// The request for one step. The `u64` is the attempt's sequence number, which increases with every attempt.
+/// The request for one step of taking a restore point. The `u64` is the attempt's sequence number, which
+/// increases with every attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Request {
-    /// Checks that the broker can take part, so that an attempt that must fail delays no transaction.
+    /// Checks that the broker can take part. An attempt that is bound to fail then stops before it delays any
+    /// transaction.
     Prepare,
-    /// Holds back the markers of new commits and waits for those of earlier commits. Returns the coordinator partitions.
+    /// Holds back the markers of new transaction commits and waits for the markers of earlier commits.
+    /// Returns the coordinator partitions that the broker leads.
     Pause(u64),
-    /// Notes the end of each tiered partition. Returns those partitions.
+    /// Records each tiered partition's end offset for the restore point. Returns those partitions.
     Mark(u64),
-    /// Ends the pause. Returns the coordinator partitions, or fails if the pause was interrupted.
+    /// Releases the commit markers that `Pause` held back. Returns the coordinator partitions, or fails if
+    /// the pause was interrupted.
     Resume(u64),
-    /// Uploads the marked records that are not in the bucket yet.
+    /// Uploads the records below the end offsets from `Mark` that are not in the bucket yet.
     Save(u64),
-    /// Discards the marks of an attempt that failed.
+    /// Discards the end offsets that `Mark` recorded for an attempt that failed.
     Cancel(u64),
     /// Lists the sequence numbers of the retained restore points, in ascending order.
     Retain(Vec<u64>),
@@ -45,7 +49,7 @@ pub struct LedPartition {
     pub is_consistent: bool,
 }
 
-/// The response to a step.
+/// A broker's response to one step of taking a restore point.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Response {

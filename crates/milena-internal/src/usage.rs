@@ -80,8 +80,8 @@ impl Origin {
     }
 }
 
-/// Selects the origins for a response: up to [`HEAVIEST`] with the largest savings, plus those of
-/// `partitions`.
+/// Selects the partitions whose producer zone is reported: up to [`HEAVIEST`] that would save the most
+/// cross-zone traffic, plus those in `partitions`.
 #[must_use]
 pub fn notable(mut origins: Vec<Origin>, partitions: &[PartitionUsage]) -> Vec<Origin> {
     origins.sort_unstable_by_key(|one| Reverse(one.saving()));

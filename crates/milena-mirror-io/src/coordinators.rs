@@ -52,15 +52,16 @@ pub use crate::deprecated::coordinators::*;
 /// Maximum time that a request waits for a cutover before it gets a retriable error. Clients time out after
 /// 30 s.
 const MAX_HOLD: Duration = Duration::from_secs(20);
-/// Polling interval while a request waits. A mirror's task starts shortly after its plan appears, and no view
-/// change signals that.
+/// Polling interval while a request waits for a cutover or for the mirror's task to start. The task starts
+/// shortly after the mirror appears in the metadata image, and no notification signals that.
 const LINK_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Proxies group and transaction requests to the sources of mirrors.
 pub struct CoordinatorProxy {
     node: Arc<Node>,
     coordinators: Arc<Coordinators>,
-    /// Links by mirror name. Each is owned by the mirror's task.
+    /// The connections to each source's coordinators, by mirror name. Each link is owned by the mirror's
+    /// task.
     links: Mutex<BTreeMap<String, Weak<CoordinatorLink>>>,
     /// The cached result of `followed_by_mirror`, with the metadata image that it was computed from.
     followed: Mutex<(Weak<ClusterImage>, FollowingByMirror)>,
@@ -106,8 +107,8 @@ impl From<ResponseError> for NotProxied {
     }
 }
 
-/// Returns the response to a proxied request, or `None` if this cluster must handle it. `failed` builds an
-/// error response.
+/// Returns the response to a proxied request, or `None` if this cluster must handle the request itself.
+/// `failed` builds an error response.
 pub fn proxied_response<T>(passed: Result<T, NotProxied>, failed: impl FnOnce(i16) -> T) -> Option<T> {
     match passed {
         Ok(answer) => Some(answer),
@@ -127,8 +128,8 @@ fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// Returns the mirror that selects a group or transactional id and is not cut over. If several do, the first
-/// by name wins.
+/// Returns the plan (desired state) of the mirror that selects a group or transactional id and is not cut
+/// over. If several mirrors match, the first by name wins.
 fn plan_of<'a>(image: &'a ClusterImage, kind: CoordinatorKind, key: &str) -> Option<&'a MirrorPlan> {
     image.mirrors.values().find(|plan| plan.phase != Phase::Here && names(plan, kind, key))
 }
@@ -149,7 +150,8 @@ impl CoordinatorProxy {
         relay
     }
 
-    /// Returns the link for a request that this broker coordinates. Waits while a cutover is in progress.
+    /// Returns the link to the source's coordinators for a request that this broker coordinates. Waits while
+    /// a cutover is in progress.
     async fn route(&self, kind: CoordinatorKind, key: &str) -> Result<Arc<CoordinatorLink>, NotProxied> {
         let link = self.find_link(kind, key).await?;
         match kind {
@@ -173,7 +175,8 @@ impl CoordinatorProxy {
         Err(UNAVAILABLE)
     }
 
-    /// Returns the stage and link for a group or transactional id, or `None` if no mirror applies to it.
+    /// Returns the mirroring stage of a group or transactional id and the link to the source's coordinators,
+    /// or `None` if no mirror applies to the id.
     fn stage_of(&self, kind: CoordinatorKind, key: &str) -> Option<(Stage, Option<Arc<CoordinatorLink>>)> {
         let image = &self.node.view().image;
         if let Some(plan) = plan_of(image, kind, key) {
@@ -195,7 +198,8 @@ impl CoordinatorProxy {
         Stage::of(plan.phase, self.with_partition_states(image, |all| all.get(&*plan.name) == Some(&false)))
     }
 
-    /// Calls `look` with the cached state of the partitions. The topics are scanned once per metadata image.
+    /// Calls `look` with the cached map of which mirrors have partitions that follow their source. The topics
+    /// are scanned once per metadata image.
     fn with_partition_states(
         &self,
         image: &Arc<ClusterImage>,

@@ -1,4 +1,5 @@
-//! The shared state of one mirror: its plan, its source client, and the reports of its tasks.
+//! The shared state of one mirror: its plan (the desired state that the controller publishes), its source
+//! client, and the reports of its tasks.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -30,7 +31,7 @@ pub struct Mirror {
     pub(super) proxied_topic_changes: Arc<tokio::sync::RwLock<()>>,
 }
 
-/// A task's report, with the phase and round of the plan that it acted on.
+/// A task's report, with the mirror phase and the cutover or failback attempt that the task acted on.
 #[derive(Default)]
 struct TaskReport {
     step: Option<(Phase, i64)>,
@@ -50,12 +51,12 @@ impl Mirror {
         }
     }
 
-    /// Returns the latest plan.
+    /// Returns the mirror's latest plan: the configuration and phase that the controller has published.
     pub fn plan(&self) -> Arc<MirrorPlan> {
         self.plan.borrow().clone()
     }
 
-    /// Subscribes to changes of the plan.
+    /// Subscribes to changes of the mirror's plan (its configuration and phase).
     pub fn plan_changes(&self) -> watch::Receiver<Arc<MirrorPlan>> {
         self.plan.subscribe()
     }
@@ -66,7 +67,7 @@ impl Mirror {
         }
     }
 
-    /// Returns a client for the source, configured by the latest plan.
+    /// Returns a client for the source cluster, with the mirror's latest client config.
     ///
     /// # Errors
     /// Fails if the client config is invalid, or if no source broker accepts the connection.
@@ -84,19 +85,20 @@ impl Mirror {
         Ok(cluster)
     }
 
-    /// Registers a task, so that the broker reports no phase until that task has acted on it. Call this
-    /// before the task starts.
+    /// Registers a task, so that the broker does not report a mirror phase as reached until that task has
+    /// acted on the phase. Call this before the task starts.
     pub fn expect_part(&self, part: &'static str) {
         self.parts.lock().entry(part).or_default();
     }
 
-    /// Replaces a task's report with the one that it produced for `plan`.
+    /// Stores the report that a task produced for `plan`, replacing the task's previous report.
     pub fn note(&self, part: &'static str, plan: &MirrorPlan, found: MirrorFindings) {
         let noted = TaskReport { step: Some((plan.phase, plan.round)), found: Arc::new(found) };
         self.parts.lock().insert(part, noted);
     }
 
-    /// Returns the merged report of all tasks. It omits partitions that were ready under an earlier plan.
+    /// Returns the merged report of all the mirror's tasks. It omits partitions that were reported ready for
+    /// an earlier phase or attempt.
     pub fn report(&self) -> MirrorReport {
         let plan = self.plan();
         let is_current = |part: &TaskReport| part.step == Some((plan.phase, plan.round));

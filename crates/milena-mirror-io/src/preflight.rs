@@ -72,7 +72,7 @@ async fn run(mirror: Arc<Mirror>) {
 
 struct Preflight {
     mirror: Arc<Mirror>,
-    /// Result of the last read; `None` before the first.
+    /// The source's limits as last read, or `None` before the first read.
     limits: Option<SourceLimits>,
     /// The error, if no source broker returned its configs.
     config_error: Option<Error>,
@@ -80,7 +80,7 @@ struct Preflight {
 }
 
 impl Preflight {
-    /// Runs until the plan changes.
+    /// Compares the source's limits with this broker's config periodically, until the mirror's plan changes.
     async fn run_with(&mut self, plan: &MirrorPlan) {
         if plan.without_source || matches!(plan.phase, Phase::Here | Phase::Returning) {
             self.mirror.note(PART, plan, MirrorFindings::default());
@@ -146,7 +146,7 @@ impl Preflight {
         }
         let failure = failure.filter(|_| limits.brokers.is_empty());
         if failure.as_ref().is_some_and(is_transient) {
-            // An outage must not clear a blocker.
+            // Keep the last known configs, because an outage of the source must not clear a cutover blocker.
             limits.brokers = self.limits.as_ref().map(|known| known.brokers.clone()).unwrap_or_default();
         }
         let mut interval = READ_INTERVAL;
@@ -194,8 +194,8 @@ async fn find_longest_transaction(source: &Cluster, plan: &MirrorPlan) -> Result
     Ok(longest)
 }
 
-/// Returns whether the source demonstrably grants nothing without an ACL. A successful probe proves nothing, because the
-/// mirror's principal may be a super user.
+/// Returns whether a probe request proves that the source denies access to resources without ACLs. A
+/// successful probe proves nothing, because the mirror's principal may be a super user.
 async fn requires_acls(source: &Cluster) -> Result<bool> {
     let acls = list_acls(source, &mut Vec::new()).await?;
     let (code, denied) = match type_to_probe(&acls) {

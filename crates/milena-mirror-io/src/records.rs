@@ -40,11 +40,11 @@ pub(super) use slot::Slot;
 #[derive(Default)]
 pub struct Records {
     slots: RwLock<HashMap<PartitionKey, Arc<Slot>>>,
-    /// Signals that a slot needs a link.
+    /// Signals that a mirrored partition must be assigned to the fetch task of its leader at the source.
     unrouted: Notify,
-    /// Whether the source's leaders may have changed, even for slots that have a link.
+    /// Whether the source's leaders may have changed, even for partitions that are being fetched.
     leaders_stale: AtomicBool,
-    /// Number of links that share the memory budget for fetch responses.
+    /// Number of fetch tasks (one per source broker) that share the memory budget for fetch responses.
     links: AtomicUsize,
     /// Number of proxied Produce requests that await the source's response.
     in_flight: AtomicUsize,

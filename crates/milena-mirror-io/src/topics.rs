@@ -20,7 +20,8 @@ use tokio::{task::JoinSet, time::sleep};
 use super::{Mirror, write_back};
 
 const PART: &str = "topics";
-/// Pause between comparisons per topic. The total is kept within the two bounds below.
+/// Pause per topic between two comparisons with the source. The total pause is kept between `SHORTEST_PAUSE`
+/// and `LONGEST_PAUSE`.
 const PAUSE_PER_TOPIC: Duration = Duration::from_millis(2);
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
@@ -65,10 +66,11 @@ struct Comparer {
 }
 
 impl Comparer {
-    /// Compares topics as the plan requires. Never returns.
+    /// Compares topics with the source as the mirror's current phase requires. Never returns.
     async fn act_on(&mut self, plan: &MirrorPlan) {
         match plan.phase {
-            // Transactions wait in this phase, so report at once. `Holding` compares again.
+            // Transactions are blocked in this phase, so report the previous result at once. The `Holding`
+            // phase compares the topics again.
             Phase::Draining => self.mirror.note(PART, plan, self.found.clone()),
             Phase::Holding => drop(self.mirror.proxied_topic_changes.write().await),
             Phase::Following | Phase::Here | Phase::Returning => {}

@@ -25,10 +25,10 @@ use writer::Writer;
 const PART: &str = "write-back";
 /// Interval between reports, and between checks of which partitions this broker leads.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
-/// The same interval while a failback holds writes.
+/// Interval between write-back reports and leadership checks while a failback blocks writes.
 const REPORT_INTERVAL_RETURNING: Duration = Duration::from_millis(10);
 
-/// Starts the task that runs the writers while the plan requires write-back.
+/// Starts the task that writes local records back to the source while the mirror requires it.
 pub(super) fn start(mirror: &Arc<Mirror>, tasks: &mut JoinSet<()>) {
     mirror.expect_part(PART);
     tasks.spawn(run(mirror.clone()));
@@ -115,7 +115,8 @@ impl Writers {
                 report.ready.push(ReadyPartition(*id, *index, replica.state().leader_epoch));
             }
         }
-        // A round blocks clients, so it must not start before every partition has been compared.
+        // A failback blocks clients, so it must not start before every partition has been compared with the
+        // source.
         if self.running.values().any(|(writer, _)| writer.status().end.is_none()) {
             report
                 .waits_for

@@ -25,7 +25,8 @@ pub enum Stage {
     Draining,
     /// Requests wait. Responses to requests that were already proxied are still applied.
     Holding,
-    /// Requests wait, because the plan says that the source serves but no partition follows it.
+    /// Requests wait, because the mirror's phase says that the source serves clients, but no partition
+    /// follows the source.
     Unsure,
     /// Requests are handled locally.
     Here,
@@ -34,9 +35,9 @@ pub enum Stage {
 }
 
 impl Stage {
-    /// Returns the stage for a phase. `is_cut` is true if the mirror has partitions and none follows the
-    /// source. Both are needed because plans and partition states reach a broker separately, and either may
-    /// be stale.
+    /// Returns how requests are handled in a mirror phase. `is_cut` is true if the mirror has partitions and
+    /// none follows the source. Both inputs are needed, because the phase and the partition states reach a
+    /// broker separately, and either may be stale.
     pub fn of(phase: Phase, is_cut: bool) -> Stage {
         match phase {
             Phase::Here => Stage::Here,

@@ -50,9 +50,11 @@ pub type BrokerConfigs = BTreeMap<String, Option<String>>;
 pub struct SourceLimits {
     /// Configs of each broker that responded.
     pub brokers: Vec<BrokerConfigs>,
-    /// The longest transaction timeout in use, in milliseconds, and its transactional id. Read only if the limit is unknown.
+    /// The longest transaction timeout in use, in milliseconds, and its transactional id. Read only if the
+    /// source's `transaction.max.timeout.ms` is unknown.
     pub longest_transaction: Option<(i32, String)>,
-    /// Whether the source's ACLs or a probe showed that a hidden [`ALLOW_EVERYONE`] grants nothing.
+    /// Whether the source's ACLs or a probe request showed that resources without ACLs are inaccessible,
+    /// although the source hides the value of [`ALLOW_EVERYONE`].
     pub requires_acls: bool,
 }
 

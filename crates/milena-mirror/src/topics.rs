@@ -124,7 +124,8 @@ pub enum Difference<'a> {
     Grown(&'a Topic, &'a SourceTopic),
     /// The source has fewer partitions.
     Shrunk(&'a Topic, &'a SourceTopic),
-    /// A local topic has the same name but is not known to be a copy. It can be claimed if its logs match.
+    /// A local topic has the same name but is not known to be a copy of the source's. The mirror can take it
+    /// over (claim it) if the logs match.
     Unclaimed(&'a Topic, &'a SourceTopic),
     /// The local topic belongs to another mirror.
     Taken(&'a Topic),
@@ -133,7 +134,7 @@ pub enum Difference<'a> {
     /// The source does not list the topic, or lists a different topic with the same name. This alone does not
     /// delete it.
     Unlisted(&'a Topic),
-    /// The topic is still being created or claimed, in either cluster.
+    /// The topic is still being created in either cluster, or the mirror is still taking it over.
     Unsettled(&'a str),
 }
 
@@ -146,16 +147,16 @@ pub fn selects_topic(plan: &MirrorPlan, name: &str) -> bool {
     !is_kafkas && is_wanted && plan.topics.matches(name)
 }
 
-/// Returns whether this KafkaMirror, identified by its uid, created or claimed a topic. A topic of an earlier
-/// KafkaMirror with the same name may have been served locally in the meantime.
+/// Returns whether this KafkaMirror, identified by its uid, created a topic or took it over. A topic of an
+/// earlier KafkaMirror with the same name may have been served locally in the meantime.
 #[must_use]
 pub fn belongs_to(plan: &MirrorPlan, topic: &Topic) -> bool {
     topic.mirror.as_deref() == Some(&plan.name)
         && topic.origin.as_ref().is_some_and(|origin| *origin.mirror_uid == *plan.uid)
 }
 
-/// Returns whether a topic was cut over and nobody asked this mirror to claim it. A mirror gets its own topics back only by
-/// failback, so a forgotten annotation has no effect after the next cutover.
+/// Returns whether a topic was cut over and no user asked this mirror to take it over again. A mirror gets
+/// its own topics back only by failback, so a leftover annotation has no effect after the next cutover.
 #[must_use]
 pub fn stays_local(plan: &MirrorPlan, topic: &Topic) -> bool {
     topic.is_cut_over() && (topic.mirror.as_deref() == Some(&plan.name) || !plan.reclaim.matches(&topic.name))
@@ -174,8 +175,8 @@ pub fn skipped_after_cutover(differences: &[Difference<'_>]) -> Option<MirrorIss
     Some(warning_trouble("TopicsCutOver", message))
 }
 
-/// Returns the report for a mirror that has topics, none of which is known to follow it. Its plan may come from a backup
-/// that predates the cutover, so the mirror must not create or change anything.
+/// Returns the report for a mirror that has topics, none of which is known to follow the source. The mirror's
+/// state may come from a backup that predates the cutover, so the mirror must not create or change anything.
 #[must_use]
 pub fn outdated_plan(plan: &MirrorPlan, image: &ClusterImage) -> Option<MirrorFindings> {
     let own = || image.topics.values().filter(|topic| topic.mirror.as_deref() == Some(&plan.name));
@@ -195,7 +196,7 @@ pub fn active_mirror<'a>(image: &'a ClusterImage, topic: &Topic) -> Option<&'a M
     (plan.phase != Phase::Here || plan.keep_source_in_step).then_some(plan)
 }
 
-/// Checks that a listing comes from the cluster that the mirror has followed so far.
+/// Checks that a topic list comes from the source cluster that the mirror has followed so far.
 ///
 /// # Errors
 /// Fails if the listing comes from a different cluster, or from this cluster itself.
@@ -223,7 +224,7 @@ pub fn check_source(plan: &MirrorPlan, image: &ClusterImage, listing: &Listing) 
     }
 }
 
-/// Returns all topic differences. This applies while the source serves.
+/// Returns all differences between the local topics and the source's. This applies before cutover.
 ///
 /// # Errors
 /// See [`check_source`].
@@ -240,7 +241,7 @@ pub fn compare<'a>(
             return None;
         }
         match topic.origin {
-            // The topic's claim cannot be completed, so it fetches nothing.
+            // The mirror cannot finish taking over this topic, so the topic fetches nothing.
             None => topic.mirror.is_some().then_some(Difference::Unsettled(&topic.name)),
             Some(_) => (is_taken && belongs_to(plan, topic)).then_some(Difference::Unlisted(topic)),
         }
@@ -309,13 +310,14 @@ pub fn replicas_here(image: &ClusterImage, there: &SourceTopic) -> Option<usize>
     Some(there.replicas.min(wanted.unwrap_or(image.brokers.len()))).filter(|replicas| *replicas > 0)
 }
 
-/// Returns a trouble that prevents a cutover, because the cutover would lose or corrupt data.
+/// Returns an issue for the mirror's status that prevents a cutover, because the cutover would lose or
+/// corrupt data.
 #[must_use]
 pub fn blocking_trouble(reason: &str, message: String) -> MirrorIssue {
     MirrorIssue { reason: reason.to_owned(), message, stops_cut: true }
 }
 
-/// Returns a trouble that is reported but does not prevent a cutover.
+/// Returns an issue for the mirror's status that does not prevent a cutover.
 #[must_use]
 pub fn warning_trouble(reason: &str, message: String) -> MirrorIssue {
     MirrorIssue { reason: reason.to_owned(), message, stops_cut: false }
@@ -331,7 +333,7 @@ pub fn first_few(all: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     }
 }
 
-/// Keeps the first few troubles of each reason, because thousands of topics may have the same problem.
+/// Keeps the first few issues of each reason, because thousands of topics may have the same problem.
 #[must_use]
 pub fn limit_per_reason(mut troubles: Vec<MirrorIssue>) -> Vec<MirrorIssue> {
     troubles.sort();

@@ -33,12 +33,12 @@ pub use crate::deprecated::write_back::*;
 
 /// Base of the mirror's own producer ids. An id is this value plus the offset of the producer's first record.
 const OWN_PRODUCERS: i64 = 0x7ffe << 48;
-/// Maximum distance in offsets from its last batch at which the mirror's producer is reused. Beyond it, a new
-/// producer starts.
+/// Maximum number of offsets between two batches that the mirror writes under the same producer id of its
+/// own. After a larger gap, it starts a new producer id.
 const OWN_PRODUCER_REACH: i64 = 4096;
 /// Number of recent batches per producer that Kafka recognizes as duplicates.
 const MAX_IN_FLIGHT: usize = 5;
-/// Maximum number of batches in one step, of all producers together.
+/// Maximum number of batches that are written back in one round trip, across all producers.
 const MAX_BATCHES: usize = 256;
 /// Maximum number of consecutive compacted offsets that are filled. Each one costs a transaction.
 const MAX_HOLE: i64 = 1000;
@@ -88,7 +88,7 @@ pub enum WriteBackError {
 #[derive(Debug, Default)]
 pub struct SourceLog {
     end: i64,
-    /// The offset from which all batches up to `end` have been seen.
+    /// The offset from which this leader has seen all of the source's batches up to `end`.
     seen_from: i64,
     /// The last batch of the mirror's own producer.
     own: Option<BatchHeader>,

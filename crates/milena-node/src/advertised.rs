@@ -5,9 +5,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use milena_control::cluster::BrokerInfo;
 use milena_net::{Peer, host_for};
 
-/// The container runtime connects from these for `kubectl port-forward`.
+/// The source addresses from which the container runtime connects for `kubectl port-forward`.
 const LOCALHOST: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
-/// The sidecars of Istio and Kuma connect from these.
+/// The source addresses from which the sidecars of Istio and Kuma connect.
 const SIDECAR: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::new(127, 0, 0, 6)), IpAddr::V6(Ipv6Addr::new(0, 0, 0, 0, 0, 0, 0, 6))];
 
@@ -20,7 +20,8 @@ pub enum Advertised {
     /// Like `AsRegistered`, except for loopback connections. In a pod these come from `kubectl port-forward`,
     /// and broker N is advertised as localhost with the listener's port plus N.
     ForwardedOnLoopback,
-    /// As registered, in a pod whose sidecar connects from localhost to localhost, exactly as a port-forward does.
+    /// Like `AsRegistered`, for a pod whose sidecar connects from localhost to localhost and so looks like a
+    /// port-forward.
     ProxiedOnLoopback,
 }
 

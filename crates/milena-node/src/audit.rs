@@ -81,8 +81,8 @@ impl AuditLog {
         }
     }
 
-    /// Logs a change. These lines are not rate-limited, because each change is also written to the control
-    /// plane.
+    /// Logs a change of topics, ACLs or configs. These lines need no rate limit, because each change already
+    /// costs a write to the control plane.
     pub fn changed(
         &self,
         principal: &Principal,

@@ -88,7 +88,7 @@ pub struct Coordinators {
 }
 
 impl Coordinators {
-    /// Creates the coordinators with no shards loaded.
+    /// Creates the broker's coordinators, with no partition loaded yet.
     pub fn new(peers: Arc<Peers>) -> Coordinators {
         Coordinators {
             groups: Shards::new(&peers),
@@ -122,13 +122,13 @@ pub struct Shards<M: HostedMachine> {
     /// Partitions whose local log is unreadable while another in-sync replica may be intact and should lead.
     /// An entry expires when the replica is re-created.
     unreadable: Mutex<BTreeMap<PartitionKey, Weak<Partition>>>,
-    /// The broker config that was last applied to the shards.
+    /// The broker config that was last applied to these coordinators.
     settings: Mutex<Arc<BrokerConfig>>,
-    /// Incremented when a shard is added, loaded or removed.
+    /// Incremented when the coordinator of a partition is added, loaded or removed.
     changes: watch::Sender<u64>,
 }
 
-/// The result of looking up the shard of a key.
+/// The result of looking up the local coordinator of a key, such as a group id.
 enum ShardLookup<M: HostedMachine> {
     Here(Arc<Shard<M>>),
     Loading,
@@ -155,7 +155,7 @@ impl<M: HostedMachine> Shards<M> {
         Ok(self.act_within_budget(&shard, action)?)
     }
 
-    /// Runs a request, and logs and counts it if it is refused because group state has used up its budget.
+    /// Runs a request. Logs and counts it if it is refused because the memory budget for group state is full.
     fn act_within_budget<T>(
         &self,
         shard: &Shard<M>,
@@ -261,8 +261,8 @@ impl<M: HostedMachine> Shards<M> {
         unreadable.keys().copied().collect()
     }
 
-    /// Marks a shard's log as unreadable. Lists omit the shard, and another in-sync replica takes over if
-    /// there is one.
+    /// Marks the log of a coordinator partition as unreadable. List responses omit the partition, and another
+    /// in-sync replica takes over if there is one.
     fn mark_unreadable(&self, shard: &Shard<M>) {
         shard.mark_unreadable();
         if shard.partition.state().isr.len() > 1 {
@@ -270,12 +270,12 @@ impl<M: HostedMachine> Shards<M> {
         }
     }
 
-    /// Clears the unreadable mark after a successful load.
+    /// Marks the log of a coordinator partition as readable again after a successful load.
     fn mark_readable(&self, shard: &Shard<M>) {
         self.unreadable.lock().remove(&shard.partition.key());
     }
 
-    /// Returns the number of shards by state.
+    /// Returns the number of local coordinator partitions in each state.
     fn counts(&self) -> [(&'static str, usize); 3] {
         let (mut serving, mut loading, mut unreadable) = (0, 0, 0);
         for shard in self.shards.read().values() {
@@ -288,8 +288,8 @@ impl<M: HostedMachine> Shards<M> {
         [("serving", serving), ("loading", loading), ("unreadable", unreadable)]
     }
 
-    /// Returns the partition of `key`, or `None` until this broker sees the topic. Other brokers may see it
-    /// earlier.
+    /// Returns the partition of the internal topic that stores `key`, or `None` until this broker sees the
+    /// topic. Other brokers may see it earlier.
     pub fn index(&self, key: &str) -> Option<i32> {
         let view = self.peers.node.view();
         view.image.topic(M::TOPIC).map(|topic| partition_for(key, topic.partition_count()))
@@ -333,15 +333,15 @@ impl<M: HostedMachine> Shards<M> {
             Some(_) => return ShardLookup::Loading,
             None => {}
         }
-        // The shards lag behind the view. A shard of an older leader epoch would miss members that joined
-        // elsewhere since.
+        // Coordinators are loaded and unloaded a little after the metadata changes. A coordinator from an
+        // older leader epoch would miss members that have since joined on another broker.
         match view.hosted.partition(topic.id, index) {
             Some(partition) if partition.is_leader() => ShardLookup::Loading,
             _ => ShardLookup::Elsewhere,
         }
     }
 
-    /// Wakes requests that wait for a shard, and updates the metrics.
+    /// Wakes requests that wait for a coordinator to load, and updates the metrics.
     fn changed(&self) {
         self.changes.send_modify(|version| *version = version.wrapping_add(1));
         self.peers.node.metrics.show_coordinators(M::SUBJECT, self.counts());

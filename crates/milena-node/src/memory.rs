@@ -15,47 +15,48 @@ pub use state::{ClientState, StateMemory};
 /// The metric label of [`Budgets::request_pool`].
 pub const REQUEST_BUDGET: &str = "requests";
 
-/// A lower limit is divided as if it were this one.
+/// The smallest memory limit that budgets are computed from, in bytes. A lower limit is rounded up to it.
 pub const SMALLEST_LIMIT: usize = 32 << 20;
 
 // Each budget is the limit divided by its constant. The rest is for the program, partitions and the page
 // cache.
-/// Requests that are being read or handled.
+/// Memory limit divisor for requests that are being read or handled.
 const REQUESTS: usize = 4;
-/// The decompressed records of one batch; a conversion holds three copies.
+/// Memory limit divisor for the decompressed records of one batch. A format conversion holds three copies.
 const ONE_BATCH: usize = 16;
-/// Responses that clients have not read yet.
+/// Memory limit divisor for responses that clients have not read yet.
 const RESPONSES: usize = 32;
-/// The log cleaner's key map.
+/// Memory limit divisor for the log cleaner's key map.
 const CLEANER: usize = 32;
-/// One export of the web console, which is in memory twice.
+/// Memory limit divisor for one export of the web console, which is in memory twice.
 const CONSOLE_EXPORT: usize = 32;
-/// The kernel's socket buffers, in each direction.
+/// Memory limit divisor for the kernel's socket buffers, in each direction.
 const SOCKET_BUFFERS: usize = 64;
-/// Each of: fetch sessions, authentication messages, znodes of ZooKeeper clients.
+/// Memory limit divisor for each of: fetch sessions, authentication messages, znodes of ZooKeeper clients.
 const SMALL_BUDGET: usize = 128;
-/// In-memory records of one fetch response to a consumer or follower.
+/// Memory limit divisor for the in-memory records of one fetch response to a consumer or follower.
 const ONE_RESPONSE: usize = 128;
-/// Decompressed bytes that a thread may hold without waiting for a permit.
+/// Memory limit divisor for the decompressed bytes that a thread may hold without waiting for a permit.
 const SMALL_BATCH: usize = 512;
-/// One decoded request with its response, or one parsed schema.
+/// Memory limit divisor for one decoded request with its response, or one parsed schema.
 const ONE_REQUEST: usize = 4;
-/// One YAML document. Validation makes several copies.
+/// Memory limit divisor for one YAML document. Validation makes several copies.
 const ONE_DOCUMENT: usize = 8;
-/// One response of the schema registry, the web console or the ZooKeeper listener.
+/// Memory limit divisor for one response of the schema registry, the web console or the ZooKeeper listener.
 const ONE_SIDE_RESPONSE: usize = 16;
-/// Each of: producer state, transaction state, group state.
+/// Memory limit divisor for each of: producer state, transaction state, group state.
 const CLIENT_STATE: usize = 8;
-/// All client state together.
+/// Memory limit divisor for producer, transaction and group state together.
 const ALL_CLIENT_STATE: usize = 4;
-/// What large requests can still reserve when client state is full.
+/// Memory limit divisor for what large requests can still reserve when the budget for client state is full.
 const BESIDE_CLIENT_STATE: usize = 16;
 
-/// Memory that limits single requests if neither a limit nor the machine's memory is lower.
+/// The memory size, in bytes, from which per-request limits are computed unless the memory limit or the
+/// machine's memory is lower.
 const ASSUMED_MEMORY: usize = 4 * (1 << 30);
 /// Bytes per partition in a fetch session.
 const SESSION_PARTITION_BYTES: usize = 200;
-/// Bytes of the limit required per connection, per worker thread and per blocking thread.
+/// Bytes of the memory limit required per connection, per worker thread and per blocking thread.
 const BYTES_PER_CONNECTION: usize = 32 << 10;
 const BYTES_PER_WORKER: usize = 32 << 20;
 const BYTES_PER_BLOCKING_THREAD: usize = 2 << 20;
@@ -63,7 +64,8 @@ const BYTES_PER_BLOCKING_THREAD: usize = 2 << 20;
 const USUAL_RECEIVE_BUFFER: usize = 6 << 20;
 /// Minimum receive buffer in bytes. With less, producers would constantly wait for the network.
 const LEAST_RECEIVE_BUFFER: usize = 64 << 10;
-/// An eighth of the default budget for all responses.
+/// Upper bound on the in-memory records of one fetch response, in bytes: an eighth of the default budget for
+/// all responses.
 const MAX_RESPONSE_BYTES: usize = 8 << 20;
 /// Largest batch that format conversion accepts, in bytes.
 const LARGEST_BATCH: usize = 128 << 20;
@@ -74,7 +76,7 @@ static PROCESS_BUDGETS: OnceLock<Budgets> = OnceLock::new();
 /// HTTP responses of the schema registry and the web console that clients have not read yet.
 pub static HTTP_RESPONSES: LazyLock<Arc<MemoryPool>> = LazyLock::new(|| process_budgets().side_pool());
 
-/// The shares of a memory limit.
+/// The budgets into which a memory limit is divided.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Budgets {
     limit: Option<usize>,
@@ -194,8 +196,9 @@ impl Budgets {
         self.share(SMALL_BUDGET)
     }
 
-    /// Returns the receive buffer size for a new connection when `open` are open, or `None` to let the kernel
-    /// choose. cgroup v2 counts these buffers, and they fill up while producers wait for memory.
+    /// Returns the receive buffer size for a new connection when `open` connections exist, or `None` to let
+    /// the kernel choose. cgroup v2 counts these buffers against the memory limit, and they fill up while
+    /// producers wait for memory.
     pub fn receive_buffer_bytes(self, open: usize) -> Option<usize> {
         let part = self.share(SOCKET_BUFFERS) / open.max(1);
         (part < USUAL_RECEIVE_BUFFER).then(|| part.max(LEAST_RECEIVE_BUFFER))

@@ -59,7 +59,7 @@ pub struct Metrics {
     pub full_log_directories: Gauge,
     /// 1 if the data was, or may have been, restored from a snapshot before this start.
     pub restored_from_snapshot: Gauge,
-    /// Seconds of wall-clock time that are not trusted for retention yet.
+    /// Seconds of wall-clock time that retention ignores for now, because the clock may have jumped ahead.
     pub clock_doubted: Gauge,
     /// Seconds by which the clock is ahead of the API server's.
     pub clock_ahead: Gauge,
@@ -111,7 +111,7 @@ pub struct Metrics {
     pub trail: Arc<AuditLog>,
     /// 1 while the control plane can be reached.
     pub coordination_reachable: Gauge,
-    /// KafkaMirrors.
+    /// Metrics of KafkaMirrors.
     pub mirrors: MirrorMetrics,
     coordinators: Family<CoordinatorLabels, Gauge>,
 }
@@ -127,9 +127,9 @@ struct CoordinatorLabels {
 pub struct CleanerMetrics {
     /// Completed compaction runs.
     pub runs: Counter,
-    /// Bytes that they read.
+    /// Bytes that compaction runs have read.
     pub bytes_read: Counter,
-    /// Bytes that they wrote.
+    /// Bytes that compaction runs have written.
     pub bytes_written: Counter,
     /// Utilization of the key map in the last run, in percent.
     pub map_percent: Gauge,
@@ -367,7 +367,7 @@ impl Metrics {
         self.replication_lag.set(lag);
     }
 
-    /// Updates the shard counts by state for the coordinator kind `keeps`.
+    /// Updates the number of coordinator partitions in each state, for the coordinator kind `keeps`.
     pub fn show_coordinators(&self, keeps: &'static str, by_state: [(&'static str, usize); 3]) {
         for (state, count) in by_state {
             let count = i64::try_from(count).unwrap_or(i64::MAX);

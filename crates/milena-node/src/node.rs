@@ -46,7 +46,7 @@ pub struct Node {
     pub id: i32,
     /// How addresses are advertised to clients.
     pub advertised: Advertised,
-    /// Budgets that all connections share.
+    /// Resource limits and memory budgets that all connections share.
     pub limits: Limits,
     /// Memory of decoded requests and of the responses that are being built.
     pub request_memory: Arc<MemoryPool>,
@@ -181,12 +181,13 @@ impl Node {
         own.unwrap_or((state.leader, state.leader_epoch))
     }
 
-    /// Subscribes to changes of the view.
+    /// Subscribes to changes of the view: the applied metadata image and the local replicas.
     pub fn view_changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
 
-    /// Publishes a new view. `Peers::set_view` calls this after it has updated broker health.
+    /// Publishes a new view (metadata image and local replicas). `Peers::set_view` calls this after it has
+    /// updated broker health.
     pub fn set_view(&self, view: View) {
         self.authorizer.follow(&view.image.users, self.config.load().allow_everyone);
         let before = self.view();
@@ -206,7 +207,7 @@ impl Node {
         self.changes.send_modify(|version| *version += 1);
     }
 
-    /// Waits until the logs are open and the first view is published.
+    /// Waits until the logs are open and the first metadata image is applied.
     pub async fn wait_until_ready(&self) {
         // The sender lives as long as the broker.
         let _ = self.started.subscribe().wait_for(|started| *started).await;
@@ -228,7 +229,7 @@ impl Node {
         reason.unwrap_or_default()
     }
 
-    /// Returns whether the logs are open and a view is published.
+    /// Returns whether the logs are open and a metadata image is applied.
     pub fn is_ready(&self) -> bool {
         *self.started.borrow()
     }
@@ -243,7 +244,7 @@ impl Node {
         self.epoch.store(epoch, Ordering::Relaxed);
     }
 
-    /// Calls `look` now and after each view change until it returns `Some`, for at most `wait`.
+    /// Calls `look` now and after each metadata change until it returns `Some`, for at most `wait`.
     pub async fn wait_for<T>(&self, wait: Duration, look: impl Fn(&View) -> Option<T>) -> Option<T> {
         let mut changes = self.view_changes();
         let seen = async {

@@ -74,7 +74,7 @@ impl Peers {
         Peers { node, replication: Replication::default(), identity, callers: ConnectionPool::default() }
     }
 
-    /// Updates broker health and publishes a new view.
+    /// Updates broker health and publishes a new view (metadata image and local replicas).
     pub fn set_view(&self, view: View) {
         // Update health first, so that no broker is briefly missing from metadata responses.
         self.replication.health.lock().on_image(&view.image, Instant::now());
@@ -199,22 +199,23 @@ impl Replication {
         self.health.lock().is_listed(broker, Instant::now())
     }
 
-    /// Returns the current health. ISR removals that the operator has not made in time become this broker's
-    /// job.
+    /// Returns the current health of the other brokers. If the operator has not removed a dead broker from
+    /// the ISRs in time, that becomes this broker's job.
     fn current_health(&self) -> Health {
         let mut health = self.health.lock();
         health.on_time(Instant::now());
         health.clone()
     }
 
-    /// Records a tick of length `round` in which the `expected` followers should have been fetching.
+    /// Records a health check interval of length `round`, in which the `expected` followers should have been
+    /// fetching.
     fn count_round(&self, expected: &BTreeSet<i32>, round: Duration, silence: Duration) -> Health {
         let mut health = self.health.lock();
         health.on_round(expected, round, silence);
         health.clone()
     }
 
-    /// Sets whether silent followers stay in the ISR for now.
+    /// Sets whether unresponsive followers stay in the ISR for now, so that one of them can be elected.
     fn keep_silent(&self, keep: bool) {
         self.health.lock().keeps_silent = keep;
     }

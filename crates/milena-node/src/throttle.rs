@@ -28,7 +28,7 @@ pub struct Throttle {
 /// Bytes transferred in excess of the rate, as of `at`.
 #[derive(Debug)]
 struct Debt {
-    /// Bytes, times the nanoseconds of a second.
+    /// The excess bytes, multiplied by 10^9 (the nanoseconds in a second).
     amount: u128,
     at: Instant,
 }
@@ -90,7 +90,8 @@ impl Throttle {
 }
 
 impl Debt {
-    /// Reduces the debt by the elapsed time and returns the remainder.
+    /// Subtracts the bytes that `rate` allows for the elapsed time from the excess, and returns the
+    /// remainder.
     fn pay(&mut self, rate: u128, now: Instant) -> u128 {
         let paid = now.saturating_duration_since(self.at).as_nanos().saturating_mul(rate);
         (self.amount, self.at) = (self.amount.saturating_sub(paid), now);

@@ -185,8 +185,8 @@ fn check_replicas(view: &View, replicas: i16) -> Result<(), Refusal> {
 pub async fn create(node: &Node, topic: NewTopic, wait: Duration) -> Result<Arc<Topic>, Refusal> {
     node.control.create_topic(topic.clone()).await?;
     let ready = |view: &View| {
-        // Look up by name, because a topic whose records were already on disk has a different id from its
-        // object.
+        // Look up by name, because a topic that adopts logs already on disk has a different id from its
+        // KafkaTopic.
         let is_it = |found: &&Arc<Topic>| topic.earlier.as_ref().is_none_or(|earlier| earlier.id == found.id);
         let topic = view.image.topic(&topic.name).filter(is_it)?;
         let has_leader = |index| topic.partition(index).is_some_and(|state| state.leader.is_some());
@@ -236,7 +236,8 @@ pub async fn ensure(node: &Node, name: &str) -> Result<Arc<Topic>, Refusal> {
         names::SHARE_STATE_TOPIC => {
             let replicas = cap_replication_factor(&node.view(), config.share_state_topic_replicas);
             let least = config.share_state_topic_min_isr.min(replicas.into());
-            // Its coordinator deletes what snapshots have replaced.
+            // Retention is disabled, because the share coordinator itself deletes the records that snapshots
+            // have replaced.
             let settings = [
                 ("cleanup.policy", "delete".to_owned()),
                 ("compression.type", "producer".to_owned()),

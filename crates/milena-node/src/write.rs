@@ -25,7 +25,8 @@ pub async fn write_bytes(connection: &Connection, node: &Node, mut bytes: &[u8])
             Ok(written) => bytes = bytes.get(written..).unwrap_or_default(),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 if waits.is_none() {
-                    // Produce requests do not wait for the response budget, so the pool limits unread responses to them.
+                    // Produce requests do not wait for the response budget, so their unread responses count
+                    // against the request memory pool instead.
                     let reservation = node.request_memory.reserve(memory).map_err(io::Error::other)?;
                     let mut waiting = node.limits.responses.waiting();
                     waiting.holds(memory);

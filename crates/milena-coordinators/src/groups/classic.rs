@@ -113,7 +113,8 @@ pub struct Group<R> {
     protocol_type: Option<String>,
     protocol_name: Option<String>,
     leader: Option<String>,
-    /// The members are boxed because a B-tree node allocates 11 entries, and many groups have only 1 or 2.
+    /// The members by id. They are boxed because a B-tree node allocates 11 entries, and many groups have
+    /// only 1 or 2.
     members: BTreeMap<String, Box<Member<R>>>,
     /// Member ids by instance id.
     static_members: HashMap<String, String>,
@@ -127,7 +128,7 @@ pub struct Group<R> {
     pending_sync: BTreeSet<String>,
     /// The subscribed topics, if the members' metadata can be parsed.
     subscribed_topics: Option<BTreeSet<String>>,
-    /// Whether a member joined since the last extension of the initial delay.
+    /// Whether a member joined since the initial rebalance delay was last extended.
     new_member_added: bool,
     join_timer: Option<JoinTimer>,
     sync_deadline_ms: Option<i64>,

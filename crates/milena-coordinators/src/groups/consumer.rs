@@ -66,11 +66,13 @@ pub struct Group<R> {
     state: State,
     /// The deadlines at which each member is removed.
     deadlines: BTreeMap<Arc<str>, Deadlines>,
-    /// One deadline per spare, in ascending order. The earliest is removed when any spare takes a vacancy.
+    /// One deadline per spare (a new member waiting to replace another in a rolling restart), in ascending
+    /// order. The earliest is removed when any spare gets an assignment.
     spares_until_ms: VecDeque<i64>,
     /// Members whose last response had a shortened heartbeat interval.
     shortened_interval: BTreeSet<Arc<str>>,
-    /// Members that got a new assignment after a shortened interval and have not confirmed it.
+    /// Members that got a new assignment after a shortened heartbeat interval and have not confirmed the
+    /// assignment.
     unconfirmed: BTreeSet<Arc<str>>,
     /// Requests that wait for the target assignment, with their deadlines.
     waiting: Vec<(i64, PendingRequest<R>)>,
@@ -87,7 +89,7 @@ pub struct Group<R> {
     /// A lower bound on all of the group's deadlines.
     wake_at_ms: i64,
     is_dead: bool,
-    /// Whether the group was a mirror copy until a cutover, which delayed its members' requests.
+    /// Whether a mirror's source coordinated the group until a cutover, which delayed its members' requests.
     was_copy: bool,
 }
 
@@ -156,7 +158,8 @@ impl<R> Group<R> {
 
     /// Submits records for writing. Later responses of this group wait for them.
     fn write(&self, records: Vec<ConsumerRecord>, cx: &mut Context<'_, R>) {
-        // The targets may not fit in one batch. Splitting is safe, because only the last record makes them take effect.
+        // The target assignments may not fit in one batch. Splitting is safe, because only the last record
+        // makes them take effect.
         for records in records.chunks(MAX_RECORDS) {
             cx.out.write(self.group_id.clone(), self.records(records.to_vec()), Completion::None);
         }

@@ -46,14 +46,14 @@ struct Slot<R> {
     writes: usize,
     /// The group's latest write.
     last_write: Option<WriteId>,
-    /// Set while a mirror's source coordinates the group.
+    /// Extra state that is set while a mirror's source coordinates the group.
     copied: Option<Box<Copied>>,
     /// The group's part of [`Coordinator::memory_bytes`].
     bytes: usize,
 }
 
 impl<R> Slot<R> {
-    /// Creates a slot. It is boxed because the hash table of groups may be half empty.
+    /// Creates the entry of a group. It is boxed because the hash table of groups may be half empty.
     fn new(group: Group<R>, offsets: Offsets) -> Box<Self> {
         Box::new(Self {
             group,
@@ -66,7 +66,8 @@ impl<R> Slot<R> {
         })
     }
 
-    /// Returns the group's next deadline. A copy has none, because the source expires its members.
+    /// Returns the group's next deadline. A group that a mirror's source coordinates has none, because the
+    /// source expires its members.
     fn wake_at_ms(&self) -> i64 {
         if self.copied.is_some() { i64::MAX } else { self.group.wake_at_ms() }
     }
@@ -74,8 +75,8 @@ impl<R> Slot<R> {
 
 /// The groups of one partition of `__consumer_offsets`, while this broker leads it.
 ///
-/// `R` is the token of a client that waits for a response. Every token is returned exactly once, in
-/// [`Effects::replies`] of the same or a later call.
+/// `R` is a reply token: the handle of a client that waits for a response. Every token is returned exactly
+/// once, in [`Effects::replies`] of the same or a later call.
 #[derive(Debug)]
 pub struct Coordinator<R> {
     config: Arc<Config>,
@@ -96,7 +97,7 @@ pub struct Coordinator<R> {
     /// Sum of [`Slot::bytes`] over `groups`.
     bytes: usize,
     refuses_new_groups: bool,
-    /// The group that was last refused because of `refuses_new_groups`.
+    /// The id of the last group whose creation was refused because of `refuses_new_groups`.
     refused_group: Option<String>,
 }
 
@@ -139,18 +140,18 @@ impl<R> Coordinator<R> {
         self.bytes
     }
 
-    /// Sets whether a join or a commit that would create a group fails with COORDINATOR_NOT_AVAILABLE. Existing groups and
-    /// copies of a mirror's groups are not affected.
+    /// Sets whether a join or a commit that would create a group fails with COORDINATOR_NOT_AVAILABLE.
+    /// Existing groups and groups copied from a mirror's source are not affected.
     pub fn refuse_new_groups(&mut self, refuses: bool) {
         self.refuses_new_groups = refuses;
     }
 
-    /// Returns the id of the group that was last refused, once.
+    /// Returns and clears the id of the last group whose creation was refused.
     pub fn take_refused_group(&mut self) -> Option<String> {
         self.refused_group.take()
     }
 
-    /// Checks whether a client may use the group, which it would create if it does not exist.
+    /// Rejects a request that would create a group while new groups are refused for lack of memory.
     fn check_memory(&mut self, group_id: &str) -> Result<(), Error> {
         if self.refuses_new_groups && !self.groups.contains_key(group_id) {
             self.refused_group = Some(group_id.to_owned());
@@ -268,7 +269,7 @@ impl<R> Coordinator<R> {
             }
             Group::Share(_) | Group::Streams(_) => Err(Error::UnknownMemberId),
         };
-        // This is rare, because renewing a session moves its deadline later.
+        // The group rarely needs an earlier timer here, because renewing a session moves its deadline later.
         if slot.scheduled_ms.is_none_or(|scheduled_ms| slot.group.wake_at_ms() < scheduled_ms) {
             self.reschedule(&request.group_id);
         }

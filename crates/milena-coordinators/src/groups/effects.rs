@@ -12,7 +12,7 @@ use crate::{Guard, LogRecord};
 /// The output of a group coordinator call: records to append, responses to send and events.
 pub type Effects<R> = crate::Effects<R, Response, Event>;
 
-/// The response to a request that was submitted with a token.
+/// The response to a group request. It is delivered with the request's reply token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Response {
     /// The JoinGroup response.
@@ -205,7 +205,7 @@ pub(crate) enum Completion<R> {
     Assignment(crate::groups::classic::AssignmentWrite),
     /// Respond to a static member that rejoined with a new member id.
     StaticMember(crate::groups::classic::StaticMemberWrite),
-    /// Release the job to the share coordinators.
+    /// Send the state change to the share coordinators.
     ShareJob(Arc<share::StateJob>),
     /// Drop the group and respond to the request, if any.
     GroupDeleted(Option<R>),

@@ -3,17 +3,17 @@
 
 use super::classic::Protocol;
 
-/// A group without members and offsets, with its entries in the coordinator's tables.
+/// Estimated bytes of a group without members and offsets, with its entries in the coordinator's tables.
 pub(crate) const GROUP_BYTES: usize = 1024;
-/// A member without its subscription and assignment.
+/// Estimated bytes of a member without its subscription and assignment.
 pub(crate) const MEMBER_BYTES: usize = 1024;
-/// A partition or task in the current and the target assignment.
+/// Estimated bytes of a partition or task in the current and the target assignment.
 pub(crate) const ASSIGNED_BYTES: usize = 96;
-/// A topic in a group's offsets, subscription or assignment.
+/// Estimated bytes of a topic in a group's offsets, subscription or assignment.
 pub(crate) const TOPIC_BYTES: usize = 256;
-/// A committed offset without its metadata.
+/// Estimated bytes of a committed offset without its metadata.
 pub(crate) const OFFSET_BYTES: usize = 144;
-/// A subtopology of a Streams group with its topics.
+/// Estimated bytes of a subtopology of a Streams group with its topics.
 pub(crate) const SUBTOPOLOGY_BYTES: usize = 1024;
 
 /// Returns the memory of the protocols that a classic member offers.

@@ -78,9 +78,10 @@ pub(crate) struct Group<R> {
     assigned_at_ms: Option<i64>,
     /// The running share coordinator job. A group has at most one.
     running: Option<Running<R>>,
-    /// An upper bound on the state epoch of all jobs issued by this or an earlier coordinator.
+    /// An upper bound on the state epochs that this or an earlier group coordinator has sent to the share
+    /// coordinators.
     last_job_epoch: i32,
-    /// Earliest time to check for subscribed partitions without state.
+    /// Earliest time to check for subscribed partitions that have no state in `__share_group_state`.
     initialize_at_ms: i64,
     /// The topic metadata version that the group epoch is based on.
     seen_topics: Option<u64>,
@@ -185,7 +186,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// Returns the partitions with initialized state.
+    /// Returns the partitions whose state in `__share_group_state` is initialized.
     pub(crate) fn initialized(&self) -> Partitions {
         let topics = self.state.partitions.iter().flat_map(|partitions| &partitions.initialized);
         topics.map(|(topic_id, (_, partitions))| (*topic_id, partitions.clone())).collect()

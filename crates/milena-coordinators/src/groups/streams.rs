@@ -146,7 +146,8 @@ impl<R> Group<R> {
 
     /// Submits records for writing. Later responses of this group wait for them.
     fn write(&self, mut records: Vec<Record>, cx: &mut Context<'_, R>) {
-        // The targets may not fit in one batch. Splitting is safe, because only the last record makes them take effect.
+        // The target assignments may not fit in one batch. Splitting is safe, because only the last record
+        // makes them take effect.
         while !records.is_empty() {
             let rest = records.split_off(records.len().min(MAX_RECORDS));
             cx.out.write(self.group_id.clone(), records, Completion::None);

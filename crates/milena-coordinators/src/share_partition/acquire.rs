@@ -9,7 +9,7 @@ use super::{Limits, RecordState, Run, SharePartition};
 pub struct FetchLimits {
     /// Maximum number of records to acquire.
     pub max_records: i64,
-    /// Approximate number of records per span of new records.
+    /// Approximate number of new records that are tracked, and later redelivered, as one range.
     pub batch_size: i64,
     /// Whether `max_records` is a hard limit, even if it splits a batch (KIP-1206).
     pub is_strict: bool,
@@ -93,7 +93,7 @@ impl SharePartition {
         limits.max_in_flight - (self.end_offset - self.start_offset())
     }
 
-    /// Advances the end offset to `end`, in spans that end at batch boundaries.
+    /// Puts the records up to `end` in flight, in ranges that end at batch boundaries.
     fn put_in_flight(&mut self, end: i64, fetch: &FetchLimits, batches: &[LogBatch]) {
         let starts = batches.iter().map(|batch| batch.offsets.start);
         for start in starts.filter(|start| !fetch.is_strict && *start < end) {

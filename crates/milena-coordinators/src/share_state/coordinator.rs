@@ -15,7 +15,8 @@ use crate::{DeletedTopic, LogRecord, Machine, Unavailable, Write, WriteId, group
 
 /// Maximum size of a group id. The record format uses a 16-bit length.
 const MAX_GROUP_ID_BYTES: usize = 32_767;
-/// Number of rounds after which a snapshot counts as cold.
+/// Number of `cold_snapshot_interval_ms` passes after which an unchanged snapshot counts as cold and is
+/// rewritten.
 const COLD_ROUNDS: u8 = 2;
 
 /// The output of a share coordinator call.
@@ -30,7 +31,8 @@ pub struct Config {
     pub write_timeout_ms: i64,
     /// Interval between deletions of records that later snapshots have superseded.
     pub prune_interval_ms: i64,
-    /// Interval between rewrites of cold snapshots, which would otherwise block pruning.
+    /// Interval between rewrites of old (cold) snapshots, which would otherwise keep the start of the log
+    /// from being deleted.
     pub cold_snapshot_interval_ms: i64,
 }
 
@@ -67,9 +69,10 @@ pub struct Coordinator<T> {
     /// The log offset of each share partition's last committed snapshot.
     snapshot_offsets: BTreeMap<SharePartitionKey, i64>,
     committed_end: i64,
-    /// The log end offset at the last cold snapshot round.
+    /// The committed log end offset at the last pass that rewrote old snapshots.
     cold_before: i64,
-    /// The remaining cold snapshot rounds until the next change. This keeps an idle log from growing.
+    /// How many more passes rewrite old snapshots unless the state changes. This keeps an idle log from
+    /// growing.
     cold_rounds_left: u8,
     uncommitted: VecDeque<RecordKind>,
     waiting: VecDeque<PendingResponse<T>>,
@@ -240,7 +243,8 @@ impl<T> Coordinator<T> {
         }
     }
 
-    /// Rewrites the snapshots that predate the previous round.
+    /// Rewrites the snapshots that were written before the previous call, so that the start of the log can be
+    /// deleted.
     fn snapshot_cold_partitions(&mut self, now_ms: i64, effects: &mut Effects<T>) {
         // While nothing can be committed, more records would only pile up.
         if self.uncommitted.len() > self.partitions.len() || self.cold_rounds_left == 0 {

@@ -12,7 +12,7 @@ use crate::{DeletedTopic, Machine, Unavailable, Write, WriteId};
 /// Longest interval between checks for unused transactional ids (Kafka's
 /// `transaction.remove.expired.transaction.cleanup.interval.ms`).
 const MAX_EXPIRY_INTERVAL_MS: i64 = 3_600_000;
-/// Shortest interval between those checks.
+/// Shortest interval between checks for unused transactional ids.
 const MIN_EXPIRY_INTERVAL_MS: i64 = 1_000;
 /// How long a request waits for its record to be committed.
 const WRITE_TIMEOUT_MS: i64 = 5_000;
@@ -33,14 +33,15 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Returns the check interval. It follows a short expiration, because that is how an admin frees the
-    /// memory of unused ids.
+    /// Returns the interval between checks for unused transactional ids. A short
+    /// `transactional.id.expiration.ms` shortens it, because admins lower that value to free the memory of
+    /// unused ids.
     fn expiry_interval_ms(&self) -> i64 {
         self.id_expiration_ms.clamp(MIN_EXPIRY_INTERVAL_MS, MAX_EXPIRY_INTERVAL_MS)
     }
 }
 
-/// The response to any request with a token: the producer id and epoch to use from now on.
+/// The response to a transaction request: the producer id and epoch to use from now on.
 pub type Response = Result<Producer, Error>;
 
 /// An event for the log or for the task that sends markers.
@@ -79,11 +80,13 @@ pub(super) struct Slot {
 }
 
 impl Slot {
-    /// Estimates the memory of the slot and its id, in bytes.
+    /// Estimates the memory of a transactional id and its state, in bytes.
     fn memory_bytes(&self, id: &str) -> usize {
-        /// A hash table that has just grown is less than half full.
+        /// Estimated bytes of a hash table entry. The size is doubled, because a table that has just grown is
+        /// less than half full.
         const SLOT_BYTES: usize = 2 * size_of::<(Arc<str>, Slot)>() + 32;
-        /// The first node of the map of topics, and the entry in `timers` or `ending`.
+        /// Estimated bytes of an open transaction: the first node of the map of topics, and the entry in
+        /// `timers` or `ending`.
         const OPEN_BYTES: usize = 640;
         const TOPIC_BYTES: usize = 192;
         const PARTITION_BYTES: usize = 12;
@@ -91,13 +94,13 @@ impl Slot {
         let topics = self.now.partitions.iter();
         let topics: usize =
             topics.map(|(name, indexes)| TOPIC_BYTES + name.len() + indexes.len() * PARTITION_BYTES).sum();
-        // The partitions are copied into `unmarked` when the transaction ends.
+        // Count twice, because the partitions are copied into `unmarked` when the transaction ends.
         let open = if topics == 0 { 0 } else { 2 * (OPEN_BYTES + topics) + id.len() };
         SLOT_BYTES + id.len() + open
     }
 }
 
-/// A change that is being written.
+/// A state change of a transactional id that is being written to the log.
 #[derive(Debug)]
 struct Change<R> {
     id: Arc<str>,
@@ -115,14 +118,14 @@ pub struct Coordinator<R> {
     slot_bytes: usize,
     /// Ids whose transaction is decided and still has markers to send.
     pub(super) ending: BTreeSet<Arc<str>>,
-    /// Set while a restore point is taken.
+    /// The pause of commit markers, while a restore point is taken.
     pub(super) pause: Option<Pause>,
     /// When ongoing transactions time out.
     pub(super) timers: BTreeSet<(i64, Arc<str>)>,
     changes: HashMap<WriteId, Change<R>>,
     /// Requests that wait for the pending change of their id to complete.
     held: HashMap<Arc<str>, Vec<Held<R>>>,
-    /// The deadlines of those requests, in ascending order.
+    /// The deadlines of the requests in `held`, in ascending order.
     held_until: VecDeque<(i64, Arc<str>)>,
     /// The deadlines of requests that wait for a write, in ascending order.
     deadlines: VecDeque<(i64, WriteId)>,
@@ -244,7 +247,7 @@ impl<R> Coordinator<R> {
         self.held.entry(id.clone()).or_default().push(held);
     }
 
-    /// Fails held requests whose deadline has passed.
+    /// Fails requests that have waited too long for an earlier change of their transactional id.
     fn time_out_held(&mut self, now_ms: i64, effects: &mut Effects<R>) {
         while self.held_until.front().is_some_and(|(until_ms, _)| *until_ms <= now_ms) {
             let Some((_, id)) = self.held_until.pop_front() else { return };

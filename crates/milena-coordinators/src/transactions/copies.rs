@@ -10,7 +10,7 @@ use super::coordinator::{Coordinator, Effects};
 use super::requests::{End, HOLD_MS, Outcome, Request};
 use super::transaction::{NONE, Producer, State, Transaction};
 
-/// The source's state of a transactional id that has no open transaction.
+/// The state of a transactional id at a mirror's source, when it has no open transaction.
 #[derive(Debug, Clone)]
 pub struct Adopt {
     /// The transactional id.
@@ -29,8 +29,8 @@ pub struct Adopt {
 }
 
 impl<R> Coordinator<R> {
-    /// Adopts a producer from the source. Aborts the previous producer's open transaction first, as the
-    /// source does.
+    /// Assigns the producer id and epoch from a mirror's source to a transactional id. Aborts the previous
+    /// producer's open transaction first, as the source does.
     pub fn adopt(&mut self, request: Adopt, token: R, now_ms: i64, effects: &mut Effects<R>) {
         self.serve(Request::Adopt(request), token, now_ms.saturating_add(HOLD_MS), now_ms, effects);
     }
@@ -72,8 +72,8 @@ impl<R> Coordinator<R> {
         Ok(Outcome::Change(next, Ok(request.producer)))
     }
 
-    /// Responds once the id has no pending change. This avoids sending the source a request whose result
-    /// could not be copied.
+    /// Responds once the transactional id has no pending change. This avoids sending a mirror's source a
+    /// request whose result could not be applied here.
     pub fn wait_until_idle(&mut self, id: &str, token: R, now_ms: i64, effects: &mut Effects<R>) {
         self.serve(
             Request::WaitUntilIdle(id.to_owned()),

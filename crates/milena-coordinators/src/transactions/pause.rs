@@ -7,12 +7,12 @@ use std::sync::Arc;
 use super::coordinator::{Coordinator, Effects, Event, Slot};
 use super::transaction::State;
 
-/// A pause in progress.
+/// A pause of commit markers while a restore point is taken.
 #[derive(Debug)]
 pub(super) struct Pause {
     /// The restore point attempt that requested the pause.
     sequence: u64,
-    /// Deadline, in case the broker that takes the restore point fails.
+    /// The time at which the pause ends on its own, in case the broker that takes the restore point fails.
     pub(super) until_ms: i64,
     /// Transactional ids that committed before the pause. Some of their markers may be written, so the rest must follow.
     pub(super) draining: BTreeSet<Arc<str>>,
@@ -26,7 +26,8 @@ impl<R> Coordinator<R> {
         self.pause = Some(Pause { sequence, until_ms, draining });
     }
 
-    /// Returns whether commits are paused for `sequence` and every earlier commit has all its markers.
+    /// Returns whether commits are paused for restore point attempt `sequence` and every earlier commit has
+    /// all its markers.
     #[must_use]
     pub fn is_paused(&self, sequence: u64) -> bool {
         self.pause.as_ref().is_some_and(|pause| {
@@ -34,7 +35,8 @@ impl<R> Coordinator<R> {
         })
     }
 
-    /// Ends the pause of `sequence`. Returns false if it had already ended or never took full effect.
+    /// Releases the commit markers held back for restore point attempt `sequence`. Returns false if the pause
+    /// had already ended or never took full effect.
     pub fn resume_commits(&mut self, sequence: u64, effects: &mut Effects<R>) -> bool {
         let was_paused = self.is_paused(sequence);
         if self.pause.as_ref().is_some_and(|pause| pause.sequence == sequence) {
@@ -50,7 +52,7 @@ impl<R> Coordinator<R> {
         self.committing().find(|(_, slot)| slot.now.updated_ms < before_ms).map(|(id, _)| id.clone())
     }
 
-    /// Returns whether a pause holds back the markers of this transaction.
+    /// Returns whether this transaction's markers are held back because a restore point is being taken.
     pub(super) fn holds_back(&self, id: &str, slot: &Slot) -> bool {
         slot.now.state == State::PrepareCommit
             && self.pause.as_ref().is_some_and(|pause| !pause.draining.contains(id))

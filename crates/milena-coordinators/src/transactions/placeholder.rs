@@ -18,10 +18,10 @@ pub struct Placeholder {
     pub kind: PlaceholderKind,
 }
 
-/// The contents of a transaction in a partition at cutover.
+/// What a transaction that is open at the source had written to a partition at cutover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PlaceholderKind {
-    /// Records. Both clusters must end the transaction in the same way.
+    /// The transaction has records in the partition. Both clusters must end it in the same way.
     Records = 0,
     /// No records. A coordinator of this cluster ends the transaction.
     Empty = 1,
@@ -32,7 +32,8 @@ pub enum PlaceholderKind {
 const FORMAT: u8 = 1;
 
 impl Placeholder {
-    /// The producer of placeholder markers. It never writes records.
+    /// The producer of the abort markers that reserve offsets for the source's markers. It never writes
+    /// records.
     pub const PRODUCER: Producer = Producer { id: 0x7ffd << 48, epoch: 0 };
     /// The key of the record header.
     pub const HEADER: &'static [u8] = b"milena.placeholder";

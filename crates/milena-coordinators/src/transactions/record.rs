@@ -24,7 +24,8 @@ const GENERATION: u32 = 2;
 /// Milena's tags for [`Transaction::marker_epoch`] and [`Transaction::last_epoch`]. Kafka skips them.
 const MARKER_EPOCH: u32 = 0x4d49;
 const LAST_EPOCH: u32 = 0x4d4a;
-/// Present, without a value, if [`Transaction::is_in_doubt`] is set. Earlier releases skip it.
+/// The tag that is present, without a value, if [`Transaction::is_in_doubt`] is set. Earlier releases skip
+/// it.
 const IN_DOUBT: u32 = 0x4d4b;
 
 /// The first `transaction.version` in which each transaction has its own epoch.

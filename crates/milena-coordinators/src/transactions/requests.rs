@@ -68,7 +68,7 @@ impl Slot {
     }
 }
 
-/// A request that may be held back.
+/// A request that may have to wait for an earlier change of its transactional id.
 #[derive(Debug)]
 pub(super) enum Request {
     Init(Init),
@@ -187,7 +187,8 @@ impl<R> Coordinator<R> {
     fn added(&self, request: &Add, now_ms: i64) -> Result<Outcome, Error> {
         let Add { id, producer, partitions, generation } = request;
         let slot = self.slot(id)?;
-        // The producer may already use a new id, which takes effect once the markers are written.
+        // Check this before the producer id, because the producer may already use a new id that takes effect
+        // only once the markers are written.
         if slot.is_busy() {
             return Err(Error::ConcurrentTransactions);
         }

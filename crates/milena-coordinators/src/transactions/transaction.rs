@@ -9,7 +9,7 @@ use super::Error;
 pub const LAST_EPOCH: i16 = i16::MAX - 1;
 /// The timeout value that means no limit, also in `__transaction_state`.
 pub(crate) const NO_TIMEOUT: i32 = i32::MAX;
-/// No epoch, or no producer id.
+/// The sentinel for no epoch or no producer id.
 pub(crate) const NONE: i16 = -1;
 
 /// Partitions by topic.

@@ -14,15 +14,16 @@ use crate::endpoint::field;
 use crate::frame::malformed;
 use crate::{DecodeError, Endpoint, Member, PublicKey};
 
-/// The KafkaCluster condition that indicates that the member registry is complete. Once it is true, Leases no
-/// longer determine membership. An operator from an older release, whose brokers register only in Leases,
-/// removes the condition with its first status update.
+/// The KafkaCluster condition that indicates that the registry of the brokers' and the operator's public keys
+/// is complete. Once it is true, Leases no longer determine membership. An operator from an older release,
+/// whose brokers register only in Leases, removes the condition with its first status update.
 pub const CONDITION: &str = "Members";
 
 /// Prefix of the annotation names.
 const PREFIX: &str = "milena.dev/";
 
-/// Returns the name of the KafkaPartitions object that holds a cluster's members, such as `demo-members`.
+/// Returns the name of the KafkaPartitions object that holds the public keys of a cluster's brokers and
+/// operator, such as `demo-members`.
 #[must_use]
 pub fn object_name(cluster: &str) -> String {
     format!("{cluster}-members")
@@ -41,7 +42,7 @@ pub fn are_known(cluster: &KafkaCluster) -> bool {
     conditions.any(|condition| condition.type_ == CONDITION && condition.status == "True")
 }
 
-/// The members of a cluster.
+/// The registered members of a cluster: its active operator and its brokers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
     /// The public key of the active operator.

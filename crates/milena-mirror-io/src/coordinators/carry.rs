@@ -1,4 +1,5 @@
-//! The task that carries open transactions across a cutover (rule 15).
+//! The task that lets transactions stay open across a cutover, which is called *carrying* them (rule 15). A
+//! *round* is one cutover attempt.
 //!
 //! | phase | what it does |
 //! |---|---|
@@ -6,7 +7,8 @@
 //! | Draining | checks once more, and ends the round at once if it would fail |
 //! | Holding | checks each partition that this broker leads at its final log end, which lets the partition become ready |
 //!
-//! In every phase it completes commits that are in doubt.
+//! In every phase it completes commits that are *in doubt*: the source was asked to commit, but the outcome
+//! is unknown.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -29,26 +31,26 @@ use crate::{Mirror, records::Slot};
 
 /// Name of this task in the mirror's report.
 const PART: &str = "open transactions";
-/// Interval between checks outside a round.
+/// Interval between checks of open transactions while no cutover is in progress.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Interval between checks while clients wait.
+/// Interval between checks of open transactions while a cutover makes clients wait.
 const ROUND_INTERVAL: Duration = Duration::from_millis(10);
 /// Interval between requests for the source's transactions while nothing points to a problem.
 const SOURCE_INTERVAL: Duration = Duration::from_secs(5);
-/// Time for which a detected transaction delays a cutover. A producer with short transactions is not seen by
-/// every check.
+/// How long a transaction that cannot stay open across a cutover keeps delaying the cutover after it was last
+/// seen. A producer with short transactions is not seen by every check.
 const FINDING_LIFETIME: Duration = Duration::from_secs(3);
 /// Age in milliseconds at which a transaction that is being ended delays a cutover.
 const SLOW_END_MS: i64 = 2_000;
-/// Timeout of one attempt to complete the commits that are in doubt.
+/// Timeout of one attempt to complete the commits whose outcome at the source is unknown.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
 
 struct Carrier {
     link: Arc<CoordinatorLink>,
-    /// Why a round would fail, and when that was last seen.
+    /// Why a cutover attempt would fail, and when that reason was last seen.
     finding: Option<(String, Instant)>,
     source_asked: Option<Instant>,
-    /// The partitions and log ends that were checked in this phase and round.
+    /// The partitions and log end offsets that were checked in the current phase of this cutover attempt.
     checked: Option<Vec<(Arc<Slot>, i64)>>,
 }
 
@@ -59,8 +61,8 @@ struct Snapshot {
     producers: Vec<LogProducer>,
 }
 
-/// Returns the task that carries open transactions. It runs until it is dropped. Call [`super::follow`] for
-/// the mirror first.
+/// Returns the task that lets open transactions continue across a cutover. It runs until it is dropped. Call
+/// [`super::follow`] for the mirror first.
 pub fn carry_transactions(
     relay: &CoordinatorProxy,
     mirror: &Arc<Mirror>,
@@ -97,8 +99,8 @@ async fn recover_commits(link: &CoordinatorLink) {
     }
 }
 
-/// Returns the ids whose transaction this broker has been ending for at least `age_ms`, and whether each
-/// outcome is in doubt.
+/// Returns the transactional ids whose transaction this broker has been ending for at least `age_ms`, each
+/// with whether its outcome at the source is unknown.
 fn slow_ends(link: &CoordinatorLink, age_ms: i64) -> Vec<(Arc<str>, bool)> {
     let (image, now, mut found) = (link.image(), now_ms(), Vec::new());
     link.relay.coordinators.transactions.act_on_each(&mut |here, _, _| {
@@ -126,7 +128,8 @@ impl Carrier {
         }
         self.report(plan, Some("open transactions are being checked".to_owned()));
         loop {
-            // An unresponsive source must not keep commits that are in doubt out of the report.
+            // Limit the wait, so that commits with an unknown outcome are reported even if the source is
+            // unresponsive.
             let limit = if plan.phase == Phase::Following { SOURCE_INTERVAL } else { Duration::MAX };
             let unfinished =
                 timeout(limit, self.check(plan)).await.ok().and_then(Result::err).map(|why| why.reason);
@@ -142,7 +145,7 @@ impl Carrier {
         let (mut report, is_in_round) = (MirrorFindings::default(), plan.phase != Phase::Following);
         self.finding.take_if(|(_, seen)| !is_in_round && seen.elapsed() >= FINDING_LIFETIME);
         if let Some((message, _)) = &self.finding {
-            // Producers that are connected to the source are normal until a cutover is requested.
+            // It is normal for producers to connect directly to the source until a cutover is requested.
             let reason = "TransactionsAtSource".to_owned();
             report.troubles.push(MirrorIssue { reason, message: message.clone(), stops_cut: is_in_round });
             report.waits_for.push(message.clone());
@@ -176,8 +179,8 @@ impl Carrier {
         }
     }
 
-    /// Returns whether the last check is still valid. In `Holding`, new records or a new leader epoch require
-    /// another check.
+    /// Returns whether the last check of open transactions is still valid. In the `Holding` phase, new
+    /// records or a new leader epoch require another check.
     fn is_checked(&self, plan: &MirrorPlan, slots: &[Arc<Slot>]) -> bool {
         let is_unchanged = |(slot, (checked, end)): (&Arc<Slot>, &(Arc<Slot>, i64))| {
             Arc::ptr_eq(slot, checked) && slot.replica.reader().log_end_offset() == *end
@@ -201,8 +204,8 @@ impl Carrier {
             return Ok(());
         }
         let here = link.open_here().await?;
-        // Outside `Holding`, the source changes between two requests, so its list proves nothing about a
-        // partition.
+        // Outside `Holding`, transactions can begin and end at the source between two requests, so the
+        // source's list of open transactions proves nothing about a partition.
         let is_final = plan.phase == Phase::Holding && !plan.without_source;
         let mut source = if is_final { Some(link.open_at_source().await) } else { None };
         let listed = source.as_ref().and_then(|source| source.as_ref().ok()?.as_deref());
@@ -251,7 +254,7 @@ impl Carrier {
         Ok(())
     }
 
-    /// Describes the transactions that cannot be carried, if there are any.
+    /// Describes the transactions that cannot stay open across the cutover, if there are any.
     async fn explain(
         &self,
         blockers: &[Blocker],
@@ -306,9 +309,10 @@ impl Carrier {
 }
 
 impl Snapshot {
-    /// Returns `None` if the log is closed.
+    /// Reads a partition's log end offset and transactional producers. Returns `None` if the log is closed.
     fn take(slot: Arc<Slot>) -> Option<Snapshot> {
-        // The end is read first: the partition is not ready if a batch arrives in between.
+        // Read the log end offset before the producers. If a batch arrives in between, the offset is outdated
+        // and the partition does not count as ready.
         let end = slot.replica.with_log(|log| log.log_end_offset())?;
         let producers = log_producers(&slot.replica);
         Some(Snapshot { slot, end, producers })

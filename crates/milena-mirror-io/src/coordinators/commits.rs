@@ -20,7 +20,7 @@ use super::{
 
 /// The version of EndTxn that raises the producer epoch (KIP-890).
 const END_WITH_NEW_EPOCH: i16 = 5;
-/// The responses to EndTxn that mean that the transaction is not open at the source.
+/// The EndTxn errors that mean that the transaction is not open at the source.
 const NOT_OPEN: [ResponseError; 5] = [
     ResponseError::InvalidTxnState,
     ResponseError::InvalidProducerEpoch,
@@ -59,7 +59,8 @@ fn is_not_open(error: NotProxied) -> bool {
 }
 
 impl CoordinatorLink {
-    /// Takes the lock for an id. Fails with a retriable error while another task is ending the transaction.
+    /// Takes the exclusive lock on ending the transaction of a transactional id. Fails with a retriable error
+    /// while another task holds it.
     pub fn lock_ending<'a>(&'a self, id: &'a str) -> Result<EndingLock<'a>, NotProxied> {
         let is_free = self.ending.lock().insert(id.to_owned());
         is_free.then(|| EndingLock { link: self, id }).ok_or(ResponseError::ConcurrentTransactions.into())
@@ -79,9 +80,10 @@ impl CoordinatorLink {
         }
     }
 
-    /// Completes an earlier commit of this id, if one is in doubt.
+    /// Completes an earlier commit of this transactional id if the commit's outcome at the source is unknown.
     pub async fn resolve_commit(&self, lock: &EndingLock<'_>) -> Result<(), NotProxied> {
-        // A decided transaction is not in doubt, and its markers may depend on the request that the caller is about to proxy.
+        // Do not wait for a transaction whose outcome is already decided. Its markers may depend on the
+        // request that the caller is about to proxy.
         if self.look_up(lock.id).await?.is_some_and(|here| here.state.is_ending()) {
             return Ok(());
         }
@@ -91,7 +93,8 @@ impl CoordinatorLink {
         let end = commit_request(lock.id, here.producer, here.generation);
         match self.commit_at_source(&end).await {
             Ok(next) => self.commit_here(end, next).await,
-            // The earlier request may have succeeded before a successor initialized the id at the source.
+            // The earlier commit request may have succeeded before a new producer initialized the
+            // transactional id at the source.
             Err(error) if is_not_open(error) => match self.was_committed_at_source(lock.id, &here).await? {
                 true => self.commit_here(end, None).await,
                 false => self.abort_here(lock).await,
@@ -102,7 +105,8 @@ impl CoordinatorLink {
 
     /// Sends the commit to the source. Returns the producer's next epoch, if the source gave it one.
     async fn commit_at_source(&self, end: &End) -> Result<Option<Producer>, NotProxied> {
-        // The source recognizes a repeated request only in a version with the same effect on the epoch.
+        // The source recognizes a retried EndTxn only if its version has the same effect on the producer
+        // epoch as the original's.
         let version = if end.generation == Generation::First { PLAIN_END } else { END_WITH_NEW_EPOCH };
         let mut call = self.call(CoordinatorKind::Transaction, &end.id).await?;
         let response = call.ask(&probe(&end.id, end.producer).with_committed(true), version).await?;
@@ -137,8 +141,9 @@ impl CoordinatorLink {
         call.check(response.error_code).or_else(|error| if is_not_open(error) { Ok(()) } else { Err(error) })
     }
 
-    /// Completes a commit that is in doubt and whose producer may be gone. After a cutover without the source, the commit
-    /// takes effect here: the producer asked for it, and all its acknowledged records are in this cluster.
+    /// Completes a commit whose outcome at the source is unknown and whose producer may be gone. After a
+    /// cutover without the source, the commit takes effect in this cluster: the producer asked for it, and
+    /// all its acknowledged records are here.
     pub async fn recover_commit(&self, id: &str) -> Result<(), NotProxied> {
         let lock = self.lock_ending(id)?;
         if self.stage().accepts_source_state() {
@@ -185,7 +190,7 @@ impl CoordinatorLink {
                         false => {}
                     }
                 });
-            // The next comparison shows whether it took effect.
+            // The next comparison with the source shows whether the transaction has ended here.
             let _ = ended.await;
         }
         Err(Unfinished::because(format!("the source has ended the transaction of {id}")))

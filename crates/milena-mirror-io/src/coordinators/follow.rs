@@ -1,5 +1,5 @@
-//! The task that syncs this broker's coordinators with the source in each phase, and reports when they are
-//! ready for the next.
+//! The task that syncs this broker's coordinators with the source in each phase of a mirror, and reports when
+//! they are ready for the next phase.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -28,25 +28,26 @@ use crate::Mirror;
 
 /// Name of this task in the mirror's report.
 const PART: &str = "groups and transactions";
-/// Minimum and maximum interval between offset comparisons. Within these bounds, it is 10 times the duration
-/// of the last one.
+/// Minimum and maximum interval between comparisons of committed offsets with the source. Within these
+/// bounds, the interval is 10 times the duration of the last comparison.
 const OFFSETS_INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(3));
 /// Interval between checks of group members and transactional ids.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
-/// Interval between those checks after cutover, when they only report groups that still have members at the
-/// source.
+/// Interval between checks of group members after cutover. These checks only report groups that still have
+/// members at the source.
 const LATE_SURVEY_INTERVAL: Duration = Duration::from_secs(15);
-/// Interval between attempts while client requests are held.
+/// Interval between attempts to sync with the source while a cutover or failback makes client requests wait.
 const ROUND_INTERVAL: Duration = Duration::from_millis(10);
-/// Age in milliseconds at which an open transaction keeps a failback round from starting, or ends the round.
+/// Age in milliseconds at which an open transaction keeps a failback attempt from starting, or cancels the
+/// attempt.
 const LONG_TRANSACTION_MS: i64 = 1_000;
-/// Time for which a long transaction keeps a round from starting after it was last seen. Its producer usually begins the next
-/// transaction right away.
+/// How long a long-running transaction keeps a failback from starting after it was last seen. Its producer
+/// usually begins the next transaction right away.
 const LONG_TRANSACTION_MEMORY: Duration = Duration::from_secs(3);
 /// Maximum number of groups that a message names.
 const NAMED_GROUPS: usize = 10;
 
-/// Why a step has not completed.
+/// Why a step of syncing the coordinators with the source has not completed.
 #[derive(Debug)]
 pub struct Unfinished {
     pub reason: String,
@@ -69,7 +70,7 @@ impl From<milena_admin::Error> for Unfinished {
     }
 }
 
-/// The state that the task keeps between steps.
+/// The state of the task that syncs groups and transactional ids with the source.
 struct Follower {
     link: Arc<CoordinatorLink>,
     offsets: OffsetFollower,
@@ -82,7 +83,7 @@ struct Follower {
     /// The persistent error that keeps offsets from being mirrored.
     refusal: Option<String>,
     surveyed: Option<Instant>,
-    /// The coordinator partitions that are ready in this phase and round.
+    /// The coordinator partitions that are ready for the current phase of this cutover or failback attempt.
     ready: Option<Vec<ReadyPartition>>,
     /// The message that names long transactions, and when they were last seen.
     long_transactions: Option<(String, Instant)>,
@@ -151,8 +152,9 @@ impl Follower {
         }
     }
 
-    /// Returns the message for transactions that would make a failback round fail. A failback never aborts a transaction,
-    /// because its producer may be unable to repeat it, as Flink is after a checkpoint.
+    /// Returns a message that names the long-running transactions that would make a failback fail. A failback
+    /// never aborts a transaction, because its producer may be unable to repeat it (Flink cannot after a
+    /// checkpoint).
     fn check_long_transactions(&mut self, plan: &MirrorPlan) -> Option<String> {
         let is_here = plan.phase == Phase::Here && plan.keep_source_in_step;
         self.long_transactions.take_if(|(_, seen)| !is_here || seen.elapsed() >= LONG_TRANSACTION_MEMORY);
@@ -243,8 +245,8 @@ impl Follower {
         keep_first_error(&mut followed, self.shares.follow(&self.link, &groups, false).await);
         if self.is_survey_due(SURVEY_INTERVAL) {
             self.groups_with_source_members = self.link.survey_members(&groups).await?;
-            // A failure is reported during cutover. Until then, only a cutover without the source depends on
-            // this step.
+            // Ignore errors. A cutover repeats this sync and reports its failure. Only a cutover without the
+            // source depends on the result of this earlier sync.
             let _ = self.link.follow_transactional_ids(Stage::Following).await;
         }
         followed.and(groups.complete)
@@ -313,8 +315,8 @@ impl Follower {
     async fn serve(&mut self, plan: &MirrorPlan) -> Result<(), Unfinished> {
         let link = self.link.clone();
         let coordinators = &link.relay.coordinators;
-        // Turn the copies into ordinary groups now. A copy whose members have all died would never get a
-        // request that does so.
+        // Turn the local copies of the source's groups into ordinary groups now. The first request normally
+        // does that, but a group whose members have all died never gets a request.
         let loaded = coordinators.groups.loaded();
         if loaded != self.ready {
             coordinators.groups.act_on_each(&mut |here, now_ms, effects| {
@@ -343,7 +345,7 @@ impl Follower {
                 };
                 Ok::<_, Unfinished>((occupied, blockers))
             };
-            // The source may be shut down by now. A failback checks again.
+            // Ignore errors, because the source may be shut down by now. A failback checks again.
             (self.groups_with_source_members, self.failback_blockers) = surveyed.await.unwrap_or_default();
         }
         Ok(())

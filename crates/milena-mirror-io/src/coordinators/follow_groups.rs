@@ -79,9 +79,9 @@ pub fn keep_first_error(kept: &mut Result<(), Unfinished>, next: Result<(), Unfi
 }
 
 impl CoordinatorLink {
-    /// Finds the groups of both clusters. A source may omit idle groups from its list, so its coordinators
-    /// are also queried for the groups that exist locally, that it listed earlier, or that `spec.groups`
-    /// names in full.
+    /// Finds the groups of both clusters. A source may omit idle groups from ListGroups, so its coordinators
+    /// are also asked for groups that exist locally, that the source listed earlier, or that `spec.groups`
+    /// names without a wildcard.
     pub async fn locate_groups(&self) -> Result<Groups, Unfinished> {
         let plan = self.mirror.plan();
         let mut found = Groups { by_broker: BTreeMap::new(), shares: BTreeMap::new(), complete: Ok(()) };
@@ -102,7 +102,7 @@ impl CoordinatorLink {
                 answer.and_then(|answer| check(answer.error_code, "the list of groups").map(|()| answer));
             let groups = answer.map(|answer| answer.groups).unwrap_or_else(|error| {
                 is_list_complete = false;
-                // Literal names need no list.
+                // Without wildcards in `spec.groups`, the groups can be found without ListGroups.
                 if plan.groups.has_wildcard() || is_transient(&error) {
                     keep_first_error(&mut found.complete, Err(error.into()));
                 }
@@ -148,7 +148,8 @@ impl CoordinatorLink {
         Ok(found)
     }
 
-    /// Forgets an unlisted group that has no offsets at the source, and warns about one that has.
+    /// Handles a group that the source's ListGroups omits: forgets the group if it has no offsets at the
+    /// source, and warns if it has.
     fn track_unlisted(&self, group_id: &str, theirs: &SourceOffsets) {
         let mut unlisted = self.unlisted.lock();
         if theirs.values().all(|there| there.error.is_none() && there.offset < 0) {
@@ -157,7 +158,7 @@ impl CoordinatorLink {
         }
         let sightings = unlisted.entry(group_id.to_owned()).or_default();
         *sightings = sightings.saturating_add(1);
-        // The first time, the group may have been created just after the list.
+        // Do not warn the first time, because the group may have been created just after ListGroups.
         if *sightings > 1 && self.mirror.plan().groups.has_wildcard() {
             let message = format!(
                 "the source has offsets for group {group_id} but does not list it, so a wildcard may miss other idle groups: \
@@ -251,8 +252,8 @@ impl CoordinatorLink {
         Ok(answers)
     }
 
-    /// Copies the source's offsets. `follower` is `None` during cutover: all offsets are then copied
-    /// unchanged, and only transactions that are carried across the cutover may have offsets pending.
+    /// Copies the source's committed offsets. `follower` is `None` during cutover: all offsets are then
+    /// copied unchanged, and only transactions that stay open across the cutover may have offsets pending.
     pub async fn follow_offsets(
         &self,
         groups: &Groups,

@@ -25,7 +25,7 @@ use super::{
     transactions::{adoption, probe},
 };
 
-/// Prefix of the transactional ids that write-back uses at the source.
+/// Prefix of the transactional ids that the mirror itself uses to write records back to the source.
 const OWN_IDS: &str = "milena-mirror.";
 /// Maximum number of ids per request, or of concurrent requests if the source needs one per id.
 const IDS_AT_A_TIME: usize = 500;
@@ -41,7 +41,8 @@ impl CoordinatorLink {
     /// Syncs the transactional ids with the source. From `Draining` on, this succeeds only when no proxied
     /// transaction is between its decision and its markers. In `Holding`, it copies all of the source's ids.
     pub async fn follow_transactional_ids(&self, stage: Stage) -> Result<(), Unfinished> {
-        // Read the count before the ids: a request that is no longer counted has already updated its id.
+        // Read the count of in-flight requests before the transactional ids. A request that is no longer
+        // counted has already updated its id.
         let is_in_flight = self.transactions_in_flight.load(Ordering::SeqCst) > 0;
         let (image, mut here, mut open) = (self.image(), Producers::new(), OpenTransactions::new());
         self.relay.coordinators.transactions.act_on_each(&mut |coordinator, _, _| {
@@ -87,8 +88,8 @@ impl CoordinatorLink {
             };
             let mut ids: Vec<_> =
                 listed.transaction_states.into_iter().map(|one| one.transactional_id).collect();
-            // In `Holding` the partitions' leaders check open transactions, because no marker is stored any
-            // more.
+            // In `Holding`, skip open transactions. The partition leaders check them, because the mirror
+            // stores no more of the source's markers in that phase.
             ids.retain(|id| match open.contains_key(id.as_str()) {
                 true => stage != Stage::Holding,
                 false => here.contains_key(id.as_str()) || (takes_over && is_new_here(id)),
@@ -126,7 +127,8 @@ impl CoordinatorLink {
                 keep_first_error(&mut outcome, self.follow_outcome(id, transaction, producer, state).await);
                 continue;
             }
-            // The markers would reach the source's partitions after their end offsets were read.
+            // The cutover must wait, or else the markers would reach the source's partitions after their
+            // final end offsets were read.
             if known == Some(producer) && state.is_some_and(State::is_ending) {
                 outcome = Err(Unfinished::because(format!("the source is ending the transaction of {id}")));
             }
@@ -187,7 +189,8 @@ impl CoordinatorLink {
         self.adopt(Adopt { replaces: Some(known), ..adopt }).await.map(drop).map_err(|_| busy)
     }
 
-    /// Returns whether a failback has to wait for a transaction, because the source could not end it.
+    /// Returns whether a failback has to wait for a transaction to end, because the source could not end it
+    /// after the failback.
     pub fn delays_failback(&self, image: &ClusterImage, id: &str, partitions: &Topics) -> bool {
         partitions.keys().any(|name| self.topic(image, name).is_some())
             || (partitions.contains_key(OFFSETS_TOPIC) && self.owns(image, CoordinatorKind::Transaction, id))

@@ -45,20 +45,21 @@ const TROUBLE_LIFETIME: Duration = Duration::from_secs(60);
 /// The last version of FindCoordinator that takes a single key.
 const FIND_ONE: i16 = 3;
 
-/// The state that a mirror's proxied requests share with its task.
+/// A mirror's connections to the source's coordinators, and the state that proxied requests share with the
+/// mirror's task.
 pub struct CoordinatorLink {
     pub relay: Arc<CoordinatorProxy>,
     pub mirror: Arc<Mirror>,
     /// The source's latest listing of the groups that this broker coordinates locally.
     pub listed: Mutex<BTreeMap<String, ListedGroup>>,
-    /// Groups that the source no longer lists and that may still have offsets there, with the number of comparisons that found
-    /// some. Azure Event Hubs lists only groups that have members.
+    /// Groups that the source no longer lists but that may still have offsets there, each with the number of
+    /// comparisons that found offsets. Azure Event Hubs lists only groups that have members.
     pub unlisted: Mutex<BTreeMap<String, u8>>,
     /// Number of transaction requests that may have reached the source but are not in the local log yet.
     pub transactions_in_flight: AtomicUsize,
     /// Transactional ids whose transaction a task is ending.
     pub ending: Mutex<HashSet<String>>,
-    /// The last failback round in which this broker began to write offsets to the source.
+    /// The number of the last failback attempt in which this broker began to write offsets to the source.
     pub offsets_frozen_in: AtomicI64,
     coordinators: Mutex<HashMap<(CoordinatorKind, String), i32>>,
     idle: Mutex<HashMap<i32, Vec<Connection>>>,
@@ -243,7 +244,7 @@ impl CoordinatorLink {
         }
     }
 
-    /// Returns the recently reported troubles.
+    /// Returns the recent problems with proxied requests, for the mirror's status.
     pub fn troubles(&self) -> Vec<MirrorIssue> {
         let mut troubles = self.troubles.lock();
         troubles.retain(|_, (at, _)| at.elapsed() < TROUBLE_LIFETIME);
@@ -255,8 +256,8 @@ impl CoordinatorLink {
         troubles.iter().map(trouble).collect()
     }
 
-    /// Waits until responses from the source can no longer be applied, and returns the outcome for the
-    /// request.
+    /// Waits until a cutover makes the source's responses obsolete, and returns how to handle the pending
+    /// request instead.
     fn wait_for_cutover<'a>(&'a self, kind: CoordinatorKind, key: &'a str) -> BoxFuture<'a, NotProxied> {
         Box::pin(async move {
             let mut changes = self.relay.node.view_changes();
@@ -266,8 +267,8 @@ impl CoordinatorLink {
     }
 
     /// Applies a result from the source to a local group, and waits until the change is committed. Nothing is
-    /// applied after cutover: the stage is read under the coordinator's lock, so the change cannot follow a
-    /// request that was handled locally.
+    /// applied after cutover. The mirroring stage is read under the coordinator's lock, so the change can
+    /// never be applied after a request that this cluster has handled itself.
     pub fn change_group<'a>(
         &'a self,
         group_id: &'a str,
@@ -315,8 +316,8 @@ impl Call<'_> {
         answer.ok_or(UNAVAILABLE)
     }
 
-    /// Runs an exchange on this connection. It is never retried, because only the client knows whether that
-    /// is safe.
+    /// Sends a request on this connection and waits for the response. The request is never retried, because
+    /// only the client knows whether a retry is safe.
     pub fn run<'a>(
         &'a mut self,
         exchange: BoxFuture<'a, Result<(), Error>>,

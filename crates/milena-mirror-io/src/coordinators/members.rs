@@ -35,8 +35,8 @@ const PLAIN_JOIN: i16 = 3;
 const STATIC_JOIN: i16 = 5;
 /// The first version of SyncGroup, Heartbeat and LeaveGroup with static membership.
 const STATIC_MEMBER: i16 = 3;
-/// Delay before a group's copy is written. All members of a generation get their responses at once, so they
-/// can share one record.
+/// Delay before the local copy of a source's group is written to the log. All members of a generation get
+/// their responses at once, so they can share one record.
 const WRITE_DELAY: Duration = Duration::from_millis(5);
 
 impl CoordinatorProxy {
@@ -312,7 +312,8 @@ pub fn local_if_unavailable(why: NotProxied) -> NotProxied {
     if why == UNAVAILABLE { NotProxied::Here } else { why }
 }
 
-/// Restores a proxied member's client id and host. The source sees the mirror's instead.
+/// Restores a proxied member's client id and host in a group description. The source knows only the mirror's
+/// client id and host.
 fn restore_client_identity(
     copied: &[CopiedMember],
     member_id: &str,
@@ -354,7 +355,8 @@ pub async fn leave_consumer_group(
 }
 
 impl CoordinatorLink {
-    /// Writes the source's response to a member to the group's local log.
+    /// Records the source's response to a member in the local copy of the group, and writes the copy to the
+    /// log.
     pub async fn copy_members(&self, group_id: &str, told: SourceResponse) -> Result<(), NotProxied> {
         let gathers = matches!(told, SourceResponse::Joined(_) | SourceResponse::Assigned { .. });
         self.change_group(

@@ -141,12 +141,13 @@ impl CoordinatorProxy {
             }
             return Ok(codes);
         }
-        // The log would reject this producer too, and that would fail all of the coordinator's later writes.
+        // The local log would reject a write by a fenced producer, and a rejected write fails all of the
+        // coordinator's later writes.
         if let Some(InTransaction { producer, .. }) = transaction
             && let Some(partition) = groups.replica_of(group_id)
             && partition.check_producer(producer, None).is_err()
         {
-            // The next comparison copies the offsets that the source accepted.
+            // The next periodic comparison with the source copies the offsets that the source accepted.
             let has_own = mirrored.topics.len() < asked.topics.len();
             return if has_own { Err(Error::InvalidProducerEpoch.into()) } else { Ok(codes) };
         }
@@ -161,8 +162,8 @@ impl CoordinatorProxy {
         Ok(codes)
     }
 
-    /// Commits the offsets of an open transaction that a failback round is waiting for. Returns `None`
-    /// outside a round, and once the round has begun to write offsets to the source.
+    /// Commits the offsets of an open transaction that a failback is waiting for. Returns `None` if no
+    /// failback is in progress, or if the failback has begun to write offsets to the source.
     async fn commit_during_failback(
         &self,
         asked: &CommitRequest,
@@ -179,7 +180,8 @@ impl CoordinatorProxy {
             return Ok(None);
         }
         let mut is_admitted = false;
-        // The round reads offsets under the same lock, so it either sees this commit or has excluded it.
+        // The failback reads offsets under the same lock, so it either sees this commit or has already
+        // blocked it.
         let committed = groups.ask(group_id, |here, token, now_ms, effects| {
             let (image, frozen_in) = (link.image(), link.offsets_frozen_in.load(Ordering::SeqCst));
             let plan = image.mirrors.get(&*link.mirror.name);

@@ -72,7 +72,8 @@ impl CoordinatorLink {
                 open.extend(described(response).map_err(|_| unavailable())?);
             }
         }
-        // A coordinator that moved meanwhile may have been missed on both brokers.
+        // A coordinator that moved during these requests may have been missed on both its old and its new
+        // broker.
         let is_settled = self.image().topic(TRANSACTIONS_TOPIC) == image.topic(TRANSACTIONS_TOPIC);
         is_settled.then_some(open).ok_or_else(unavailable)
     }
@@ -92,7 +93,7 @@ impl CoordinatorLink {
         Ok(Some(open))
     }
 
-    /// Finds the pending offsets that can be carried across a cutover.
+    /// Finds the offsets in open transactions that can stay pending across a cutover.
     pub async fn carried_offsets(&self, groups: &Groups) -> Result<CarriedOffsets, Unfinished> {
         let (mut carried, mut outcome) = (CarriedOffsets::default(), Ok(()));
         if !groups.by_broker.values().flatten().any(|group| group.has_undecided_offsets) {
@@ -120,7 +121,8 @@ impl CoordinatorLink {
         outcome.map(|()| carried)
     }
 
-    /// Returns whether a group that this broker coordinates has offsets pending at the source that cannot be carried.
+    /// Returns whether a group that this broker coordinates has transactional offsets at the source that
+    /// cannot stay pending across a cutover.
     pub async fn has_uncarried_offsets(&self) -> Result<bool, Unfinished> {
         let groups = self.locate_groups().await?;
         let (carried, mut outcome) = (self.carried_offsets(&groups).await?, Ok(()));

@@ -10,7 +10,7 @@ use tracing::debug;
 use super::{CoordinatorKind, NotProxied, UNAVAILABLE, link::CoordinatorLink, text};
 use crate::topics::logs::Log;
 
-/// Number of offsets that one step of the backward search reads.
+/// Number of offsets per read when searching the source's log backward for a transaction marker.
 const SEARCH_OFFSETS: i64 = 4096;
 
 impl CoordinatorLink {
@@ -37,7 +37,8 @@ impl CoordinatorLink {
             for index in indexes {
                 match last_outcome(Log::at_source(&source, name, listed, *index)?, here.producer).await? {
                     Some(false) => return Ok(Some(false)),
-                    // If the transaction has no records in this partition, the marker may belong to the previous one.
+                    // Check the other partitions too. If the transaction has no records in this partition,
+                    // the commit marker may belong to the producer's previous transaction.
                     Some(true) => outcome = Some(true),
                     None => {}
                 }
@@ -46,9 +47,9 @@ impl CoordinatorLink {
         Ok(outcome)
     }
 
-    /// Infers the outcome of a transaction that has only offsets at the source. An abort by a timeout or by a
-    /// successor uses up the next epoch, so a successor that holds that epoch found the transaction
-    /// committed.
+    /// Infers whether the source committed a transaction that has offsets but no records there. An abort by a
+    /// timeout or by a new producer uses up the next producer epoch. So if a new producer holds exactly that
+    /// epoch, the transaction was committed.
     async fn epoch_proves_commit(&self, id: &str, here: &Transaction) -> Result<bool, NotProxied> {
         let mut call = self.call(CoordinatorKind::Transaction, id).await?;
         if call.version::<DescribeTransactionsRequest>(i16::MAX) < 0 {

@@ -93,7 +93,8 @@ impl ShareGroups {
         outcome
     }
 
-    /// Returns a cutover blocker for each group that may skip records.
+    /// Returns a cutover blocker for each share group that may skip records, because its local start offset
+    /// is ahead of the source's.
     pub fn blockers(&self) -> Vec<Blocker> {
         let blocker = |(id, followed): (&String, &FollowedGroup)| {
             let gaps =
@@ -151,7 +152,8 @@ impl CoordinatorLink {
         let (local, has_members) = self.local_start_offsets(id).await?;
         let places: Vec<TopicPartition> = source.keys().cloned().collect();
         let ends = log_ends(&self.relay.coordinators, places.iter()).await;
-        // Without a log end the copy starts at 0, which only delivers records again.
+        // If the local log end offset is unknown, the start offset is capped at 0. That may deliver records
+        // again, but skips none.
         let log_end = |place: &TopicPartition| ends.get(place).copied().unwrap_or(0);
         let found = followed.offsets.compare((&local, &source), has_members, &log_end);
         followed.gaps = found.gaps;

@@ -46,7 +46,8 @@ impl CoordinatorProxy {
         let mut answer = call.ask(asked, version).await?;
         // The response is returned even on error, so that the member gets the error message.
         let _ = call.check(answer.error_code);
-        // The member would send the description to this cluster, which does not have the group.
+        // Do not ask for the topology description. The member would send it to this cluster, which does not
+        // have the group.
         answer.topology_description_required = false;
         Ok(answer)
     }

@@ -34,8 +34,8 @@ const RESUMING_INIT: i16 = 3;
 const CLIENT_ADD: i16 = 3;
 /// The last version of EndTxn that does not bump the producer epoch.
 pub const PLAIN_END: i16 = 4;
-/// Time in milliseconds for which the local timeout is postponed after the source is asked to end a
-/// transaction.
+/// Time in milliseconds by which the local transaction timeout is postponed after the source is asked to end
+/// the transaction.
 const END_GRACE_MS: i64 = 30_000;
 
 /// A change to a local transactional id. It delivers its result through the sender.
@@ -67,8 +67,9 @@ impl Drop for InFlightGuard {
 }
 
 impl CoordinatorProxy {
-    /// Admits a request that may end a transaction at the source. It waits during a cutover round, so that each transaction is
-    /// either complete or open in all its partitions when the round is decided.
+    /// Admits a request that may end a transaction at the source. The request waits while a cutover is in
+    /// progress, so that each transaction is either complete or open in all its partitions when the cutover
+    /// is decided.
     async fn admit_ending(&self, id: &str) -> Result<InFlightGuard, NotProxied> {
         let deadline = Instant::now() + MAX_HOLD;
         loop {
@@ -91,7 +92,8 @@ impl CoordinatorProxy {
         let counted = self.admit_ending(&asked.id).await?;
         let link = &counted.0;
         let timeout_ms = asked.timeout_ms.ok_or(ResponseError::UnsupportedVersion)?;
-        // The new epoch would erase the outcome of a commit that is in doubt.
+        // Resolve a commit with an unknown outcome first, because the new producer epoch would erase that
+        // outcome at the source.
         link.resolve_commit(&link.lock_ending(&asked.id)?).await?;
         let mut call = link.call(CoordinatorKind::Transaction, &asked.id).await?;
         let mut request = InitProducerIdRequest::default()
@@ -101,7 +103,8 @@ impl CoordinatorProxy {
             Some(producer) if call.version::<InitProducerIdRequest>(version) >= RESUMING_INIT => {
                 (request.producer_id, request.producer_epoch) = (producer.id.into(), producer.epoch);
             }
-            // An old source would give the next epoch even to a fenced producer, so probe first.
+            // An old source would give the next epoch even to a fenced producer, so first check whether the
+            // producer is fenced.
             Some(producer) => {
                 let code = call.ask(&probe(&asked.id, producer), PLAIN_END).await?.error_code;
                 if code != Error::InvalidTxnState.code() {
@@ -233,8 +236,9 @@ impl CoordinatorProxy {
         answer.filter(|state| call.check(state.error_code).is_ok()).ok_or(NotProxied::Here)
     }
 
-    /// Returns the highest `transaction.version` to advertise. At level 1, producers send every request that
-    /// any source needs.
+    /// Returns the highest `transaction.version` to advertise: 1 while a mirror proxies transactions. At
+    /// level 1, producers add partitions and offsets to a transaction with explicit requests, which older
+    /// sources need.
     pub fn transaction_version_limit(image: &ClusterImage) -> i16 {
         let passes = |plan: &MirrorPlan| plan.phase != Phase::Here && !plan.transactional_ids.0.is_empty();
         if image.mirrors.values().any(passes) { 1 } else { i16::MAX }
@@ -260,7 +264,8 @@ pub fn probe(id: &str, producer: Producer) -> EndTxnRequest {
     request.with_producer_id(producer.id.into()).with_producer_epoch(producer.epoch)
 }
 
-/// Builds the request to adopt a producer that has not begun a transaction.
+/// Builds the request that assigns the source's producer id and epoch to a local transactional id, for a
+/// producer that has not begun a transaction.
 pub fn adoption(id: &str, producer: Producer) -> Adopt {
     Adopt {
         id: id.to_owned(),

@@ -1,5 +1,6 @@
-//! Keeps committed offsets from following a source whose log is no longer the one that this cluster copied. Topic ids do not
-//! show this if the source has none, or if it kept its metadata but not its disks.
+//! Stops copying committed offsets if the source's log is no longer the log that this cluster mirrored. Topic
+//! ids do not reveal such a replacement if the source has no topic ids, or if it kept its metadata but lost
+//! its disks.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,8 @@ use super::{follow::Unfinished, follow_groups::Group, link::CoordinatorLink};
 use crate::topics::{follow::run_concurrently, logs::Log};
 
 impl CoordinatorLink {
-    /// Removes the changes that must not be applied. Offsets move back or are deleted only after a comparison of the logs.
+    /// Removes the offset changes that must not be applied. A committed offset is rewound or deleted only
+    /// after the local log has been compared with the source's.
     ///
     /// # Errors
     /// Fails if some changes were removed because that comparison failed.

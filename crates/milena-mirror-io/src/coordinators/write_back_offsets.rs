@@ -43,7 +43,8 @@ impl CoordinatorLink {
         outcome.map(|()| blockers)
     }
 
-    /// Commits this cluster's offsets at the source. Returns a blocker for each group that would replay records there.
+    /// Commits this cluster's offsets at the source. Returns a failback blocker for each group that would
+    /// consume records again there.
     pub async fn write_back_offsets(&self) -> Result<Vec<Blocker>, Unfinished> {
         let groups = self.locate_groups().await?;
         let (mut outcome, mut blockers) = (Ok(()), self.share_failback_blockers(&groups).await?);
@@ -57,7 +58,7 @@ impl CoordinatorLink {
                 Ok(false) if is_source_behind(&group.offsets, &theirs) => {
                     blockers.push(members_at_source(&group.id))
                 }
-                // Members at the source that are further along keep their offsets.
+                // If the group's members at the source are further along, they keep their offsets.
                 Ok(_) => {}
                 Err(why) => keep_first_error(&mut outcome, Err(why)),
             }

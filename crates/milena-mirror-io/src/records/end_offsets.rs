@@ -1,5 +1,5 @@
-//! Reads the source's log end offsets. During a cutover, they ensure that no record is left behind. After it,
-//! they reveal clients that still write to the source.
+//! Reads the source's log end offsets. During a cutover, these offsets ensure that no record is left behind.
+//! After the cutover, they reveal clients that still write to the source.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -43,10 +43,11 @@ const CUTOVER_INTERVAL: Duration = Duration::from_millis(5);
 /// Initial and maximum interval between checks of the source after cutover. The interval grows with each
 /// check.
 const WATCH_INTERVAL: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(15));
-/// Fetch size limits of such a check in bytes: per partition, and in total.
+/// Fetch size limits when checking the source for writes after cutover, in bytes: per partition, and in
+/// total.
 const WATCH_BYTES: (i32, i32) = (16 << 10, 1 << 20);
 
-/// Reads the end offsets that each phase needs, until the task is dropped.
+/// Reads the source's end offsets as each phase of the mirror requires, until the task is dropped.
 pub(super) async fn watch_end_offsets(mirror: Arc<Mirror>) {
     let (mut plans, mut watch) = (mirror.plan_changes(), SourceWatcher::default());
     loop {
@@ -71,7 +72,8 @@ pub(super) async fn watch_end_offsets(mirror: Arc<Mirror>) {
 }
 
 async fn read_final_offsets(mirror: &Mirror, round: i64) {
-    // In `Holding` nothing more is proxied, so the count can only fall.
+    // Wait for the proxied requests in flight. No new request is proxied in `Holding`, so the count can only
+    // fall.
     while mirror.records.in_flight.load(Ordering::SeqCst) > 0 {
         sleep(CUTOVER_INTERVAL).await;
     }

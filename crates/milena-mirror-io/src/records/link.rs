@@ -42,12 +42,13 @@ use super::{
 const MAX_WAIT_MS: i32 = 500;
 /// Initial and maximum response size limit, in bytes. The limit grows while responses arrive quickly.
 const RESPONSE_BYTES: (usize, usize) = (128 << 10, 4 << 20);
-/// Number of links that can each use the maximum response size. More links share the same total.
+/// Number of fetch tasks (one per source broker) that can each use the maximum response size. Additional
+/// tasks share the same total.
 const FULL_LINKS: usize = 4;
 /// Response time in milliseconds above which the size limit is halved.
 const SLOW_RESPONSE_MS: i64 = 2_000;
-/// Longest gap between responses, in milliseconds, in which a topic is assumed not to be deleted, re-created
-/// and refilled beyond its old end.
+/// Longest gap between fetch responses, in milliseconds, that is assumed too short for a topic to be deleted,
+/// re-created and refilled beyond its old end.
 const MAX_RESPONSE_GAP_MS: i64 = 2_000;
 /// Delay after an immediate response without new records.
 const IDLE_BACKOFF: Duration = Duration::from_millis(10);
@@ -59,7 +60,7 @@ pub(super) struct FetchLink {
     pub cluster: Cluster,
     pub broker: i32,
     added: mpsc::UnboundedSender<(Arc<Slot>, u64, SourcePartition)>,
-    /// Whether some of its partitions have been closed or rerouted.
+    /// Whether some of this task's partitions have been closed or assigned to another source broker.
     has_stale: AtomicBool,
     last_response_at: AtomicI64,
     requested_at: AtomicI64,
@@ -99,13 +100,13 @@ impl FetchLink {
         link
     }
 
-    /// Fetches a partition for as long as `ticket` is the slot's current ticket.
+    /// Adds a partition to fetch. It is fetched until its route is removed, which makes `ticket` outdated.
     pub fn add(&self, slot: Arc<Slot>, ticket: u64, place: SourcePartition) {
-        // The task outlives every route to this link.
+        // The send cannot fail, because the fetch task outlives every route that refers to it.
         let _ = self.added.send((slot, ticket, place));
     }
 
-    /// Asks the task to drop partitions whose ticket is outdated.
+    /// Asks the fetch task to drop the partitions that are no longer routed to it.
     pub fn sweep(&self) {
         self.has_stale.store(true, Ordering::Release);
     }
@@ -330,9 +331,10 @@ impl Fetcher {
         if status.ticket != *ticket {
             return false;
         }
-        // Other partitions of the transaction may be ready without its marker, and this cluster could then
-        // choose a different outcome (rule 15). The plan is read under the status lock, so a marker that
-        // passes this check counts in the source's end offset before the partition can be reported ready.
+        // Reject a transaction marker that arrives during the cutover. The transaction's other partitions may
+        // already be ready without their markers, and this cluster could then choose a different outcome
+        // (rule 15). The phase is read under the status lock, so an accepted marker counts in the source's
+        // end offset before the partition can be reported ready.
         if let Some((records, _)) = &taken
             && let plan = self.mirror.plan()
             && plan.phase == Phase::Holding
@@ -426,7 +428,7 @@ fn ends_open_transaction(records: &[u8], replica: &Partition) -> bool {
     })
 }
 
-/// Moves the cursor into the source's range `start..end`, or fails if that would be unsafe.
+/// Moves the fetch position into the source's offset range `start..end`, or fails if that would be unsafe.
 fn skip(entry: &mut Entry, start: i64, end: i64) -> Result<(), Fault> {
     let (replica, log) = (&entry.slot.replica, ReplicaLog(&entry.slot.replica));
     let own_end = log.end();

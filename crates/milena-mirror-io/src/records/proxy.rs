@@ -1,5 +1,5 @@
-//! Proxies producers' batches to the source. A batch is acknowledged once it has been fetched back and
-//! committed locally.
+//! Proxies producers' batches to the source. A batch is acknowledged once the mirror has fetched it back from
+//! the source and committed it locally.
 //!
 //! Each client gets its own connections, because Kafka handles a connection's requests one at a time and in
 //! order.
@@ -45,10 +45,10 @@ use crate::Mirrors;
 const PRODUCE_VERSIONS: (i16, i16) = (8, 11);
 /// The first version of Produce that supports zstd.
 const WITH_ZSTD: i16 = 7;
-/// Maximum lag in seconds at which batches are proxied. With more lag, a batch would not be fetched back in
-/// time, and the client would resend it.
+/// Maximum mirror lag in seconds at which batches are proxied. With more lag, the mirror would not fetch a
+/// batch back from the source in time to acknowledge it, and the client would resend it.
 const MAX_LAG_SECONDS: i64 = 10;
-/// Interval between checks whether a proxied batch can still be fetched back.
+/// Interval between checks whether the mirror can still fetch a proxied batch back from the source.
 const PROGRESS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A producer's batch for one partition.
@@ -79,7 +79,7 @@ pub struct ProduceParams<'a> {
 pub enum Admission {
     /// Send it on this route.
     Go(ProxyRoute),
-    /// Hold it until the cutover round ends or the request times out.
+    /// Hold the batch until the cutover attempt ends or the request times out.
     Hold,
     /// Retry shortly. The text gives the reason.
     Wait(Cow<'static, str>),
@@ -153,8 +153,8 @@ impl ProduceProxy {
             Ok(link) => link,
             Err(otherwise) => return otherwise,
         };
-        // The source would accept this as the first batch of an expired producer, and then reject the
-        // preceding batch forever.
+        // This batch may have overtaken an earlier batch of its producer. The source would accept it as the
+        // first batch of an expired producer, and then reject the earlier batch forever.
         if replica.begins_later(header) {
             if !self.is_idle() {
                 return Admission::Wait(
@@ -227,7 +227,8 @@ fn is_proxying(phase: Phase) -> bool {
     matches!(phase, Phase::Following | Phase::Draining)
 }
 
-/// Returns the link of a partition that follows the source with little lag.
+/// Returns the handle of the task that fetches a partition, if the partition follows the source with little
+/// lag.
 fn link_for_proxying(slot: &Slot) -> Result<Arc<FetchLink>, Admission> {
     let status = slot.status.lock();
     if let Some(route) = status.verified_route() {
@@ -285,8 +286,8 @@ impl Drop for InFlightGuard {
     }
 }
 
-/// A proxied batch. Its fingerprint is registered, so that the fetcher does not mistake it for a direct
-/// write.
+/// A batch that was proxied to the source. Its fingerprint is registered, so that the fetcher does not
+/// mistake it for a client's direct write to the source.
 struct InFlightBatch {
     batch: ProxiedBatch,
     slot: Arc<Slot>,

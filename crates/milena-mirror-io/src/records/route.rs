@@ -34,7 +34,7 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 /// Minimum delay between Metadata requests.
 const METADATA_BACKOFF: Duration = Duration::from_millis(25);
 
-/// Assigns slots to links until the task is dropped.
+/// Assigns each mirrored partition to the fetch task of its leader at the source, until this task is dropped.
 pub(super) async fn route_slots(mirror: Arc<Mirror>) {
     let (records, mut plans) = (&mirror.records, mirror.plan_changes());
     let (mut links, mut client, mut asked_all_at) = (Links::default(), mirror.plan().client.clone(), 0);
@@ -75,7 +75,8 @@ pub(super) async fn route_slots(mirror: Arc<Mirror>) {
     }
 }
 
-/// One link for each source broker that has led a mirrored partition. Dropping this value stops their tasks.
+/// One fetch task for each source broker that has led a mirrored partition. Dropping this value stops the
+/// tasks.
 #[derive(Default)]
 struct Links {
     by_broker: HashMap<i32, Arc<FetchLink>>,

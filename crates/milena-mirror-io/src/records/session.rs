@@ -59,8 +59,8 @@ impl Session {
     pub fn add(&mut self, slot: Arc<Slot>, ticket: u64, place: SourcePartition, cursor: Cursor) {
         let key = (slot.replica.topic.clone(), slot.replica.index);
         let is_first_without_id = place.topic_id.is_nil() && !self.has_topic_without_id;
-        // The source omits unchanged partitions that are already in the session, but the cursor's check needs
-        // a response.
+        // A fetch session omits unchanged partitions from responses, but the comparison of the local log with
+        // the source's needs a response for this partition.
         if is_first_without_id || self.forgotten.contains_key(&key) || self.entries.contains_key(&key) {
             self.epoch = 0;
         }

@@ -20,12 +20,12 @@ const RETRY_MS: (i64, i64) = (50, 2_000);
 /// A mirrored partition that this broker leads, and its mirroring status.
 pub(crate) struct Slot {
     pub replica: Arc<Partition>,
-    /// The leader epoch in which the slot was created.
+    /// The leader epoch in which this broker began to mirror the partition.
     leader_epoch: i32,
     pub(super) status: Mutex<Status>,
 }
 
-/// The link and identity of a partition at the source.
+/// The route to a partition at the source: the task that fetches it, and its leader epoch and topic id there.
 #[derive(Clone)]
 pub(super) struct Route {
     pub link: Arc<FetchLink>,
@@ -38,10 +38,11 @@ pub(super) struct Route {
 /// The mirroring status of a partition, shared by the tasks.
 pub(super) struct Status {
     pub route: Option<Route>,
-    /// A counter that increases when the route is removed. A link fetches the partition only with the current
-    /// value.
+    /// A counter that increases whenever the partition is removed from its fetch task. A fetch task may fetch
+    /// the partition only while it holds the current value.
     pub ticket: u64,
-    /// The time at which to look for a new route, if there is none.
+    /// The time at which to look up the partition's leader at the source again, if the partition is not being
+    /// fetched.
     pub retry_at: i64,
     pub is_closed: bool,
     /// The time since which the log is not verified as a prefix of the source's, or `None` while it is.
@@ -63,13 +64,14 @@ pub(super) struct Status {
     pub source_stable: i64,
     /// The first offset of a transaction whose marker seems to be missing, and the time of detection.
     pub undecided: Option<(i64, i64)>,
-    /// Proxied batches that have not been fetched back yet.
+    /// Batches that were proxied to the source and that the mirror has not fetched back yet.
     pub proxied: Vec<Fingerprint>,
     /// The end offset of the last fetched batch that this broker did not proxy, and its arrival time.
     pub of_others: Option<(i64, i64)>,
-    /// A cutover round, and the source's end offset after proxying stopped in that round.
+    /// The number of a cutover attempt, and the source's end offset after proxying stopped in that attempt.
     pub asked_end: Option<(i64, i64)>,
-    /// A cutover round, and the log end at which all open transactions were found safe to carry in that round.
+    /// The number of a cutover attempt, and the log end offset up to which that attempt found that all open
+    /// transactions can stay open across the cutover.
     pub checked_end: Option<(i64, i64)>,
 }
 
@@ -99,7 +101,8 @@ impl Slot {
         Slot { leader_epoch: replica.state().leader_epoch, replica, status: Mutex::new(status) }
     }
 
-    /// Takes over an earlier leader's finding that the source lacks records of this log. Only equal records clear it.
+    /// Adopts an earlier leader's finding that the source lacks records of this log. The fault clears only
+    /// when a comparison finds equal records in both logs.
     pub fn assume_diverged(&self) {
         let log = ReplicaLog(&self.replica);
         if log.start() < log.end() {
@@ -107,12 +110,13 @@ impl Slot {
         }
     }
 
-    /// Returns whether no other broker has led the partition since the slot was created.
+    /// Returns whether no other broker has led the partition since this broker began to mirror it.
     pub fn is_current(&self) -> bool {
         self.replica.committed_end(self.leader_epoch).is_some()
     }
 
-    /// Records that the transactions that are open in the log up to `end` can be carried across the cutover.
+    /// Records that the transactions that are open in the log up to offset `end` can stay open across the
+    /// cutover.
     pub fn note_transactions_checked(&self, round: i64, end: i64) {
         self.status.lock().checked_end = Some((round, end));
     }
@@ -124,7 +128,8 @@ impl Slot {
         status.unroute();
     }
 
-    /// Records a fault, removes the route and schedules a retry. Does nothing if `ticket` is outdated.
+    /// Records a fault, stops fetching the partition and schedules a retry. Does nothing if `ticket` is from
+    /// an earlier assignment to a fetch task.
     pub fn fail(&self, ticket: u64, fault: Fault) {
         let mut status = self.status.lock();
         if status.ticket != ticket {
@@ -158,7 +163,7 @@ impl Slot {
 }
 
 impl Status {
-    /// Removes the partition from its link.
+    /// Removes the partition from the task that fetches it.
     pub fn unroute(&mut self) {
         if let Some(heard) = self.heard() {
             self.lag.on_break(heard);
@@ -176,7 +181,8 @@ impl Status {
         self.asked_end = None;
     }
 
-    /// Returns the route, if the log is verified as a prefix of the source's.
+    /// Returns the route to the partition's leader at the source, if the local log is verified as a prefix of
+    /// the source's.
     pub fn verified_route(&self) -> Option<&Route> {
         self.route.as_ref().filter(|_| self.unverified_since.is_none())
     }

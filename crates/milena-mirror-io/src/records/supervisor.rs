@@ -1,5 +1,5 @@
-//! Maintains a slot for each mirrored partition that this broker leads, holds writes during failback, and
-//! reports the partitions' status.
+//! Maintains the mirroring state (`Slot`) of each mirrored partition that this broker leads, blocks writes
+//! during failback, and reports the partitions' status.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,19 +27,20 @@ pub(super) const PART: &str = "records";
 
 /// Interval between reports: normally, and while clients wait for a cutover or failback.
 const INTERVAL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(10));
-/// Delay after a view change, so that a burst of changes is handled at once.
+/// Delay after a metadata change, so that a burst of changes is handled at once.
 const DEBOUNCE: Duration = Duration::from_millis(2);
-/// Time in milliseconds during which open transactions may still add partitions after a failback round
+/// Time in milliseconds during which open transactions may still add partitions after a failback attempt
 /// starts.
 const LAST_PARTITIONS_MS: i64 = 500;
-/// Time in milliseconds before a fault that an election at the source can cause is reported.
+/// Grace period in milliseconds before reporting a fault that may be caused by a leader election at the
+/// source.
 const GRACE_MS: i64 = 3_000;
 /// Time in milliseconds before a fetch without a response is reported.
 const SILENT_MS: i64 = 5_000;
-/// Time in milliseconds before a lagging partition is reported that gets no records although responses are
-/// not full.
+/// Grace period in milliseconds before reporting a lagging partition that gets no records, although the fetch
+/// responses have room for them.
 const WITHHELD_MS: i64 = 30_000;
-/// Time in milliseconds for which missed records are reported.
+/// How long the status reports records that the source deleted before they were fetched, in milliseconds.
 const MISSED_MS: i64 = 3_600_000;
 
 /// Returns this broker's replicas of the mirror's topics, before or after cutover.
@@ -54,7 +55,7 @@ fn is_of_mirror(mirror: &Mirror, view: &View, replica: &Partition) -> bool {
     view.image.topic_by_id(replica.topic_id).is_some_and(|topic| topic.mirror.as_ref() == Some(&mirror.name))
 }
 
-/// Maintains the slots until the task is dropped.
+/// Creates and removes the mirroring state of partitions as leadership changes, until the task is dropped.
 pub(super) async fn supervise_slots(mirror: Arc<Mirror>) {
     let (mut plans, mut views) = (mirror.plan_changes(), mirror.node.view_changes());
     let mut supervisor = Supervisor {
@@ -88,7 +89,7 @@ struct Supervisor {
     held: Vec<Arc<Partition>>,
     /// Topics that currently have metrics.
     shown: BTreeSet<Arc<str>>,
-    /// Reasons of the current troubles, which have already been logged.
+    /// Reasons of the mirror's current problems, which have already been logged.
     logged: BTreeSet<String>,
 }
 
@@ -129,8 +130,8 @@ impl Supervisor {
         }
     }
 
-    /// Splits the rate limit equally among the brokers that lead mirrored partitions. It is lifted for the
-    /// last records of a cutover.
+    /// Splits the mirror's rate limit equally among the brokers that lead mirrored partitions. The limit is
+    /// lifted for the last records of a cutover.
     fn share_rate(&self, plan: &MirrorPlan, view: &View) {
         let share = plan.bytes_per_second.filter(|_| plan.phase != Phase::Holding).map(|rate| {
             let states = view.image.topics.values().flat_map(|topic| topic.partitions.iter().flatten());
@@ -141,10 +142,12 @@ impl Supervisor {
         self.mirror.records.throttle.set_rate(share.unwrap_or(UNLIMITED));
     }
 
-    /// Holds writes during a failback. Followers hold them too, because they may lead next. A hold outlasts
-    /// the phase, because the plan may say `Following` before the partition's state does.
+    /// Blocks writes during a failback. Followers block them too, because they may lead next. The block
+    /// outlasts the failback phase, because the mirror's plan may say `Following` before the partition's
+    /// state does.
     fn hold_writes(&mut self, plan: &MirrorPlan, view: &View) {
-        // A topic that leaves the mirror during a round never follows, so nothing else would end its hold.
+        // A topic that leaves the mirror during a failback never starts to follow the source, so nothing else
+        // would unblock its writes.
         self.held.retain(|replica| {
             let stays = is_of_mirror(&self.mirror, view, replica);
             if !stays {

@@ -14,8 +14,8 @@ use super::{
 impl Slot {
     /// Checks fetched batches that continue the log at `log_end`. Call this before the response updates the lag.
     ///
-    /// The source keeps a tombstone for `delete.retention.ms`. An offset gap can therefore hide one only if the log was last
-    /// complete longer ago than that.
+    /// The source keeps a tombstone for `delete.retention.ms`. An offset gap can therefore hide a removed
+    /// tombstone only if the mirror has been behind for longer than that.
     pub fn check_tombstones(&self, records: &[u8], log_end: i64) {
         let config = self.replica.config();
         if !config.log.cleanup_compact {
@@ -37,7 +37,8 @@ impl Slot {
         }
     }
 
-    /// Estimates when the log was last complete from its newest batch. A new leader has no other information.
+    /// Estimates when the log last had all of the source's records, from its newest batch. A new leader has
+    /// no other information.
     fn estimate_complete_at(&self, log_end: i64) -> i64 {
         let log = ReplicaLog(&self.replica);
         let newest = (log_end > log.start()).then(|| log.batch_at(log_end.saturating_sub(1)).ok()).flatten();

@@ -24,8 +24,8 @@ use super::{
     requests::{check, is_transient},
 };
 
-/// Delay after an authorization failure, because the source logs each denied request. The last comparison of
-/// a cutover ignores it.
+/// Retry delay after an authorization failure, because the source logs each denied request. The final sync of
+/// a cutover ignores the delay.
 const DENIED_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// The results of the last sync of ACLs and quotas.
@@ -37,8 +37,8 @@ pub struct AclSync {
 }
 
 impl AclSync {
-    /// Syncs the mirror's KafkaUsers and shared quotas with the source. A cutover is retried if its last
-    /// comparison fails temporarily.
+    /// Syncs the mirror's KafkaUsers and shared quotas with the source. If the final sync of a cutover has a
+    /// transient failure, the cutover is retried.
     pub async fn follow(&mut self, node: &Node, plan: &MirrorPlan, source: &Cluster) -> Vec<MirrorIssue> {
         if plan.phase != Phase::Holding
             && self.refused.is_some_and(|since| since.elapsed() < DENIED_RETRY_DELAY)

@@ -1,5 +1,6 @@
-//! A broker's part in claiming existing topics (rule 15): it blocks writes to the topics that the plan lists, and compares the
-//! logs that it leads with the source's.
+//! A broker's part in *claiming* an existing local topic, that is, making it follow the source's topic of the
+//! same name (rule 15). The broker blocks writes to the topics being claimed, and compares the logs that it
+//! leads with the source's.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -22,7 +23,7 @@ use crate::Mirror;
 
 /// The name of this task in the mirror's report.
 const PART: &str = "claims";
-/// Interval between checks while a claim is in progress.
+/// Interval between checks while a mirror is taking over an existing local topic.
 const INTERVAL: Duration = Duration::from_millis(20);
 /// Delay after a failed request to the source.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -30,7 +31,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// A replica whose writes are blocked until this value is dropped.
 struct BlockedReplica {
     replica: Arc<Partition>,
-    /// The partition epoch of the last comparison, and its result.
+    /// The result of the last comparison with the source's log, and the partition epoch in which it was made.
     compared: Option<(i32, ClaimOutcome)>,
 }
 
@@ -46,7 +47,8 @@ struct Claimer {
     blocked: HashMap<PartitionKey, BlockedReplica>,
 }
 
-/// Acts on the claims in the mirror's plans until the task is dropped.
+/// Does this broker's part whenever the mirror takes over (claims) existing local topics, until the task is
+/// dropped.
 pub async fn run(mirror: Arc<Mirror>) {
     let mut plans = mirror.plan_changes();
     let mut claimer = Claimer { mirror, round: 0, blocked: HashMap::new() };
@@ -60,7 +62,8 @@ pub async fn run(mirror: Arc<Mirror>) {
 }
 
 impl Claimer {
-    /// Blocks and compares the claimed topics. Never returns.
+    /// Blocks writes to the local topics that the mirror is taking over, and compares their logs with the
+    /// source's. Never returns.
     async fn act_on(&mut self, plan: &MirrorPlan) {
         if std::mem::replace(&mut self.round, plan.claims.round) != plan.claims.round {
             self.blocked.values_mut().for_each(|blocked| blocked.compared = None);
@@ -82,7 +85,8 @@ impl Claimer {
         }
     }
 
-    /// Blocks exactly the replicas that the plan claims. Returns the results so far, and the logs that are still to be compared.
+    /// Blocks writes to exactly those replicas whose topics the mirror is taking over. Returns the comparison
+    /// results so far, and the logs that are still to be compared.
     fn block_writes(
         &mut self,
         plan: &MirrorPlan,
@@ -110,7 +114,8 @@ impl Claimer {
                 };
                 let shown_epoch = topic.partition(key.partition).map(|shown| shown.partition_epoch);
                 match outcome {
-                    // `is_allowed` is valid only for the state in the image, which the replica may be ahead of.
+                    // Skip a replica whose state differs from the metadata image, because `is_allowed` was
+                    // computed from the image.
                     _ if !replica.is_leader() || shown_epoch != Some(state.partition_epoch) => {}
                     Some(outcome) => {
                         outcomes.push((
@@ -118,7 +123,7 @@ impl Claimer {
                             outcome,
                         ));
                     }
-                    // An open transaction may still append.
+                    // The log cannot be compared yet, because an open transaction may still append to it.
                     None if !replica.is_mirrored() && replica.held_end().is_none() => {}
                     None => pending.push(Pending {
                         topic: topic.clone(),

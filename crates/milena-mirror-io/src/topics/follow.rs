@@ -1,4 +1,4 @@
-//! Compares topics with the source while it serves, and acts on each difference.
+//! Compares topics with the source before cutover, and acts on each difference.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -41,14 +41,14 @@ use crate::Mirror;
 pub const TOPICS_PER_REQUEST: usize = 500;
 /// Maximum number of concurrent jobs, such as writes to the control plane.
 const MAX_CONCURRENT_JOBS: usize = 32;
-/// Delay before a rejected claim is checked again.
+/// Delay before the mirror tries again to take over (claim) an existing local topic after a rejection.
 const CLAIM_RETRY_DELAY: Duration = Duration::from_secs(10);
-/// Time after which a remaining difference is reported as a trouble.
+/// Time after which a topic that still differs from the source's is reported in the mirror's status.
 const OVERDUE: Duration = Duration::from_secs(60);
 /// Time for which a condition reports that a topic was re-created.
 const RECREATED_REPORT_TIME: Duration = Duration::from_secs(600);
 
-/// The state that the comparing broker keeps between comparisons. It is safe to lose.
+/// The state that a broker keeps between comparisons of topics with the source. It is safe to lose.
 pub struct Follower {
     mirror: Arc<Mirror>,
     peers: Arc<Peers>,
@@ -58,7 +58,7 @@ pub struct Follower {
     deletions: Deletions,
     guard: DeletionGuard,
     recreated: BTreeMap<Arc<str>, Instant>,
-    /// Rejected claims by local topic id, with the time and the reason.
+    /// Existing local topics that the mirror could not take over, by topic id, with the time and the reason.
     refused: HashMap<Uuid, (Instant, MirrorIssue)>,
     settings: Rotation,
     /// For each topic, the configs that cannot be mirrored, or the error from reading its configs.
@@ -115,7 +115,7 @@ fn stopped_by(trouble: MirrorIssue) -> MirrorFindings {
 }
 
 impl Follower {
-    /// Creates a follower without any state.
+    /// Creates the initial state for comparing topics with the source.
     pub fn new(mirror: Arc<Mirror>, peers: Arc<Peers>) -> Follower {
         Follower {
             mirror,
@@ -186,7 +186,8 @@ impl Follower {
         Ok(report)
     }
 
-    /// Tracks the differences, and returns a trouble for those that persist although no request failed.
+    /// Tracks how long each topic has differed from the source's, and returns an issue for differences that
+    /// persist although no request failed.
     fn note_differences(&mut self, differences: &[Difference<'_>]) -> Option<MirrorIssue> {
         let since = |name: &str| self.differing.get(name).copied().unwrap_or_else(Instant::now);
         self.differing = unresolved(differences).map(|name| (name.to_owned(), since(name))).collect();
@@ -199,14 +200,15 @@ impl Follower {
         Some(blocking_trouble("TopicNotFollowed", message))
     }
 
-    /// Compares the logs of existing topics with the source's, and returns the topics that the controller should claim.
+    /// Compares the logs of existing local topics with the source's, and returns the topics that the
+    /// controller should make follow the source (claim).
     async fn claim(
         &mut self,
         pass: &ComparisonContext<'_>,
         unclaimed: &[(&Topic, &SourceTopic)],
     ) -> BTreeSet<Uuid> {
         let (mut refused, mut jobs) = (HashMap::new(), Vec::new());
-        // While the plan lists a topic, its leaders compare it.
+        // Skip topics whose claim is in progress, because their partition leaders compare the logs.
         for (here, there) in unclaimed.iter().filter(|(here, _)| !pass.plan.claims.topics.contains(&here.id))
         {
             let known = self.refused.get(&here.id);
@@ -313,7 +315,8 @@ impl Follower {
             let mut described = requests::describe_configs(pass.source, &names, None).await?;
             for &topic in some {
                 let theirs = match described.remove(&*topic.name) {
-                    // No later comparison would pick up the change.
+                    // Fail, because this is the last comparison before the cutover and no later one would
+                    // pick up a config change.
                     Some(Err(error)) if error.is_retriable() && pass.plan.phase == Phase::Holding => {
                         return Err(error);
                     }
@@ -353,7 +356,7 @@ impl Follower {
     }
 }
 
-/// The inputs of one comparison.
+/// The inputs of one comparison of the local topics with the source's.
 pub struct ComparisonContext<'a> {
     /// This broker.
     pub node: &'a Node,
@@ -432,8 +435,9 @@ impl ComparisonContext<'_> {
         })
     }
 
-    /// Checks that the logs of an existing topic are prefixes of the source's. If its partitions follow the mirror already, no
-    /// client can have written since, and this completes the claim by recording the topic's origin.
+    /// Checks that the logs of an existing local topic are prefixes of the source's, so that the mirror can
+    /// take it over. If its partitions already follow the mirror, no client can have written to them since,
+    /// and this completes the takeover by recording the topic's origin.
     async fn claim(
         &self,
         peers: &Peers,

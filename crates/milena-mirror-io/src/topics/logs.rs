@@ -174,7 +174,8 @@ impl<'a> Log<'a> {
         Ok(())
     }
 
-    /// Compares this log with the source's. It reads this log's end first, because the source is ahead of a log that follows.
+    /// Compares this log with the source's. Reads this log's end offset first, so that a log that is being
+    /// mirrored never appears to be ahead of the source.
     pub async fn compare_with(self, theirs: Log<'_>) -> Result<Comparison> {
         let (our_end, their_end) = (self.end().await?, theirs.end().await?);
         if our_end == 0 {

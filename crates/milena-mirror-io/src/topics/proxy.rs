@@ -45,7 +45,7 @@ const DEFAULTS_VERSION: i16 = 4;
 /// The first version of DeleteTopics that lists topics in the `topics` field (KIP-516).
 const DELETE_BY_ID_VERSION: i16 = 6;
 
-/// Proxies changes to one topic. A cutover waits until this value is dropped.
+/// Proxies changes to one topic to the mirror's source. A cutover waits until this value is dropped.
 pub struct TopicProxy {
     mirror: Arc<Mirror>,
     plan: Arc<MirrorPlan>,

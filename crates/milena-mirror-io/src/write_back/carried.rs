@@ -1,7 +1,9 @@
-//! Ends at the source the transactions that were open there at cutover, with the outcome that they have in this cluster.
+//! Ends the transactions that were open at the source at cutover, giving them the same outcome there as in
+//! this cluster.
 //!
-//! The log here has one placeholder for each of them right after the source's last record, so the source's markers get offsets
-//! that no record needs. All of this is read from the two logs, so a new leader can continue at any point.
+//! The local log has one placeholder batch for each such transaction, right after the source's last record.
+//! So the source's markers get offsets that no record needs. All state is read from the two logs, so a new
+//! leader can continue at any point.
 
 use std::{ops::Range, time::Duration};
 
@@ -28,7 +30,7 @@ use crate::topics::{
     requests::{check, only, text, topic_name},
 };
 
-/// Interval between searches of the local log for the markers of carried transactions.
+/// Interval between searches of the local log for the markers of transactions that were open at cutover.
 const SCAN_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval between checks whether the source has ended a transaction on its own.
 const SOURCE_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,7 +39,8 @@ const LIST_OFFSETS_VERSION: i16 = 6;
 const LATEST: i64 = -1;
 const READ_COMMITTED: i8 = 1;
 
-/// Consecutive placeholders in the local log.
+/// Consecutive offsets in the local log that placeholder batches reserve for the source's transaction
+/// markers.
 pub struct ReservedOffsets {
     offsets: Range<i64>,
     transactions: Vec<Carried>,
@@ -52,7 +55,8 @@ struct Carried {
 }
 
 impl ReservedOffsets {
-    /// Finds the placeholders at, or right before, the source's end.
+    /// Finds the offsets that are reserved for the source's transaction markers at, or right before, the
+    /// source's log end offset.
     pub async fn around(replica: &Partition, source_end: i64) -> Result<Option<ReservedOffsets>> {
         let (mut offsets, mut placeholders) = (source_end..source_end, Vec::new());
         while let Some(placeholder) = placeholder_at(replica, offsets.start - 1).await? {
@@ -189,7 +193,8 @@ async fn end_transaction(source: &Cluster, placeholder: &Placeholder, is_commit:
         .with_committed(is_commit);
     let end = async {
         let (coordinator, mut attempts) = (find_coordinator(source, &id).await?, 0);
-        // The first response precedes the markers. The response to a repeated request follows them.
+        // Send EndTxn twice. The first response comes before the markers are written, but the response to the
+        // repeated request comes after.
         for _ in 0..2 {
             let mut code = source.ask(coordinator, &request, CLASSIC_VERSION).await?.error_code;
             while is_busy(code, &mut attempts).await {
@@ -207,8 +212,8 @@ async fn end_transaction(source: &Cluster, placeholder: &Placeholder, is_commit:
     end.await.or_else(|error| if error.kafka().is_some_and(is_final) { Ok(()) } else { Err(error) })
 }
 
-/// Returns the placeholder's transactional id, or `None` if the source does not reveal it, as before Kafka
-/// 3.0.
+/// Returns the transactional id of a transaction that was open at cutover, or `None` if the source does not
+/// reveal it, as before Kafka 3.0.
 async fn transactional_id(source: &Cluster, placeholder: &Placeholder) -> Result<Option<String>> {
     if placeholder.id.is_some() {
         return Ok(placeholder.id.clone());

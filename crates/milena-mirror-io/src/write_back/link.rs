@@ -1,5 +1,5 @@
-//! The state that a broker's writers share: the source's topic list, and Produce requests that combine many
-//! partitions.
+//! The state that a broker's write-back tasks (one per partition) share: the source's topic list, and Produce
+//! requests that combine many partitions.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -39,11 +39,12 @@ pub const METADATA_CACHE_TIME: Duration = Duration::from_secs(1);
 /// names.
 pub const PRODUCE_VERSION: i16 = 11;
 
-/// The writers' shared access to the source.
+/// The access to the source that the write-back tasks of all partitions share.
 pub struct WriteBackLink {
     /// The mirror.
     pub mirror: Arc<Mirror>,
-    /// Limits concurrent steps. A writer holds a permit during a step.
+    /// Limits how many partitions write back at once. A partition's writer holds a permit while it reads and
+    /// sends a set of batches.
     pub steps: Semaphore,
     listing: tokio::sync::Mutex<Option<(Instant, Arc<Listing>)>>,
     /// For each topic, whether the source mirrors it from this cluster, and the time of that check.
@@ -54,7 +55,7 @@ pub struct WriteBackLink {
 
 type LoopCheck = (Instant, Arc<OnceCell<bool>>);
 
-/// How the batches of a job are kept in order.
+/// How the batches of one partition are kept in order on their way to the source.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Delivery {
     /// By their sequence numbers. The source acknowledges each batch.
@@ -74,7 +75,7 @@ struct Job {
 }
 
 impl WriteBackLink {
-    /// Creates a link. Connections are opened on demand.
+    /// Creates the shared access to the source. Connections are opened on demand.
     pub fn new(mirror: Arc<Mirror>) -> WriteBackLink {
         let steps = Semaphore::new(MAX_CONCURRENT_STEPS);
         WriteBackLink {
@@ -216,8 +217,9 @@ async fn send_round(mirror: &Mirror, broker: i32, jobs: &[Job]) -> Vec<Result<Pr
     join_all(asked).await
 }
 
-/// Sends the batches of all jobs such that the last request, the only acknowledged one, has the last batch of each job.
-/// Chains have their own connection, because a rejected batch closes it.
+/// Sends the batches of all jobs such that the last request, the only acknowledged one, has the last batch of
+/// each job. These requests use a separate connection, because a rejected `acks=0` batch closes the
+/// connection.
 async fn send_chains(
     mirror: &Mirror,
     broker: i32,

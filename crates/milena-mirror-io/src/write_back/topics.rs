@@ -50,8 +50,8 @@ impl TopicSync {
         let differing: Vec<&Topic> =
             image.topics.values().map(|it| &**it).filter(|it| is_kept(it) && !is_in_step(it)).collect();
         let (mut report, mut jobs) = (MirrorFindings::default(), Vec::new());
-        // Release excluded topics. A failback would wait for every topic that names the mirror, and these are
-        // not written back.
+        // Detach the topics that the mirror's patterns no longer select. They are not written back, but a
+        // failback would wait for every topic that names the mirror.
         let is_left_out =
             |topic: &Topic| topic.mirror.as_deref() == Some(&plan.name) && !selects_topic(plan, &topic.name);
         for topic in image.topics.values().filter(|it| is_left_out(it)) {
@@ -84,7 +84,8 @@ impl TopicSync {
         let next = self.settings.next(plan.phase, &image, &|topic| is_kept(topic) && is_in_step(topic));
         for some in next.chunks(TOPICS_PER_REQUEST) {
             match write_configs(&source, some).await {
-                // After the failback, the source's configs would overwrite the local ones.
+                // The failback must wait, or else the source's outdated configs would overwrite the local
+                // ones afterward.
                 Err(error) if requests::is_transient(&error) && plan.phase == Phase::Returning => {
                     return Err(error);
                 }

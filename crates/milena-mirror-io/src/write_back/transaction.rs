@@ -1,5 +1,5 @@
-//! Writes aborted transactions to the source. They are the only way for a client to fill an offset with
-//! something that consumers skip.
+//! Writes aborted transactions to the source, to keep its offsets equal to the local ones. An aborted
+//! transaction is the only way for a client to fill an offset with something that consumers skip.
 
 use std::time::Duration;
 
@@ -30,7 +30,8 @@ const TRANSACTION_TIMEOUT_MS: i32 = 60_000;
 const BUSY_ATTEMPTS: usize = 200;
 const BUSY_PAUSE: Duration = Duration::from_millis(2);
 
-/// The transactional producer of one partition.
+/// The transactional producer that writes aborted transactions to one partition of the source, to fill
+/// offsets.
 pub struct Aborter {
     id: TransactionalId,
     coordinator: i32,

@@ -43,10 +43,10 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// Interval between checks whether the source has written a marker.
 const MARKER_PAUSE: Duration = Duration::from_millis(2);
-/// Interval between checks whether a failback holds writes yet.
+/// Interval between checks whether a failback has blocked writes yet.
 const HELD_PAUSE: Duration = Duration::from_millis(100);
-/// Timeout for a marker to appear. After it, the writer restarts with a new producer epoch, which forces the
-/// marker.
+/// Maximum wait for the source to write an abort marker. After the timeout, the writer restarts with a new
+/// producer epoch, which forces the source to write the marker.
 const MARKER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The write-back status of a partition.
@@ -56,13 +56,13 @@ pub struct WriterStatus {
     pub end: Option<i64>,
     /// The last time at which the source had all records below the local last stable offset.
     pub in_sync_at: Instant,
-    /// The failback round in which the source has all records and no more can be written.
+    /// The number of the failback attempt in which the source has all records and clients can write no more.
     pub ready_in: Option<i64>,
     /// The reason why write-back makes no progress.
     pub trouble: Option<String>,
 }
 
-/// Why a writer stops.
+/// Why the write-back of a partition stops.
 pub enum WriterError {
     /// A request failed. A retry may succeed, for example after an election at the source.
     Failed(Error),
@@ -80,20 +80,20 @@ impl From<Error> for WriterError {
     }
 }
 
-/// The writer of one partition, for one leader epoch.
+/// Writes one partition's records back to the source, during one leader epoch.
 pub struct Writer {
     /// The replica that is written back.
     pub replica: Arc<Partition>,
     link: Arc<WriteBackLink>,
     topic: Arc<Topic>,
     epoch: i32,
-    /// The offset at which a batch should have been at the source, if another client wrote first. Otherwise
-    /// `i64::MAX`.
+    /// The offset that a written-back batch should have had at the source, if another client's write took it.
+    /// Otherwise `i64::MAX`.
     conflict_offset: AtomicI64,
     status: Mutex<WriterStatus>,
 }
 
-/// The state that a writer keeps until something fails.
+/// The state that a partition's write-back keeps until something fails.
 struct Session<'a> {
     source: &'a Cluster,
     place: PartitionLeader<'a>,
@@ -296,7 +296,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Runs the next step. Returns false if the source has all records below the last stable offset.
+    /// Writes the next batches or marker to the source. Returns false if the source has all records below the
+    /// last stable offset.
     async fn step(&self, session: &mut Session<'_>) -> Result<bool, WriterError> {
         let (reader, from) = (self.replica.reader(), session.known.end());
         let end = reader.last_stable_offset(self.replica.high_watermark());

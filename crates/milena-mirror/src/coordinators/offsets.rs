@@ -73,7 +73,8 @@ impl OffsetFollower {
         changes
     }
 
-    /// Reduces `changes` to those that are safe if the source is lost now. This applies before cutover.
+    /// Reduces `changes` to the offset changes that are safe even if the source is lost now. This applies
+    /// before cutover.
     ///
     /// An offset is capped at the local log end (`end`). Otherwise consumers would skip records that are
     /// written after a cutover without the source. An offset moves back only if two consecutive comparisons
@@ -152,7 +153,7 @@ mod tests {
         offset.map(|offset| (place(), fetched(offset))).into_iter().collect()
     }
 
-    /// One local offset and its follower.
+    /// Test fixture: one local committed offset, and the `OffsetFollower` that tracks it.
     #[derive(Default)]
     struct Here {
         known: LocalOffsets,

@@ -27,9 +27,9 @@ pub struct ShareComparison {
 }
 
 impl ShareFollower {
-    /// Compares the start offsets. `has_members` refers to the local group, whose offsets can be set only while it is empty.
-    /// `log_end` returns a partition's local log end offset. Copies are capped at it, in case the source is
-    /// lost.
+    /// Compares a share group's local start offsets with the source's. `has_members` refers to the local
+    /// group, whose offsets can be set only while it is empty. `log_end` returns a partition's local log end
+    /// offset. Copied offsets are capped at that offset, in case the source is lost.
     pub fn compare(
         &mut self,
         (local, source): (&StartOffsets, &StartOffsets),
@@ -46,7 +46,8 @@ impl ShareFollower {
                     (ours < target && !has_members, false)
                 }
                 (Some(_), Some(verified)) if verified <= theirs => (false, false),
-                // The group may have started at the end of the log. Rewinding it could replay weeks of records.
+                // The local group may have started at the end of the log. Report the gap instead of rewinding
+                // the group, which could replay weeks of records.
                 (Some(_), None) => (false, true),
                 // The group is new here, or it was rewound at the source.
                 (None, _) | (Some(_), Some(_)) => (!has_members, has_members),
@@ -57,7 +58,7 @@ impl ShareFollower {
         found
     }
 
-    /// Records that the copies were written.
+    /// Records that the start offsets copied from the source were set locally.
     pub fn on_copied(&mut self, copies: StartOffsets) {
         self.verified.extend(copies);
     }

@@ -27,7 +27,8 @@ pub trait LocalLog {
     fn batch_at(&self, offset: i64) -> Result<Bytes, Fault>;
 }
 
-/// The result of a comparison. When results are combined, the greatest one wins.
+/// The result of comparing the source's records with the local log. When results are combined, the variant
+/// declared last wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum LogMatch {
     /// No offset has a record in both logs.
@@ -111,7 +112,7 @@ fn digests(batch: &Batch<'_>, with_times: bool) -> Vec<(i64, u64)> {
     let is_control = batch.header.is_control();
     let digests = records.iter().map_while(Result::ok).map(|record| {
         let mut hasher = DefaultHasher::new();
-        // A marker's value holds the coordinator epoch, which mirroring resets.
+        // Ignore a marker's value, because it holds the coordinator epoch, which mirroring resets.
         let value = record.value.filter(|_| !is_control);
         (is_control, record.key, value, with_times.then_some(record.timestamp)).hash(&mut hasher);
         record.headers.for_each(|header| (header.key, header.value).hash(&mut hasher));

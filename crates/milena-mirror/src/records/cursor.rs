@@ -14,7 +14,8 @@ use super::{
     compare::{LogMatch, compare},
 };
 
-/// Factor by which a check extends its range backward if compaction left nothing to compare.
+/// Factor by which a comparison with the source's log extends its range backward if compaction left nothing
+/// to compare.
 const STEP_BACK: i64 = 16;
 
 /// One partition of a fetch response from the source.
@@ -63,10 +64,11 @@ pub struct Cursor {
     source_epoch: Option<i32>,
     /// Whether the source's log may have been replaced unnoticed since the last response.
     needs_check: bool,
-    /// Whether anything was stored since the last check. Until then `needs_check` starts no new check, because
-    /// a slow connection would never make progress.
+    /// Whether anything was stored since the last comparison with the source's log. Until then `needs_check`
+    /// starts no new comparison, because a slow connection would otherwise never make progress.
     has_stored: bool,
-    /// The record loss that an earlier check found. Only matching records clear it.
+    /// The fault from an earlier comparison that found that the source lost records. It clears only when the
+    /// logs match again.
     loss: Option<Fault>,
     /// Whether a topic id shows that the source's topic is still the same.
     has_topic_id: bool,
@@ -79,7 +81,8 @@ struct Check {
 }
 
 impl Cursor {
-    /// Creates a cursor that starts with a check. `before` is the fault that last stopped the partition.
+    /// Creates a fetch position that first compares the end of the local log with the source's. `before` is
+    /// the fault that last stopped the partition.
     pub fn new(log: &dyn LocalLog, before: Option<&Fault>) -> Cursor {
         let loss = before.filter(|fault| fault.is_loss()).cloned();
         let (needs_check, has_stored) = (false, false);
@@ -97,7 +100,8 @@ impl Cursor {
         cursor
     }
 
-    /// Sets whether a topic id identifies the source's topic. Without an id, only equal records do.
+    /// Sets whether a topic id proves that the source's topic is still the same. Without an id, only equal
+    /// records prove that.
     #[must_use]
     pub fn with_topic_id(self, has_topic_id: bool) -> Cursor {
         Cursor { has_topic_id, ..self }
@@ -113,14 +117,14 @@ impl Cursor {
         self.check.is_none()
     }
 
-    /// Requests another check. Call this after a pause long enough for a topic without an id to be deleted,
-    /// re-created and refilled.
+    /// Requests another comparison of the local log with the source's. Call this after a pause long enough
+    /// for a topic without an id to be deleted, re-created and refilled.
     pub fn request_check(&mut self) {
         self.needs_check = true;
     }
 
     /// Handles the response to a fetch at [`Cursor::next_offset`]. The caller must have applied the previous
-    /// step.
+    /// [`Step`] to the local log.
     pub fn on_response(&mut self, answer: &FetchedPartition<'_>, log: &dyn LocalLog) -> Step {
         self.source_start = self.source_start.max(answer.start);
         let step = match self.check {
@@ -144,8 +148,8 @@ impl Cursor {
         if let Some(loss) = &self.loss {
             return Step::Stop(loss.clone());
         }
-        // After an interruption, a source that was wiped and refilled looks like one whose retention overtook
-        // the mirror.
+        // After an interruption, a source that was wiped and refilled cannot be told from a source whose
+        // retention deleted records before the mirror fetched them.
         let had_break = self.check.is_some() || self.needs_check;
         if !self.has_topic_id && had_break && log.start() < log.end() {
             return Step::Stop(Fault::Disjoint { there: start, here: log.end() });

@@ -75,7 +75,7 @@ pub enum Fault {
     },
     /// The local log cannot be read or written.
     Storage(String),
-    /// A client writes directly to the source during a cutover round.
+    /// A client writes directly to the source during a cutover attempt.
     WrittenBeforeCut,
     /// The source ended a transaction during the cutover, without a request from this cluster.
     EndedDuringCutover,
@@ -187,7 +187,7 @@ impl Fault {
     }
 }
 
-/// The faults of many partitions, aggregated into one [`Trouble`] per reason.
+/// The faults of many partitions, aggregated into one [`MirrorIssue`] per reason.
 #[derive(Debug, Default)]
 pub struct Faults(BTreeMap<&'static str, FaultGroup>);
 
@@ -213,7 +213,7 @@ impl Faults {
         self.0.insert(reason, FaultGroup { message, stops_cut, others: Vec::new(), count: 0 });
     }
 
-    /// Returns one trouble per reason, for the mirror's status.
+    /// Returns one issue per reason, for the mirror's status.
     pub fn troubles(&self) -> Vec<MirrorIssue> {
         let trouble = |(reason, gathered): (&&str, &FaultGroup)| {
             let FaultGroup { message, others, .. } = gathered;

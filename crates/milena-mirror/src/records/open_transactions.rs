@@ -1,4 +1,5 @@
-//! Decides whether the transactions that are open in a partition can be carried across a cutover.
+//! Decides whether the transactions that are open in a partition can stay open (be *carried*) across a
+//! cutover.
 //!
 //! A transaction can be carried if a coordinator of this cluster will end it in all its partitions, and the source has not
 //! ended it in any of them.
@@ -21,7 +22,8 @@ pub struct OpenTransaction {
 }
 
 impl OpenTransaction {
-    /// Returns whether this transaction's marker ends the records of `writer`. A decision may raise the epoch by one.
+    /// Returns whether this transaction's marker ends the records of `writer`. The decision to commit or
+    /// abort may have raised the producer epoch by one.
     pub fn ends_records_of(&self, writer: Producer) -> bool {
         let is_raised = self.state.is_ending() && writer.epoch.checked_add(1) == Some(self.producer.epoch);
         writer.id == self.producer.id && (writer.epoch == self.producer.epoch || is_raised)
@@ -70,14 +72,16 @@ pub enum Blocker {
     EndedAtSource(String),
 }
 
-/// Checks one partition. Returns a placeholder for each transaction that is open in it at the source.
+/// Checks whether a partition's open transactions can stay open across a cutover. Returns a [`Placeholder`],
+/// which reserves an offset for the source's marker, for each transaction that is open in the partition at
+/// the source.
 ///
 /// `log` must be read before the coordinators are queried. `source` is `None` if the source was not queried,
 /// or is too old to list transactions. The epochs in the log then still reveal a timeout or a fenced
 /// producer.
 ///
 /// # Errors
-/// Returns the transactions that cannot be carried.
+/// Returns the transactions that cannot stay open across the cutover.
 pub fn check_transactions(
     log: &[LogProducer],
     here: &[&OpenTransaction],
@@ -139,7 +143,7 @@ mod tests {
             (writer(3, true), Some(&ongoing), None, Ok(vec![Records])),
             (writer(3, true), Some(&timed_out), Some(vec![&ongoing]), Ok(vec![Records])),
             (writer(3, true), None, None, direct(3)),
-            // A successor that is connected to the source has the same producer id.
+            // A newer instance of the producer, connected directly to the source, has the same producer id.
             (writer(4, true), Some(&ongoing), None, direct(4)),
             (writer(3, false), Some(&ongoing), Some(vec![&ongoing]), Ok(vec![Empty])),
             (writer(3, false), Some(&ongoing), Some(vec![]), ended()),

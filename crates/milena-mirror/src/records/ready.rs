@@ -11,8 +11,8 @@ use super::{
 /// client is still running, it will write again, and a cutover would lose those records.
 const QUIET_MS: i64 = 500;
 
-/// Identifies a proxied batch when it is fetched back, even if the source changed its compression or
-/// timestamps.
+/// Identifies a proxied batch when the mirror fetches it back from the source, even if the source changed its
+/// compression or timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fingerprint(i64, i32, i32);
 
@@ -64,8 +64,9 @@ impl SourceWriteCheck {
         }
     }
 
-    /// Checks fetched batches. Late markers are not writes, because they lose no data. Neither are records
-    /// that the local log has too, as when the source mirrors this cluster.
+    /// Checks batches fetched from the source for writes after the cutover. Late transaction markers do not
+    /// count, because they hold no data. Nor do records that the local log has too, as when the source
+    /// mirrors this cluster.
     pub fn on_records(&mut self, records: &[u8], log: &dyn LocalLog) {
         for batch in Batches::new(records).map_while(Result::ok) {
             let header = &batch.header;
@@ -86,7 +87,7 @@ impl SourceWriteCheck {
     }
 }
 
-/// The end offsets of a mirrored partition while writes are held for a cutover.
+/// The end offsets of a mirrored partition while writes are blocked for a cutover.
 #[derive(Clone, Copy, Debug)]
 pub struct EndOffsets {
     /// The source's end offset, requested after it responded to the last proxied request.
@@ -95,7 +96,7 @@ pub struct EndOffsets {
     pub fetched: i64,
     /// The local log end offset.
     pub log: i64,
-    /// The offset below which the log is committed and every open transaction can be carried across the
+    /// The offset below which the log is committed and every open transaction can stay open across the
     /// cutover.
     pub stable: i64,
     /// The end offset of the last batch that this broker did not proxy, and the time since it was stored, in

@@ -143,7 +143,8 @@ fn simulate(seed: u64) -> bool {
                 }
             }
             17 => source.start = source.end.min(source.start + i64::try_from(random.below(12)).unwrap()),
-            // Compaction can remove the evidence of a truncation, so a run has only one of the two.
+            // Compaction can remove the evidence of a truncation, so a simulation run uses either compaction
+            // or truncation.
             18 | 19 if !seed.is_multiple_of(2) && source.batches.len() > 1 => {
                 source.batches.remove(random.below(source.batches.len() - 1));
             }

@@ -18,8 +18,8 @@ use milena_crds::{
 /// The source's quota values.
 pub type SourceQuotas = BTreeMap<(QuotaEntity, Quota), f64>;
 
-/// Converts the including patterns to ACL resource patterns: the prefix before a wildcard, or the literal
-/// name.
+/// Converts a mirror's include patterns (those without `!`) to ACL resource patterns: the prefix before a
+/// wildcard, or the literal name.
 fn stems(patterns: &Patterns) -> Vec<(&str, AclPatternType)> {
     let taken = patterns.0.iter().filter(|pattern| !pattern.starts_with('!'));
     let stems = taken.map(|pattern| match pattern.split_once('*') {

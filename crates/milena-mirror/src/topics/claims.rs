@@ -38,7 +38,8 @@ pub struct Comparison {
     pub their_start: i64,
 }
 
-/// Returns whether a mirror may claim a topic, provided that its logs match.
+/// Returns whether a mirror may take over (claim) an existing local topic, provided that the topic's logs
+/// match the source's.
 #[must_use]
 pub fn may_claim(plan: &MirrorPlan, image: &ClusterImage, topic: &Topic) -> bool {
     selects_topic(plan, &topic.name)
@@ -46,8 +47,9 @@ pub fn may_claim(plan: &MirrorPlan, image: &ClusterImage, topic: &Topic) -> bool
         && active_mirror(image, topic).is_none_or(|other| other.name == plan.name)
 }
 
-/// Returns whether a leader may fetch from the source. Fetching can delete records, so it waits for the end of a claim: the
-/// KafkaTopic gets its origin only after a last comparison of logs that no client can write to.
+/// Returns whether a leader may fetch a topic from the source. Fetching can delete local records, so it waits
+/// until the mirror has finished taking over an existing topic. The KafkaTopic gets its origin only after
+/// writes are blocked and the logs are compared a last time.
 #[must_use]
 pub fn may_fetch(mirror: &str, topic: &Topic) -> bool {
     topic.mirror.as_deref() == Some(mirror) && topic.origin.is_some()
@@ -56,7 +58,7 @@ pub fn may_fetch(mirror: &str, topic: &Topic) -> bool {
 /// Checks that following the source drops no record of a topic. `comparisons` is in partition order.
 ///
 /// # Errors
-/// Returns a trouble that explains why the topic stays local and what to do.
+/// Returns an issue that explains why the topic stays local and what to do.
 pub fn check_topic(here: &Topic, there: &SourceTopic, comparisons: &[Comparison]) -> Result<(), MirrorIssue> {
     let indexed = || (0..).zip(comparisons);
     let logs: Vec<LogEnds> = indexed().map(|(index, found)| logs_at_risk(here, index, found)).collect();
@@ -77,7 +79,8 @@ pub fn check_topic(here: &Topic, there: &SourceTopic, comparisons: &[Comparison]
 #[must_use]
 pub fn partition_matches(here: &Topic, there: &SourceTopic, index: i32, found: &Comparison) -> bool {
     let logs = logs_at_risk(here, index, found);
-    // Following would empty a log that ends before the source's starts. That is right only if the source wrote all of it.
+    // Mirroring would empty a local log that ends before the source's log starts. That is safe only if all
+    // its records came from the source.
     let would_be_emptied = logs.our_end > 0 && logs.our_end <= found.their_start;
     let is_copy = here.origin.is_some() && is_mirrored(here, index);
     (is_copy || !would_be_emptied) && check_claim(here, there, &[logs]).is_ok()
@@ -94,10 +97,11 @@ fn is_mirrored(topic: &Topic, index: i32) -> bool {
     topic.partition(index).is_some_and(|state| state.mirror.is_some())
 }
 
-/// Checks a claim against the logs of the partitions that exist in both clusters.
+/// Checks whether a mirror may take over a local topic, given the logs of the partitions that exist in both
+/// clusters.
 ///
 /// # Errors
-/// Returns a trouble that explains why the topic stays local and what to do.
+/// Returns an issue that explains why the topic stays local and what to do.
 pub fn check_claim(here: &Topic, there: &SourceTopic, logs: &[LogEnds]) -> Result<(), MirrorIssue> {
     let name = &here.name;
     let advice =

@@ -127,7 +127,8 @@ impl SourceConfigs {
             let wanted = ours.get(name).map(|value| value.as_str());
             let differs = match wanted {
                 Some(value) => !row.kind.same(value, &there.value),
-                // A value that this cluster rejects was never mirrored, so its absence is not a deletion.
+                // A value that this cluster rejects was never mirrored, so its absence here does not mean
+                // that a user deleted it.
                 None => there.is_own && row.check(&there.value).is_ok(),
             };
             differs.then(|| (name.clone(), wanted.map(str::to_owned)))

@@ -19,8 +19,8 @@ pub use crate::deprecated::deletions::*;
 
 /// Minimum time between the two reports from the source that confirm a deletion.
 const CONFIRMATION_DELAY: Duration = Duration::from_secs(1);
-/// The same delay if the source lists no topics at all. A ZooKeeper-mode broker that has just started learns
-/// about brokers before it learns about topics.
+/// Minimum time between the two reports that confirm a deletion, if the source lists no topics at all. A
+/// ZooKeeper-mode broker that has just started learns about brokers before it learns about topics.
 const EMPTY_LIST_CONFIRMATION_DELAY: Duration = Duration::from_secs(5);
 
 /// The state of a topic at the source, according to a Metadata request for it to every source broker.
@@ -158,7 +158,8 @@ impl DeletionGuard {
         Review::Stop(is_certain.then(|| blocking_trouble("SourceLostTopics", message)))
     }
 
-    /// The token depends on the topic ids, so an annotation that is left in place confirms no later deletion.
+    /// Returns the annotation value with which a user confirms these deletions. It depends on the topic ids,
+    /// so an annotation that is left in place confirms no later deletion.
     fn token(&self) -> String {
         let sum =
             self.unconfirmed.iter().fold(0_u128, |sum, id| sum.rotate_left(7).wrapping_add(id.as_u128()));

@@ -95,7 +95,8 @@ impl Run {
             65..75 => self.broker.compare_claims(&self.source),
             75..85 => self.broker.fetch(&self.source, &mut self.ledger),
             85..89 => {
-                // Producers mostly start once a claim is in progress, which is the dangerous case.
+                // Producers mostly start while a mirror is taking over the topic, which is the dangerous
+                // case.
                 if self.broker.has_seen_mirror(topic) || self.random.random_bool(0.05) {
                     self.broker.produce(topic, index, &mut self.source, &mut self.ledger);
                 }

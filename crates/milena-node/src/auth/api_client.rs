@@ -31,7 +31,8 @@ impl ApiClient {
         self.0(Request::get(path).body(Vec::new()).map_err(|error| error.to_string())?).await
     }
 
-    /// Submits a review and returns it with the status that the API server filled in.
+    /// Submits a Kubernetes token or access review, and returns it with the status that the API server filled
+    /// in.
     pub async fn review<K>(&self, review: &K) -> Result<K, String>
     where
         K: Resource<DynamicType = ()> + Serialize + DeserializeOwned,

@@ -70,7 +70,7 @@ struct ClientPermissions {
     granted: Option<Arc<RbacGrants>>,
 }
 
-/// Version of a client's permissions. Decisions cached under a different stamp may be stale.
+/// Version of a client's permissions. Decisions cached under a different version may be stale.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PermissionsVersion(u64, u64);
 
@@ -122,7 +122,8 @@ impl Authorizer {
         self.kubernetes.load().as_ref().map(|asked| asked.allowed()).unwrap_or_default()
     }
 
-    /// Returns a client's permissions. They come from `kept`, except on the first call after a change.
+    /// Returns a client's permissions from the cache `kept`, which is refreshed after the ACLs or the
+    /// principal change.
     pub(super) fn of(&self, peer: &Peer, kept: &CachedPermissions) -> Permissions {
         let access = self.access.load();
         let Some(access) = access.as_ref() else { return Permissions::default() };
@@ -215,13 +216,14 @@ impl Permissions {
     /// Returns whether an operation is allowed on at least one resource of this type.
     pub fn allow_on_any(&self, operation: AclOperation, kind: AclResourceType) -> bool {
         let Some(limited) = self.0.as_ref().filter(|limited| !limited.is_super) else { return true };
-        // RBAC has no query for "allowed on some name".
+        // RBAC has no query for "allowed on some name", so every Kubernetes identity passes this check.
         limited.granted.is_some()
             || limited.rules.allows_any(limited.host(), kind, operation)
             || limited.is_open(kind, ANY_NAME)
     }
 
-    /// Returns whether any of these names needs an access review.
+    /// Returns whether any of these resource names needs a Kubernetes access review, because no RBAC result
+    /// is cached.
     pub fn needs_review<'a>(
         &self,
         operation: AclOperation,
@@ -247,7 +249,7 @@ impl Permissions {
         }
     }
 
-    /// Returns the names that need an access review.
+    /// Returns the resource names that need a Kubernetes access review.
     fn unknown<'a>(
         &self,
         operation: AclOperation,
@@ -284,7 +286,8 @@ impl Permissions {
 impl Viewer for Permissions {
     fn keep_visible(&self, topics: &mut BTreeSet<String>) {
         let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
-        // Groups resolve subscriptions on a blocking thread, so it is safe to block here.
+        // The group coordinator resolves regex subscriptions on a blocking thread, so it is safe to block
+        // here.
         Handle::current().block_on(self.review_access(describe, kind, topics.iter().map(String::as_str)));
         topics.retain(|name| self.would_allow(describe, kind, name));
     }

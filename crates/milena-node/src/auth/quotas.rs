@@ -30,7 +30,8 @@ const MAX_THROTTLE_TIME: Duration = Duration::from_secs(60);
 /// Request percentage that corresponds to one full thread.
 const PERCENT_PER_THREAD: f64 = 100.0;
 
-/// Maximum number of buckets kept for disconnected clients in debt. The smallest debts are evicted first.
+/// Maximum number of token buckets kept for disconnected clients that are over their quota. Those with the
+/// smallest excess are evicted first.
 const MAX_INDEBTED_BUCKETS: usize = 20_000;
 
 /// Token buckets, each shared by all connections that its quota applies to. A client that reconnects gets the
@@ -46,15 +47,15 @@ pub struct QuotaBuckets {
 #[derive(Default)]
 struct BucketMap {
     rates: HashMap<u64, Arc<Bucket>>,
-    /// Number of buckets at which unused ones are next evicted.
+    /// Number of token buckets at which unused buckets are next evicted.
     evict_at: usize,
 }
 
 #[derive(Debug)]
 struct Bucket(Mutex<TokenBucket>);
 
-/// The quota state of one connection. Its buckets are looked up again when the users, principal or client id
-/// change.
+/// The quota state of one connection. Its token buckets are looked up again when the KafkaUsers, the
+/// principal or the client id change.
 #[derive(Debug, Default)]
 pub struct QuotaUsage {
     known: ArcSwapOption<ClientBuckets>,
@@ -71,7 +72,7 @@ struct ClientBuckets {
 }
 
 impl QuotaBuckets {
-    /// Creates an empty set of buckets. Throttle time is added to `throttled_seconds`.
+    /// Creates an empty set of token buckets. Throttle time is added to `throttled_seconds`.
     pub fn new(throttled_seconds: Counter<f64, AtomicU64>) -> QuotaBuckets {
         QuotaBuckets {
             begun: Instant::now(),
@@ -105,7 +106,7 @@ impl BucketMap {
         rate
     }
 
-    /// Evicts buckets that are unused and full, because they equal a new bucket.
+    /// Evicts token buckets that are unused and full, because a new bucket would be identical.
     fn evict(&mut self, now: Duration) {
         let mut owed = Vec::new();
         self.rates.retain(|key, rate| {
@@ -124,7 +125,7 @@ impl BucketMap {
 }
 
 impl QuotaUsage {
-    /// Returns the buckets for this client id, or `None` if no quotas are configured.
+    /// Returns the token buckets for this client id, or `None` if no quotas are configured.
     fn known(
         &self,
         rates: &QuotaBuckets,

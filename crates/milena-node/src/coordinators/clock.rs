@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Monotonic and wall-clock time of the first call.
+/// Monotonic and wall-clock time at which this clock was first read.
 static START: OnceLock<(Instant, i64)> = OnceLock::new();
 
 /// Returns the wall-clock time at startup plus the monotonic time since, in Unix milliseconds. Setting the
@@ -21,7 +21,8 @@ pub fn ahead_ms() -> i64 {
     milena_replicas::clock::now_ms().saturating_sub(now_ms())
 }
 
-/// Returns how much of the wall-clock time, which is `ahead_ms` ahead, is not trusted for expiration yet.
+/// Returns how many milliseconds of wall-clock time expiration must ignore, because the clock may have
+/// jumped. `ahead_ms` is the wall clock's lead over [`now_ms`].
 pub fn doubted_ms(ahead_ms: i64) -> i64 {
     let day_ms = now_ms().saturating_add(ahead_ms);
     day_ms.saturating_sub(milena_storage::clock::trusted_now_ms(day_ms))

@@ -1,5 +1,5 @@
-//! Reports one group's lag to the operator for autoscaling. Missing data is an error, because a lag that is
-//! too low would remove pods.
+//! Reports one group's lag to the operator for autoscaling. Missing data is an error, because an
+//! underestimated lag would make the autoscaler remove consumer pods.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -20,8 +20,8 @@ use crate::node::Node;
 /// Limits of each read in the search for a partition's next record, which is usually in the first batch.
 const SEARCH_LIMITS: ReadLimits =
     ReadLimits { max_bytes: 16 * 1024, whole_batch: true, in_memory: usize::MAX };
-/// Maximum number of reads that find only skipped batches. After that, the last skipped batch's timestamp is
-/// used.
+/// Maximum number of reads that find only markers and aborted batches. After that, the timestamp of the last
+/// such batch is used.
 const MAX_SEARCH_READS: usize = 16;
 /// Delay before retrying a read while records are being fetched from the bucket.
 const BUCKET_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -110,8 +110,8 @@ async fn behind(node: &Node, positions: &[Position], with_age: bool) -> Result<R
 }
 
 /// Returns the timestamp of the first record at or after `offset` that a consumer would receive. Markers and
-/// aborted transactions are skipped, because a group that has read everything may stay in front of them
-/// forever.
+/// aborted transactions are skipped, because a group that has read everything may never commit an offset past
+/// them.
 async fn time_of_next_record(replica: &Partition, mut offset: i64, end: i64) -> Result<Option<i64>, String> {
     let mut skipped_ms = None;
     for _ in 0..MAX_SEARCH_READS {

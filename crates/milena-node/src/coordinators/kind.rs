@@ -40,7 +40,7 @@ pub struct CoordinatorKind {
     pub topic: &'static str,
     /// Name of the stored state in messages, such as "groups".
     pub subject: &'static str,
-    /// Runs the shards of this kind until shutdown.
+    /// Loads and unloads the coordinators of this kind as leadership changes, until shutdown.
     pub follow: fn(Arc<Coordinators>, watch::Receiver<bool>) -> BoxFuture<'static, ()>,
     unreadable: fn(&Coordinators) -> BTreeSet<PartitionKey>,
 }
@@ -80,11 +80,11 @@ pub trait HostedMachine:
     > + Send
     + 'static
 {
-    /// The topic that holds their records.
+    /// The internal topic that holds this coordinator's records.
     const TOPIC: &'static str;
     /// Name of the stored state in log messages.
     const SUBJECT: &'static str;
-    /// The budget that their state counts against.
+    /// The memory budget that this coordinator's state counts against.
     const BUDGET: Option<ClientState> = None;
 
     /// Returns the estimated memory of the state, in bytes.
@@ -92,21 +92,21 @@ pub trait HostedMachine:
         self.transaction_bytes()
     }
 
-    /// Handles a request. Also returns the id of a group that was refused because the budget is full.
+    /// Handles a request. Also returns the id of a group that was refused because the memory budget is full.
     fn within_budget<T>(&mut self, request: impl FnOnce(&mut Self) -> T) -> (T, Option<String>) {
         (request(self), None)
     }
 
-    /// Returns this broker's shards of this kind.
+    /// Returns this broker's coordinators of this kind, one per led partition.
     fn all(coordinators: &Coordinators) -> &Shards<Self>;
 
     /// Derives the state machine's config from the broker config.
     fn settings(config: &BrokerConfig) -> Self::Config;
 
-    /// Handles the events of a shard.
+    /// Handles the events that the coordinator of one partition has produced.
     fn handle_events(shard: &Shard<Self>, events: Vec<Self::Event>);
 
-    /// Returns the background task that runs while the shard is active.
+    /// Returns the background task that runs while the coordinator of a partition is active.
     fn run_background(_coordinators: Arc<Coordinators>, _shard: Arc<Shard<Self>>) -> BoxFuture<'static, ()> {
         Box::pin(pending())
     }

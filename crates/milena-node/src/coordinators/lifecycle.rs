@@ -1,4 +1,4 @@
-//! Loads and unloads shards as this broker gains and loses leadership.
+//! Loads and unloads coordinators (shards) as this broker gains and loses leadership of their partitions.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -16,10 +16,11 @@ use super::{Coordinators, HostedMachine, Shards, load::load, shard::Shard};
 
 /// Delay before another attempt to load an unreadable log.
 const UNREADABLE_LOG_RETRY_DELAY: Duration = Duration::from_secs(30);
-/// Minimum interval between reloads of a shard.
+/// Minimum interval between reloads of a coordinator from its log.
 const MIN_RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Keeps the shards in sync with the broker's view. At shutdown, closes them and fails waiting requests.
+/// Runs a coordinator for each internal partition that this broker leads. At shutdown, closes them and fails
+/// waiting requests.
 pub async fn follow<M: HostedMachine>(coordinators: Arc<Coordinators>, mut stop: watch::Receiver<bool>) {
     let mut follower = Follower::new(&coordinators);
     let mut changes = coordinators.node.view_changes();
@@ -37,7 +38,7 @@ pub async fn follow<M: HostedMachine>(coordinators: Arc<Coordinators>, mut stop:
 
 struct Follower {
     image: Arc<ClusterImage>,
-    /// Topics that clients no longer see, but whose deletion is not recorded (yet).
+    /// Topics that clients no longer see, but whose deletion the control plane has not recorded (yet).
     missing: HashMap<Uuid, Arc<str>>,
 }
 
@@ -53,7 +54,8 @@ impl Follower {
         self.follow_deletions::<M>(coordinators, &view.image);
     }
 
-    /// Keeps exactly one shard for each led partition, in its current leader epoch.
+    /// Keeps exactly one coordinator for each partition that this broker leads, in the partition's current
+    /// leader epoch.
     fn follow_leaders<M: HostedMachine>(coordinators: &Arc<Coordinators>, view: &View) {
         let led = led(view, M::TOPIC);
         let mut closed = Vec::new();
@@ -85,7 +87,7 @@ impl Follower {
         M::all(coordinators).changed();
     }
 
-    /// Removes the coordinator state of topics whose deletion is recorded.
+    /// Removes the coordinator state of topics whose deletion the control plane has recorded.
     fn follow_deletions<M: HostedMachine>(&mut self, coordinators: &Coordinators, image: &Arc<ClusterImage>) {
         let (_, gone) = self.image.differences(image);
         self.missing.extend(gone.into_iter().map(|topic| (topic.id, topic.name.clone())));
@@ -94,7 +96,8 @@ impl Follower {
         let mut deleted = Vec::new();
         self.missing.retain(|id, name| {
             let is_deleted = image.deleted.contains(id);
-            // Mirrored offsets carry no topic id, so by now they belong to the mirrored topic that has taken the name.
+            // Keep the offsets if a mirrored topic has taken the name. Mirrored offsets carry no topic id, so
+            // they would be deleted along with those of the old topic.
             let is_replaced = image.topic(name).is_some_and(|topic| topic.origin.is_some());
             if is_deleted && !is_replaced {
                 deleted.push(DeletedTopic { name: name.to_string(), topic_id: Some(*id) });
@@ -106,7 +109,8 @@ impl Follower {
         }
         let shards: Vec<Arc<Shard<M>>> = M::all(coordinators).shards.read().values().cloned().collect();
         for shard in shards {
-            // A shard that is not loaded yet keeps offsets until they expire; their topic id tells them apart.
+            // A coordinator that is not loaded yet keeps the offsets until they expire. Their topic id
+            // distinguishes them from the offsets of a re-created topic.
             let _ = shard.act(|machine, now_ms, effects| machine.topics_deleted(&deleted, now_ms, effects));
         }
     }
@@ -120,7 +124,7 @@ fn led(view: &View, topic: &str) -> HashMap<i32, Arc<Partition>> {
         .collect()
 }
 
-/// Loads a shard and runs it until it is closed. Reloads it after a rejected append.
+/// Loads the coordinator of a partition and runs it until it is closed. Reloads it after a rejected append.
 async fn serve<M: HostedMachine>(coordinators: Arc<Coordinators>, shard: Arc<Shard<M>>) {
     let partition = shard.partition.name();
     while shard.is_current() {
@@ -165,7 +169,7 @@ async fn serve<M: HostedMachine>(coordinators: Arc<Coordinators>, shard: Arc<Sha
 }
 
 impl<M: HostedMachine> Shards<M> {
-    /// Applies the broker config to every shard if it has changed.
+    /// Applies the broker config to every local coordinator if the config has changed.
     pub(super) fn apply_config(&self) {
         let mut taken = self.settings.lock();
         let settings = self.peers.node.config();
@@ -176,7 +180,7 @@ impl<M: HostedMachine> Shards<M> {
         }
     }
 
-    /// Applies the current config to a shard, which may have missed a change while it was loading.
+    /// Applies the current config to a coordinator, which may have missed a change while it was loading.
     fn apply_config_to(&self, shard: &Shard<M>) {
         let taken = self.settings.lock();
         shard.set_config(Arc::new(M::settings(&taken)));

@@ -16,7 +16,7 @@ const READ_BYTES: usize = 1024 * 1024;
 /// Maximum decompressed size of a batch, in bytes. This broker itself writes uncompressed batches.
 const MAX_DECOMPRESSED_BYTES: usize = 64 * 1024 * 1024;
 
-/// Replays a shard's partition. Returns `None` if this broker loses leadership meanwhile.
+/// Replays the log of a coordinator's partition. Returns `None` if this broker loses leadership meanwhile.
 ///
 /// # Errors
 /// The log cannot be read.
@@ -44,7 +44,8 @@ async fn committed<M: HostedMachine>(shard: &Shard<M>, end: i64) -> bool {
         // Register before reading the high watermark, so that no advance is missed.
         shard.partition.wake_on_advance(&waiter);
         let is_reached = shard.partition.high_watermark() >= end;
-        // Check this after reading the high watermark, which may already belong to another leader.
+        // Check leadership after reading the high watermark, because that value may already come from another
+        // leader's epoch.
         if !shard.is_current() {
             return false;
         }

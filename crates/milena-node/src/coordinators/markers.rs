@@ -47,7 +47,7 @@ struct SendResult {
 /// Markers awaiting a response, by leader and transactional id.
 type InFlightMarkers = HashMap<i32, HashMap<Arc<str>, PendingMarkers>>;
 
-/// Sends a shard's markers while it is active, batching all pending markers per leader.
+/// Sends a transaction coordinator's markers while it is active, batching all pending markers per leader.
 pub async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionCoordinator>>) {
     let mut views = coordinators.node.view_changes();
     let mut owed = InFlightMarkers::new();
@@ -71,7 +71,8 @@ pub async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionC
     }
 }
 
-/// Reports markers that may still be written late. They are resent with a higher epoch.
+/// Tells the coordinator about markers that got no response and may still be written late. They are resent
+/// with a higher coordinator epoch.
 fn mark_markers_lost(shard: &Shard<TransactionCoordinator>, lost: &[PendingMarkers]) {
     if lost.is_empty() {
         return;
@@ -115,7 +116,8 @@ struct MarkerRoutes {
     by_leader: BTreeMap<i32, Vec<PendingMarkers>>,
     /// Markers for deleted partitions.
     gone: Vec<PendingMarkers>,
-    /// Markers that a former leader may read late. If it leads again by then, it would end the next transaction.
+    /// Markers that are still in flight to a partition's former leader. If that broker leads again when the
+    /// request arrives, the late marker would end the producer's next transaction.
     overtaken: Vec<PendingMarkers>,
 }
 
@@ -176,14 +178,15 @@ fn is_in_flight_elsewhere(
 enum Leader {
     Is(i32),
     Unknown,
-    /// The partition's deletion is recorded.
+    /// The partition was deleted, so it needs no marker.
     NoSuchPartition,
 }
 
 fn leader(image: &ClusterImage, topic: &str, index: i32) -> Leader {
     let Some(topic) = image.topic(topic) else {
-        // An unnamed topic could be this one, and its deletion is not recorded. A restored soft-deleted topic
-        // has no open transactions.
+        // The topic counts as deleted only if the metadata image is complete: a topic whose name is not known
+        // yet could be this topic. A soft-deleted topic needs no marker, because it has no open transactions
+        // after a restore.
         let all_have_names = !image.has_unnamed_topics() && !image.from_memory;
         return if all_have_names { Leader::NoSuchPartition } else { Leader::Unknown };
     };

@@ -37,7 +37,8 @@ pub struct Membership {
     pub producer: Producer,
     /// The partitions.
     pub partitions: Topics,
-    /// The protocol generation. In the first, the producer has already added the partitions itself.
+    /// The version of the transaction protocol. With `Generation::First`, the producer has already added the
+    /// partitions itself.
     pub generation: Generation,
 }
 

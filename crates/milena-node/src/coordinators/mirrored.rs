@@ -24,9 +24,10 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The states in which a coordinator will still send markers.
 const OPEN_STATES: [State; 3] = [State::Ongoing, State::PrepareCommit, State::PrepareAbort];
 
-/// Proxies to a mirror's source the partitions that a produce request adds to a transaction.
+/// Tells a mirror's source about the partitions that a produce request adds to a transaction.
 pub trait PartitionRelay: Send + Sync {
-    /// Returns the source's error code. Either `None` means that this cluster alone decides.
+    /// Adds the partitions at the source and returns its error code. `None`, at either level, means that this
+    /// cluster alone decides.
     fn add_partitions<'a>(&'a self, asked: &'a Add) -> Option<BoxFuture<'a, Option<i16>>>;
 }
 
@@ -37,7 +38,8 @@ pub async fn wait_for_source_marker(partition: &Partition, producer: Producer) -
     while partition.state().mirror.is_some() {
         let closed_end = || {
             let found = partition.with_log(|log| {
-                // A marker that fences has the next epoch.
+                // A marker that fences the producer has the next producer epoch, so also check the epoch
+                // before it.
                 let mut epochs = [producer.epoch, producer.epoch.saturating_sub(1)].into_iter();
                 let is_open = epochs.any(|epoch| log.producers().has_open_transaction(producer.id, epoch));
                 (!is_open).then(|| log.producers().last_marker(producer.id).map_or(0, |offset| offset + 1))
@@ -56,17 +58,18 @@ pub async fn wait_for_source_marker(partition: &Partition, producer: Producer) -
 /// Transactions that a cutover without the source left open in logs, and that no local coordinator knows.
 #[derive(Default)]
 pub struct Orphans {
-    /// Partitions that have no orphans, with the leader epoch in which they were checked.
+    /// Partitions that have no orphaned transactions, with the leader epoch in which they were checked.
     clean: HashSet<(PartitionKey, i32)>,
-    /// Partition and first offset of each orphan found in the previous check.
+    /// Partition and first offset of each orphaned transaction found in the previous check.
     suspects: HashSet<(PartitionKey, i64)>,
     /// State of the transaction topic at the previous check.
     coordinated_by: Option<Arc<Topic>>,
 }
 
 impl Orphans {
-    /// Aborts orphans in the mirror's partitions that this broker leads. A transaction must be unknown in two
-    /// checks under the same coordinators, because a newly elected one may not have loaded it yet.
+    /// Aborts transactions that no coordinator knows, in the mirror's partitions that this broker leads. A
+    /// transaction must be unknown in two checks under the same coordinators, because a newly elected
+    /// coordinator may not have loaded it yet.
     pub async fn abort(&mut self, coordinators: &Coordinators, mirror: &str) {
         let view = coordinators.node.view();
         let mut open = Vec::new();
@@ -91,7 +94,7 @@ impl Orphans {
         if open.is_empty() {
             return;
         }
-        // Clear the marks before the await, because this task may be canceled there.
+        // Remove these partitions from `clean` before the await, because this task may be canceled there.
         open.iter().for_each(|(_, led, ..)| _ = self.clean.remove(led));
         let topic = view.image.topic(TRANSACTIONS_TOPIC).cloned();
         let is_settled = std::mem::replace(&mut self.coordinated_by, topic.clone()) == topic;

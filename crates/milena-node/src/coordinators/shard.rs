@@ -33,7 +33,7 @@ pub struct Shard<M: HostedMachine> {
     me: Weak<Shard<M>>,
     /// Wakes the shard's task when a deadline moves earlier or an append awaits replication.
     wake: Notify,
-    /// Wakes the task that sends markers or runs share jobs.
+    /// Wakes the background task that sends transaction markers or share coordinator requests.
     pub news: Notify,
 }
 
@@ -46,7 +46,7 @@ enum State<M> {
 
 struct Active<M> {
     machine: M,
-    /// The part of its budget that `machine` uses.
+    /// The part of the memory budget that `machine` uses.
     memory: StateMemory,
     /// Writes that are waiting to be appended.
     outbox: VecDeque<Write>,
@@ -54,7 +54,7 @@ struct Active<M> {
     is_blocked: bool,
     /// Writes that are appended, but not below the high watermark yet.
     unreplicated: VecDeque<Appended>,
-    /// Time at which the shard's task next wakes up.
+    /// Time at which this coordinator's task next wakes up.
     sleeps_until_ms: i64,
 }
 
@@ -66,7 +66,7 @@ struct Appended {
 }
 
 impl<M: HostedMachine> Shard<M> {
-    /// Creates a shard that is not loaded yet.
+    /// Creates the coordinator of a partition, not loaded yet.
     pub fn new(partition: Arc<Partition>, leader_epoch: i32) -> Arc<Shard<M>> {
         Arc::new_cyclic(|me| Shard {
             partition,
@@ -90,13 +90,13 @@ impl<M: HostedMachine> Shard<M> {
         spawn_blocking(move || {
             let result = work();
             if let Some(shard) = me.upgrade() {
-                // If the shard was unloaded, no client is waiting for the result.
+                // If the coordinator was unloaded, no client is waiting for the result.
                 let _ = shard.act(|machine, now_ms, effects| done(machine, result, now_ms, effects));
             }
         });
     }
 
-    /// Starts serving. Returns false if the shard was closed meanwhile.
+    /// Starts serving. Returns false if the coordinator was closed while it was loading.
     pub fn activate(&self, machine: M, effects: EffectsOf<M>) -> bool {
         let mut state = self.state.lock();
         if !matches!(*state, State::Loading) {
@@ -126,17 +126,17 @@ impl<M: HostedMachine> Shard<M> {
         self.unreadable.load(Ordering::Relaxed)
     }
 
-    /// Returns whether the shard is loaded and serving.
+    /// Returns whether the coordinator is loaded and serving.
     pub fn is_loaded(&self) -> bool {
         matches!(*self.state.lock(), State::Active(_))
     }
 
-    /// Returns whether the shard has stopped permanently.
+    /// Returns whether the coordinator has stopped permanently.
     pub fn is_closed(&self) -> bool {
         matches!(*self.state.lock(), State::Closed)
     }
 
-    /// Returns whether this broker still leads the partition in this shard's leader epoch.
+    /// Returns whether this broker still leads the partition in this coordinator's leader epoch.
     pub fn is_current(&self) -> bool {
         self.partition.is_leader() && self.partition.state().leader_epoch == self.leader_epoch
     }
@@ -298,7 +298,8 @@ impl<M: HostedMachine> Shard<M> {
         self.write_queued_records();
     }
 
-    /// Drops the state for a reload, because it reflects a record that is not in the log.
+    /// Handles a rejected append: drops the in-memory state for a reload, because it reflects a record that
+    /// is not in the log.
     fn refused(&self, error: impl std::fmt::Display) {
         if !self.is_current() {
             return self.unload(State::Closed, Unavailable::Elsewhere);
@@ -307,7 +308,7 @@ impl<M: HostedMachine> Shard<M> {
         self.unload(State::Loading, Unavailable::NotAvailable);
     }
 
-    /// Handles deadlines and replication until the shard is closed or must be reloaded.
+    /// Handles deadlines and replication until the coordinator is closed or must be reloaded.
     pub async fn run(&self) {
         loop {
             let Some((until_ms, waits_for)) = self.next_wait() else { return };
@@ -341,8 +342,9 @@ impl<M: HostedMachine> Shard<M> {
         }
     }
 
-    /// Completes when the high watermark passes the append. Never completes if there is none or if another
-    /// broker may have led, because then only the next coordinator knows the outcome.
+    /// Completes when the high watermark passes the append. Never completes if there is no append, or if
+    /// another broker may have led the partition since, because then only the next coordinator knows the
+    /// outcome.
     async fn replicated(&self, waits_for: Option<Produced>) {
         let Some(produced) = waits_for else { return std::future::pending().await };
         if self.partition.replicated(&produced).await.is_err() {

@@ -16,7 +16,7 @@ use super::{Coordinators, GroupCoordinator, shard::Shard, show_topics};
 /// Maximum number of concurrent share coordinator requests per group.
 pub const MAX_CONCURRENT_SHARE_REQUESTS: usize = 256;
 
-/// Runs a shard's jobs while it is active.
+/// Sends a group coordinator's share state changes to the share coordinators while it is active.
 pub async fn run(coordinators: Arc<Coordinators>, shard: Arc<Shard<GroupCoordinator>>) {
     let mut running = FuturesUnordered::new();
     loop {
@@ -24,7 +24,7 @@ pub async fn run(coordinators: Arc<Coordinators>, shard: Arc<Shard<GroupCoordina
         running.extend(jobs.into_iter().map(|job| run_job(&coordinators, job)));
         tokio::select! {
             Some((job, failures)) = running.next(), if !running.is_empty() => {
-                // If the shard was unloaded, no client is waiting for the result.
+                // If the coordinator was unloaded, no client is waiting for the result.
                 let _ = shard.act(|coordinator, now_ms, effects| {
                     show_topics(coordinator, &coordinators.node);
                     coordinator.share_job_done(&job, failures, now_ms, effects);

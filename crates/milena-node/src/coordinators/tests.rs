@@ -130,7 +130,7 @@ async fn concurrent_commits_are_logged_in_order() {
             let shard = shard.clone();
             tokio::spawn(async move {
                 for offset in 0..100 {
-                    // All write to partition 0, and each to its own.
+                    // Every client commits to partition 0 and to a partition of its own.
                     commit(&shard, 0, offset).await.unwrap();
                     commit(&shard, client + 1, offset).await.unwrap();
                 }
@@ -227,7 +227,7 @@ async fn a_shard_of_an_old_leader_epoch_writes_nothing() {
     assert_eq!(partition.reader().log_end_offset(), end);
 }
 
-/// No task follows the view here.
+/// No background task applies config changes in this test, so the request has to.
 #[tokio::test]
 async fn request_applies_changed_config() {
     let (dir, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());

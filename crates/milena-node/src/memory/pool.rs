@@ -40,7 +40,7 @@ pub enum MemoryError {
     },
 }
 
-/// A limit for each request, and a limit for all requests together.
+/// A memory pool with a limit for each request, and a limit for all requests together.
 #[derive(Debug)]
 pub struct MemoryPool {
     request_limit: usize,
@@ -49,7 +49,8 @@ pub struct MemoryPool {
 }
 
 impl MemoryPool {
-    /// Creates a pool for requests of up to `request_limit` bytes. It is half as large again, so that one request cannot fill it.
+    /// Creates a pool for requests of up to `request_limit` bytes. The pool is 1.5 times that size, so that
+    /// one request cannot fill it.
     pub fn new(request_limit: usize) -> Arc<MemoryPool> {
         let total_limit = request_limit.saturating_add(request_limit / 2);
         Arc::new(MemoryPool { request_limit, total_limit, used: AtomicUsize::new(0) })
@@ -75,7 +76,8 @@ impl MemoryPool {
             return Err(MemoryError::Busy { limit: self.total_limit });
         }
         let budgets = process_budgets();
-        // Loaded state can exceed its budget, and must not block every large request.
+        // Count client state only up to its budget. State loaded from disk can exceed the budget, and must
+        // not block every large request.
         let state = ClientState::total_bytes().min(budgets.total_state_bytes());
         if !add(&RESERVED_BYTES, budgets.shared_bytes().saturating_sub(state)) {
             self.used.fetch_sub(bytes, Ordering::Relaxed);
@@ -92,7 +94,7 @@ impl MemoryPool {
     /// Reserves a known number of bytes.
     ///
     /// # Errors
-    /// They exceed one of the limits.
+    /// The bytes exceed the limit per request or the pool's limit.
     pub fn reserve(self: &Arc<Self>, bytes: usize) -> Result<Reservation, MemoryError> {
         let reservation = self.reservation();
         reservation.try_grow(bytes).map(|()| reservation)
@@ -101,7 +103,7 @@ impl MemoryPool {
     /// Reserves the memory of a response body until its last byte is sent or its connection is closed.
     ///
     /// # Errors
-    /// It exceeds one of the limits.
+    /// The body exceeds the limit per request or the pool's limit.
     pub fn hold(self: &Arc<Self>, bytes: Bytes) -> Result<Bytes, MemoryError> {
         let reservation = self.reserve(bytes.len())?;
         Ok(Bytes::from_owner(ReservedBytes { bytes, _reservation: reservation }))
@@ -133,7 +135,7 @@ impl Reservation {
         Reservation { pool, bytes: AtomicUsize::new(0), error: OnceLock::new() }
     }
 
-    /// Creates a reservation that always grows.
+    /// Creates a reservation without a limit, so that growing it never fails.
     pub fn unlimited() -> Reservation {
         Reservation::new(None)
     }
@@ -147,7 +149,7 @@ impl Reservation {
     /// Reserves more bytes.
     ///
     /// # Errors
-    /// They exceed one of the limits, or an earlier attempt did.
+    /// The bytes exceed the limit per request or the pool's limit, or an earlier attempt did.
     pub fn try_grow(&self, bytes: usize) -> Result<(), MemoryError> {
         let Some(pool) = &self.pool else { return Ok(()) };
         let before = self.bytes.load(Ordering::Relaxed);

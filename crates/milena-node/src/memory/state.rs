@@ -58,7 +58,7 @@ impl ClientState {
         })
     }
 
-    /// Explains a full budget to clients and operators.
+    /// Returns the message that tells clients and administrators that this memory budget is full.
     pub fn explain_refusal(self) -> String {
         let (state, refused, config_key) = match self {
             ClientState::Producers => {
@@ -82,7 +82,7 @@ impl ClientState {
     }
 }
 
-/// One coordinator's part of a budget. It is counted until it is dropped.
+/// One coordinator's part of a memory budget. It is counted until this value is dropped.
 #[derive(Debug)]
 pub struct StateMemory {
     total: Option<&'static AtomicUsize>,
@@ -95,7 +95,7 @@ impl StateMemory {
         let total = match state {
             Some(ClientState::Transactions) => Some(&TRANSACTION_BYTES),
             Some(ClientState::Groups) => Some(&GROUP_BYTES),
-            // The logs count producer state.
+            // Producer state is counted by the partition logs instead.
             Some(ClientState::Producers) | None => None,
         };
         StateMemory { total, bytes: 0 }

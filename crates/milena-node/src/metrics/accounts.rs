@@ -20,11 +20,11 @@ use prometheus_client::{
     metrics::MetricType,
 };
 
-/// Label value for applications and topics that have no account of their own.
+/// Label value for applications and topics that have no traffic counters of their own.
 pub const OTHERS: &str = "(others)";
-/// Maximum number of applications with their own accounts.
+/// Maximum number of applications with their own traffic counters.
 const MAX_APPLICATIONS: usize = 200;
-/// Maximum number of (application, topic) accounts.
+/// Maximum number of (application, topic) pairs with their own traffic counters.
 const MAX_TOPIC_ACCOUNTS: usize = 500;
 /// Length at which application names are truncated, in bytes.
 const MAX_NAME_BYTES: usize = 255;
@@ -41,11 +41,11 @@ pub enum Direction {
 /// Whether records cross zones between a client and this broker.
 #[derive(Clone, Copy, Debug)]
 pub enum Crossing {
-    /// The two are in one zone.
+    /// The client and the broker are in the same zone.
     No,
-    /// They are in different ones.
+    /// The client and the broker are in different zones.
     Yes,
-    /// The zone of one of them is not known.
+    /// The zone of the client or of the broker is unknown.
     Unknown,
 }
 
@@ -53,16 +53,16 @@ pub enum Crossing {
 const DIRECTION_LABELS: [&str; 2] = ["in", "out"];
 const CROSSING_LABELS: [&str; 3] = ["no", "yes", "unknown"];
 
-/// The accounts of one broker.
+/// The traffic counters (accounts) of one broker, by application and topic.
 #[derive(Debug)]
 pub struct Accounts(ArcSwap<AccountTable>);
 
-/// A snapshot of one account.
+/// A snapshot of the traffic counters of one application and topic.
 #[derive(Debug)]
 pub struct Statement {
     /// Principal name or client id.
     pub application: Arc<str>,
-    /// The topic, or `None` for all topics of the application that have no account.
+    /// The topic, or `None` for all of the application's topics that have no counters of their own.
     pub topic: Option<Arc<str>>,
     /// Byte counts, indexed by [`Direction`] and then by [`Crossing`].
     pub bytes: [[u64; 3]; 2],
@@ -84,7 +84,7 @@ struct Application {
 #[derive(Debug, Default)]
 struct Account {
     bytes: [[AtomicU64; 3]; 2],
-    /// Total bytes at the last check for idle accounts.
+    /// Total bytes at the last check for idle counters.
     reviewed: AtomicU64,
 }
 
@@ -118,7 +118,7 @@ impl Accounts {
         }
     }
 
-    /// Closes small accounts that had no traffic since the last call, if the table is nearly full.
+    /// Removes the smallest traffic counters that were idle since the last call, if the table is nearly full.
     pub fn close_idle(&self) {
         let book = self.0.load_full();
         let (mut applications, mut topics) = (Vec::new(), Vec::new());
@@ -150,7 +150,7 @@ impl Accounts {
         });
     }
 
-    /// Returns a snapshot of all accounts, unordered.
+    /// Returns a snapshot of all traffic counters, unordered.
     pub fn statements(&self) -> Vec<Statement> {
         let mut statements = Vec::new();
         for (name, application) in &self.0.load().applications {
@@ -164,7 +164,7 @@ impl Accounts {
 }
 
 impl AccountTable {
-    /// Returns the account for this traffic, or `None` if a new one should be created.
+    /// Returns the counters for this application and topic, or `None` if new counters should be created.
     fn find(&self, application: &str, topic: &str) -> Option<&Account> {
         let application = match self.applications.get(application) {
             Some(known) => known,
@@ -179,7 +179,7 @@ impl AccountTable {
         self.applications.len() <= MAX_APPLICATIONS
     }
 
-    /// Returns a copy in which [`Self::find`] succeeds for this application and topic.
+    /// Returns a copy of the table in which [`Self::find`] succeeds for this application and topic.
     fn with_account(&self, application: &str, topic: &str) -> AccountTable {
         let mut book = self.clone();
         let has_own = book.applications.contains_key(application) || book.has_room_for_application();
@@ -205,8 +205,8 @@ impl Account {
     }
 }
 
-/// Returns how many accounts may be closed: none while a quarter of the capacity is free. The largest
-/// accounts keep half of it.
+/// Returns how many of the `open` counters may be removed: none while a quarter of the capacity is free, and
+/// otherwise enough to free half of the capacity.
 fn surplus(open: usize, most: usize) -> usize {
     if open > most / 4 * 3 { open - most / 2 } else { 0 }
 }

@@ -11,7 +11,7 @@ use tracing::warn;
 
 type BudgetLabel = [(&'static str, &'static str); 1];
 
-/// Metrics by the label `budget`.
+/// Usage and refusal metrics of the memory budgets, by the label `budget`.
 #[derive(Default)]
 pub struct MemoryMetrics {
     used: Family<BudgetLabel, Gauge>,

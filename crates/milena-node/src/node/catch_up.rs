@@ -1,4 +1,4 @@
-//! Brings this broker's view up to date before it rejects a request or bases a change on it.
+//! Brings this broker's metadata up to date before it rejects a request or bases a change on that metadata.
 //!
 //! Every broker handles admin requests, and each learns of changes a little later than the broker that made them. A client that
 //! has created a topic must find it on all brokers.
@@ -18,7 +18,8 @@ use super::Node;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Node {
-    /// Waits until the view, and the config, contain every change within `scope` that was stored before this call.
+    /// Waits until this broker's metadata and config contain every change within `scope` that was stored
+    /// before this call.
     ///
     /// # Errors
     /// NOT_CONTROLLER, which clients retry, if the control plane is unavailable or too slow.
@@ -45,8 +46,8 @@ impl Node {
         })
     }
 
-    /// Catches up with topics and partitions, unless the view already has everything that `has_all` looks for. After `Ok`, whatever
-    /// the view still lacks did not exist when the request arrived.
+    /// Brings the topic and partition metadata up to date, unless it already has everything that `has_all`
+    /// looks for. After `Ok`, whatever the metadata still lacks did not exist when the request arrived.
     ///
     /// # Errors
     /// As [`Node::catch_up`].

@@ -59,21 +59,21 @@ pub struct Fetcher {
     numbers: HashMap<(Uuid, i32), u32>,
     followed: HashMap<u32, Followed>,
     next: u32,
-    /// Slots that need a fetch request.
+    /// Partitions that need a fetch request, by their slot number in the replication session.
     due: Vec<u32>,
-    /// Slots that the leader can stop serving, each with the new leader.
+    /// Partitions (by slot number) that the leader can stop sending, each with its new leader.
     left: Vec<(u32, Option<Successor>)>,
-    /// Whether the leader accepts reports of a new leader. It needs them if it alone is cut off from the API
-    /// server, because it would keep leading while clients wait.
+    /// Whether the leader accepts reports that a partition has a new leader. A leader that alone is cut off
+    /// from the API server needs these reports, because it would otherwise keep leading while clients wait.
     supports_successors: bool,
     /// Whether the leader accepts reports that a replica is copying its whole log.
     supports_full_copies: bool,
     failed: HashSet<u32>,
-    /// Slots whose append failure must be reported to the leader.
+    /// Partitions (by slot number) whose append failure must be reported to the leader.
     stuck: Vec<u32>,
     /// Time of the last frame sent to the leader.
     last_sent_at: Instant,
-    /// Slots that must be flushed before they fetch more (`flush.messages`).
+    /// Partitions (by slot number) that must be flushed before they fetch more (`flush.messages`).
     flushing: HashSet<u32>,
     /// Partitions that are throttled and have to wait.
     held: HashSet<u32>,
@@ -84,7 +84,8 @@ pub struct Fetcher {
 struct Followed {
     partition: Arc<Partition>,
     asked: Option<FollowerFetch>,
-    /// Whether records arrived after a gap, so that the slot must be reset on the leader.
+    /// Whether records arrived after a gap, so that the leader must restart this partition from the
+    /// follower's offset.
     needs_reset: bool,
 }
 

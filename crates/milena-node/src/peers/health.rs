@@ -21,9 +21,9 @@ const FELL_SILENT_MS: i64 = 1_000;
 /// its elections, in one write per object (rule 7).
 const OPERATOR_GRACE: Duration = Duration::from_secs(1);
 
-/// The shorter wait once all of the dead broker's partitions have new leaders. The operator will not remove
-/// the remaining entries, because a leader did not respond to it in time. `acks=all` writes block until they
-/// are removed.
+/// Time that leaders leave to the operator to remove a dead broker from ISRs, once all of that broker's
+/// partitions have new leaders. It is short, because the operator will not remove the remaining ISR entries:
+/// a leader did not respond to it in time. `acks=all` writes block until they are removed.
 const POST_ELECTION_GRACE: Duration = Duration::from_millis(50);
 
 /// Maximum time after a leader disconnects that requests wait for the next leader. When a process dies, its
@@ -60,11 +60,11 @@ struct BrokerHealth {
     lease: Lease,
     /// When the Lease expired. `None` while it is renewed, or if it never was.
     expired_at: Option<Instant>,
-    /// The broker ended a connection, or refused one, and has not been reached since.
+    /// When the broker ended or refused a connection, if it has not been reached since.
     hung_up: Option<Disconnect>,
     /// Whether the broker's connection closed and its port refuses connections. Cleared when it reconnects.
     has_no_process: bool,
-    /// The broker has no process, or no Lease.
+    /// Set if the broker is considered dead, because it has no process or no Lease.
     death: Option<Death>,
     heard: Activity,
 }
@@ -89,13 +89,14 @@ struct Disconnect {
 /// Which side takes a dead broker out of the in-sync replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Death {
-    /// The operator, until then.
+    /// The operator, until this deadline.
     LeftToOperator(Instant),
-    /// The leader.
+    /// This broker, as the partition leader.
     DueHere,
 }
 
-/// A follower's silence, counted in ticks so that a pause of this broker does not count against the follower.
+/// How long a follower has sent nothing. It is counted in health check ticks, so that a pause of this broker
+/// does not count against the follower.
 #[derive(Clone, Copy, Debug, Default)]
 struct Activity {
     silent_rounds: u32,
@@ -103,11 +104,11 @@ struct Activity {
     once: bool,
 }
 
-/// When a follower counts as silent.
+/// How long a follower may send nothing before it counts as silent.
 #[derive(Clone, Copy, Debug)]
 struct Silence {
     rounds: u32,
-    /// The same in milliseconds: how long a follower may be behind.
+    /// The limit in milliseconds, which is how long a follower may be behind.
     patience_ms: i64,
 }
 
@@ -278,17 +279,19 @@ impl Health {
 }
 
 impl BrokerHealth {
-    /// Updates the death record. A broker that reconnected and is gone again counts as a new death.
+    /// Updates whether the broker is considered dead. A broker that reconnected and is gone again counts as a
+    /// new death.
     fn note_death(&mut self, now: Instant) {
         self.death = match self.lease {
             Lease::Renewed(_) if !self.has_no_process => None,
-            // A broker that is not in the image is removed at once.
+            // A broker that is not in the metadata image needs no grace period, because it is removed from
+            // ISRs at once.
             Lease::Unknown => self.death,
             _ => self.death.or(Some(Death::LeftToOperator(now + OPERATOR_GRACE))),
         };
     }
 
-    /// Shortens the wait for the operator once the dead broker leads nothing.
+    /// Shortens the time left to the operator for ISR removals once the dead broker leads no partition.
     fn note_elections(&mut self, broker: i32, image: &ClusterImage, now: Instant) {
         let soon = now + POST_ELECTION_GRACE;
         if matches!(self.death, Some(Death::LeftToOperator(until)) if until > soon)

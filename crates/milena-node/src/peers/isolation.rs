@@ -14,13 +14,14 @@ use super::health::Health;
 /// Minimum number of silent followers. With fewer, the leader cannot tell which side of a network partition
 /// is isolated.
 const MIN_SILENT_FOLLOWERS: usize = 2;
-/// Ticks for which the request stays up unconditionally, so that the other brokers see it before it is
-/// withdrawn.
+/// Number of ticks for which a request to give up leadership stays in effect unconditionally, so that the
+/// other brokers see it before it is withdrawn.
 const REQUEST_TICKS: u32 = 20;
-/// Ticks for which silent followers stay in the ISR, because the election needs them there.
+/// Number of ticks for which silent followers stay in the ISR, because the next leader is elected from the
+/// ISR.
 const KEEP_IN_ISR_TICKS: u32 = 4;
-/// Minimum ticks before the next request, unless a follower is heard meanwhile. Otherwise mutually isolated
-/// brokers would pass leadership around.
+/// Minimum number of ticks before the next request to give up leadership, unless a follower is heard
+/// meanwhile. Otherwise mutually isolated brokers would pass leadership around.
 const COOLDOWN_TICKS: u32 = 120;
 
 /// Whether a leader hears from its in-sync followers whose Leases are current.
@@ -37,13 +38,13 @@ pub enum Reachability {
 /// Decides whether this broker asks to give up all leadership.
 #[derive(Debug, Default)]
 pub struct IsolationDetector {
-    /// Ticks since the request began.
+    /// Ticks since this broker began asking to give up leadership.
     rounds: Option<u32>,
     asks: watch::Sender<bool>,
 }
 
 impl IsolationDetector {
-    /// Creates the state. `asks` publishes whether the request is up.
+    /// Creates the detector. `asks` publishes whether this broker is asking to give up leadership.
     pub fn new(asks: watch::Sender<bool>) -> IsolationDetector {
         IsolationDetector { rounds: None, asks }
     }

@@ -21,9 +21,10 @@ use tracing::{debug, info};
 
 use super::{Peers, health::Health, isolation, isolation::IsolationDetector};
 
-/// How often leaders check for followers that are behind, and for changes to repeat.
+/// Interval between checks for lagging followers and for ISR changes that must be retried.
 const TICK: Duration = Duration::from_millis(500);
-/// Number of immediate rechecks, because a replica that joins the ISR can complete a reassignment.
+/// Number of immediate rechecks after an ISR change, because a replica that joins the ISR can complete a
+/// reassignment.
 const MORE_ROUNDS: usize = 1;
 /// Maximum number of changes per batch.
 const BATCH: usize = 4096;

@@ -105,7 +105,7 @@ async fn wait_while(health: &Mutex<Health>, mut changes: watch::Receiver<u64>, l
     // first.
     yield_now().await;
     loop {
-        // Mark before reading the image, so that no change is missed.
+        // Mark the channel as seen before reading the metadata image, so that no change is missed.
         changes.mark_unchanged();
         let elections = health.lock().elections(Instant::now());
         let ends = elections.into_iter().filter(|(id, _)| leads(*id)).map(|(_, end)| end).max();

@@ -54,7 +54,7 @@ pub struct Session {
 #[derive(Default)]
 struct Slots {
     by_number: HashMap<u32, Slot>,
-    /// Slots whose partition is not here (yet).
+    /// Slot numbers of requested partitions that this broker does not host (yet).
     unplaced: Vec<u32>,
 }
 
@@ -238,7 +238,7 @@ impl Session {
         }
     }
 
-    /// Retries slots whose partition was not hosted here yet.
+    /// Retries the requested partitions that this broker did not host yet.
     fn find_partitions(&self, peers: &Peers) {
         let mut slots = self.slots.lock();
         let slots = &mut *slots;
@@ -249,8 +249,9 @@ impl Session {
         });
     }
 
-    /// Builds the next frame up to the size limit, leaving the rest in `backlog` and throttled slots in
-    /// `held`. If `alive` is true, returns an empty frame as a heartbeat when there is nothing to send.
+    /// Builds the next frame up to the size limit, leaving the remaining partitions in `backlog` and
+    /// throttled partitions in `held`. If `alive` is true, returns an empty frame as a heartbeat when there
+    /// is nothing to send.
     fn next_frame(
         &self,
         peers: &Peers,
@@ -306,7 +307,7 @@ mod tests {
 
     const FOLLOWER: &str = "1.00000002-0";
 
-    /// The follower's side, of one partition.
+    /// A test follower of one partition.
     struct Follower {
         connection: Connection,
         frames: Frames,

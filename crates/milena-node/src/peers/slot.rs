@@ -23,7 +23,7 @@ const MAX_IN_FLIGHT: usize = 4;
 /// flight.
 const MIN_PIPELINED_BYTES: usize = 256 * 1024;
 
-/// One partition that is followed.
+/// The leader's state for one partition of a follower's replication session.
 pub(super) struct Slot {
     topic: Uuid,
     index: i32,
@@ -35,7 +35,7 @@ pub(super) struct Slot {
     sent: VecDeque<i64>,
     /// The high watermark and log start offset last sent to the follower.
     told: (i64, i64),
-    /// The follower's log began empty, and has not been in sync since.
+    /// Whether the follower's log began empty and has not been in sync since.
     copies_anew: bool,
     /// Newly produced bytes that may be sent on top of the throttle rate.
     pub(super) growth: Growth,
@@ -54,7 +54,7 @@ enum State {
 }
 
 impl Slot {
-    /// Creates a slot whose fetch has not been evaluated yet.
+    /// Creates the state for a partition whose fetch has not been validated yet.
     pub(super) fn new(topic: Uuid, index: i32, fetch: FollowerFetch, news: Arc<FollowerSlot>) -> Slot {
         let (state, sent, told) = (State::Parked, VecDeque::new(), (-1, -1));
         Slot {
@@ -71,7 +71,7 @@ impl Slot {
         }
     }
 
-    /// Returns whether the slot belongs to this partition.
+    /// Returns whether this is the state of the given partition.
     pub(super) fn is_of(&self, topic: Uuid, index: i32) -> bool {
         (self.topic, self.index) == (topic, index)
     }
@@ -111,7 +111,8 @@ impl Slot {
         let partition = self.partition.as_ref().filter(|_| self.state == State::Ready)?;
         let (state, follower) = (partition.state(), self.fetch.replica);
         let mut growth = std::mem::take(&mut self.growth);
-        // The state may still name the log that the follower has lost.
+        // Compare the log generation too, because the ISR may still list the follower with a log that it has
+        // lost.
         if state.in_isr(follower.broker) == Some(follower.generation) {
             self.copies_anew = false;
             return None;

@@ -7,9 +7,9 @@ use crate::throttle::{Throttle, Throttles};
 /// Why records are held back.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Throttled {
-    /// The topic names the replica (KIP-73).
+    /// The topic's `leader.replication.throttled.replicas` lists the replica (KIP-73).
     Named,
-    /// The follower copies the whole log: it is added, or began on an empty disk.
+    /// The follower copies the whole log, because a reassignment is adding it or it started on an empty disk.
     Added,
 }
 
@@ -28,7 +28,8 @@ impl Throttled {
 pub(super) struct Growth {
     /// Log size in bytes at the last update.
     size: Option<u64>,
-    /// Allowance in bytes. Negative after a batch that exceeded it.
+    /// Bytes that may be sent on top of the throttle rate. Negative after a batch that exceeded this
+    /// allowance.
     unsent: i64,
 }
 
@@ -53,7 +54,7 @@ impl Growth {
     }
 }
 
-/// Slots that wait for a throttle.
+/// Partitions (by slot number) that wait for a replication throttle.
 #[derive(Default)]
 pub(super) struct HeldBack {
     named: Vec<u32>,
@@ -68,8 +69,8 @@ impl HeldBack {
         }
     }
 
-    /// Moves slots whose throttle has capacity to `backlog`. Returns the shortest wait of the remaining
-    /// slots.
+    /// Moves the partitions whose throttle has capacity to `backlog`. Returns the shortest wait of the
+    /// remaining partitions.
     pub(super) fn release(&mut self, throttles: &Throttles, backlog: &mut VecDeque<u32>) -> Option<Duration> {
         let mut shortest: Option<Duration> = None;
         for brake in [Throttled::Named, Throttled::Added] {

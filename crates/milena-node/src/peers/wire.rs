@@ -21,14 +21,14 @@ use uuid::Uuid;
 
 /// API key of the first request: far above Kafka's own.
 const KEY: i16 = 0x4d49;
-/// Protocol version, which must match on both sides. Additions raise the level instead, because brokers are
-/// upgraded one by one.
+/// Protocol version, which must match on both sides. New request kinds raise `LEVEL` instead, because brokers
+/// are upgraded one by one.
 const VERSION: i16 = 1;
-/// Highest level of additions that this broker supports.
+/// Highest protocol level that this broker supports. Each level adds a request kind.
 const LEVEL: i16 = 2;
-/// First level at which followers report a new leader.
+/// First protocol level at which followers report a new leader.
 const SUCCESSOR_LEVEL: i16 = 1;
-/// First level at which followers report that they are copying the whole log.
+/// First protocol level at which followers report that they are copying the whole log.
 const FULL_COPY_LEVEL: i16 = 2;
 /// Maximum number of partitions per session.
 pub const MAX_SLOTS: usize = 1_000_000;
@@ -269,7 +269,7 @@ pub fn decode_requests(mut frame: Bytes, replica: Member) -> Result<Vec<(u32, Pa
 /// A leader's response for one partition. `R` holds or locates the records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionResponse<R> {
-    /// The partition's slot on this connection.
+    /// The number that identifies the partition on this connection.
     pub slot: u32,
     /// Leader epoch of the fetch that this response belongs to.
     pub leader_epoch: i32,

@@ -5,12 +5,13 @@ use bytes::Bytes;
 use super::{Context, Group, JoinRequest, JoinResponse};
 use crate::groups::log::{GroupValue, MemberValue};
 
-/// The sentinel state timestamp that marks a group record as a copy.
+/// The sentinel state timestamp that marks a group record as the local copy of a group that a mirror's source
+/// coordinates.
 const COPIED: i64 = -2;
 
-/// The newest generation seen by a locally connected member. An empty assignment means that the member has
-/// not synced in this generation. A member without a session timeout is known only from the leader's member
-/// list.
+/// The newest generation of a group at a mirror's source, as seen by the members that connect through this
+/// cluster. An empty assignment means that the member has not synced in this generation. A member without a
+/// session timeout is known only from the leader's member list.
 #[derive(Debug)]
 pub(crate) struct CopiedGeneration(GroupValue);
 
@@ -32,12 +33,13 @@ impl Default for CopiedGeneration {
 }
 
 impl CopiedGeneration {
-    /// Returns the copied generation if the record is marked as a copy.
+    /// Returns the generation in a group record, if the record is the local copy of a group that a mirror's
+    /// source coordinates.
     pub(crate) fn from_record(value: &GroupValue) -> Option<Self> {
         (value.current_state_timestamp_ms == COPIED).then(|| Self(value.clone()))
     }
 
-    /// Returns the locally connected members.
+    /// Returns the members that connect to the source's group through this cluster.
     pub(crate) fn members(&self) -> impl Iterator<Item = &MemberValue> {
         self.0.members.iter().filter(|member| is_local(member))
     }
@@ -96,8 +98,8 @@ impl CopiedGeneration {
         }
     }
 
-    /// Removes a member. Clearing the leader forces a rebalance after the cutover, which reassigns its
-    /// partitions.
+    /// Removes a member. Also clears the leader, which forces a rebalance after the cutover that reassigns
+    /// the member's partitions.
     pub(crate) fn remove(&mut self, member_id: &str) {
         let before = self.0.members.len();
         self.0.members.retain(|member| member.member_id != member_id);

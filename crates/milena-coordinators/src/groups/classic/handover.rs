@@ -16,7 +16,8 @@ pub(crate) struct Handover {
     /// The client-side assignor, if a leader computed the assignments.
     pub(crate) protocol_name: Option<String>,
     pub(crate) members: Vec<MigratingMember>,
-    /// Whether the group has vacancies or spares. They are not migrated.
+    /// Whether the group has vacancies (assignments reserved during a rolling restart) or spares (members
+    /// waiting for one). They are not migrated.
     pub(crate) has_reservations: bool,
 }
 
@@ -37,8 +38,8 @@ impl<R> Group<R> {
             return None;
         }
         let members = self.members.values().map(|member| {
-            // No protocol is selected before the first generation. The subscription is the same in all of
-            // them.
+            // No protocol is selected before the first generation. Use the member's first protocol, because
+            // the subscription is the same in all its protocols.
             let first = member.protocols.first().map(|protocol| protocol.name.as_str());
             let protocol = self.protocol_name.as_deref().or(first);
             let value = member.record(protocol, member.assignment.clone());

@@ -23,8 +23,8 @@ impl<R> Group<R> {
             let result = self.leaving_member_id(&member);
             if let Ok(member_id) = &result {
                 cx.out.events.push(self.removed_event(member_id, "left the group"));
-                // An admin request has no member id. It wants the partitions reassigned, so it leaves no
-                // vacancy.
+                // An admin request has no member id. The admin wants the partitions reassigned, so they are
+                // not reserved for a restarting member.
                 if member.member_id.is_empty() || !self.vacate(member_id, 0, cx) {
                     self.remove(member_id, Error::UnknownMemberId, cx);
                     last_gone = Some(member_id.clone());

@@ -50,7 +50,7 @@ impl<R> Member<R> {
         member
     }
 
-    /// Creates a member from a group record.
+    /// Creates a member from its entry in the group's record in `__consumer_offsets`.
     pub(super) fn load(value: MemberValue, protocol: Option<&str>) -> Self {
         let name = protocol.unwrap_or_default().to_owned();
         let mut member = Self {

@@ -9,7 +9,7 @@ use crate::groups::effects::{Completion, Event};
 #[derive(Debug, Clone, Copy)]
 pub(super) struct JoinTimer {
     pub(super) deadline_ms: i64,
-    /// Set in the first rebalance of an empty group.
+    /// The initial rebalance delay, set only in the first rebalance of an empty group.
     initial: Option<InitialDelay>,
 }
 
@@ -17,7 +17,7 @@ pub(super) struct JoinTimer {
 #[derive(Debug, Clone, Copy)]
 struct InitialDelay {
     delay_ms: i64,
-    /// Total remaining time for extensions, in milliseconds.
+    /// Total time by which the delay may still be extended, in milliseconds.
     remaining_ms: i64,
 }
 
@@ -141,8 +141,8 @@ impl<R> Group<R> {
         self.begin_generation(cx);
     }
 
-    /// Makes sure that the leader has joined, because only then can it assign. Returns false if no member has
-    /// joined.
+    /// Makes sure that the leader is a member that has rejoined, because only such a member can compute the
+    /// assignment. Returns false if no member has rejoined.
     fn elect_joined_leader(&mut self) -> bool {
         let has_joined = |member_id: &String| self.members.get(member_id).is_some_and(|m| m.join.is_some());
         if self.leader.as_ref().is_some_and(has_joined) {

@@ -22,29 +22,32 @@ use crate::groups::log::MemberValue;
 
 /// `ConsumerProtocolAssignment` of version 0 without topics and user data.
 const NO_PARTITIONS: &[u8] = b"\0\0\0\0\0\0\xff\xff\xff\xff";
-/// The same assignment with marker user data. In a record it distinguishes a spare from a member with an
-/// empty assignment.
+/// An empty assignment with the user data `spare`. In a group record it distinguishes a spare (a member
+/// waiting to replace another) from a member with an empty assignment.
 const SPARE_IN_LOG: &[u8] = b"\0\0\0\0\0\0\0\0\0\x05spare";
-/// The sentinel session timeout of a vacancy in a record. A coordinator without vacancy support expires it
-/// immediately.
+/// The sentinel session timeout that marks a departed member's reserved assignment (a vacancy) in a group
+/// record. A coordinator without vacancy support expires it immediately.
 const VACANT_IN_LOG: i32 = -1;
 /// Interval between checks for new partitions, which the coordinator performs on behalf of a leader that has
 /// left.
 const PARTITIONS_CHECK_INTERVAL_MS: i64 = 5_000;
 
-/// The vacancies and spares of the current generation.
+/// The vacancies (assignments reserved after their member left) and spares (new members waiting for a
+/// vacancy) of the current generation.
 #[derive(Debug, Default)]
 pub(super) struct Reservations {
-    /// The vacancies, oldest first.
+    /// The assignments that are reserved after their member left, oldest first.
     vacancies: Vec<Vacancy>,
-    /// One deadline per spare, in ascending order. The earliest is removed when any spare takes a vacancy.
+    /// One deadline per spare (a new member waiting to replace another), in ascending order. The earliest is
+    /// removed when any spare gets an assignment.
     spares_until_ms: VecDeque<i64>,
     /// Time of the next check for new partitions.
     check_at_ms: Option<i64>,
     /// The topic metadata version at the last check.
     checked_topics: Option<u64>,
-    /// Whether the member that computed the assignment has left, so that no member watches for new partitions. The group's record
-    /// stores this as a null leader, because it stays true after the grace is removed and after the coordinator moves.
+    /// Whether the member that computed the assignment has left, so that no member watches for new
+    /// partitions. The group's record stores this as a null leader, because it stays true after
+    /// `milena.restart.grace.ms` is unset and after the coordinator moves.
     pub(super) has_assignor_left: bool,
 }
 
@@ -67,12 +70,13 @@ impl Reservations {
         vacancies.chain(self.spares_until_ms.front().copied()).min().unwrap_or(NEVER)
     }
 
-    /// Returns the vacancies as member entries for the group record.
+    /// Returns the departed members whose assignments are reserved, as entries for the group record.
     pub(super) fn records(&self) -> impl Iterator<Item = MemberValue> {
         self.vacancies.iter().map(|vacancy| vacancy.member.clone())
     }
 
-    /// Stores a loaded member if it is a vacancy, and returns it otherwise.
+    /// Keeps a loaded member entry if it is a departed member's reserved assignment. Returns any other entry
+    /// to the caller.
     pub(super) fn load(&mut self, member: MemberValue) -> Option<MemberValue> {
         if member.session_timeout_ms != VACANT_IN_LOG {
             return Some(member);
@@ -95,8 +99,8 @@ impl<R> Member<R> {
 }
 
 impl<R> Group<R> {
-    /// Removes a member without a rebalance if the grace period applies, and returns whether it did.
-    /// `silent_ms` is the time since the member's last request.
+    /// Removes a member without a rebalance and reserves its assignment, if `milena.restart.grace.ms`
+    /// applies. Returns whether it did. `silent_ms` is the time since the member's last request.
     pub(super) fn vacate(&mut self, member_id: &str, silent_ms: i64, cx: &mut Context<'_, R>) -> bool {
         if self.members.len() == 1 || !self.can_replace_members(cx) {
             return false;
@@ -110,7 +114,8 @@ impl<R> Group<R> {
         } else {
             let topics = self.topics_of(member);
             let left_ms = cx.config.restart_grace_ms(&self.group_id).saturating_sub(silent_ms);
-            // A spare finds the vacancy with its next heartbeat, so wait at least that long.
+            // A waiting replacement learns of the reserved assignment with its next heartbeat, so reserve it
+            // at least that long.
             let spares = self.members.values().filter(|one| one.is_spare && self.topics_of(one) == topics);
             let wait_ms = spares.map(|spare| i64::from(spare.session_timeout_ms)).fold(left_ms, i64::max);
             if wait_ms <= 0 {
@@ -128,8 +133,8 @@ impl<R> Group<R> {
         true
     }
 
-    /// Returns whether a new member can join without a rebalance. Its subscription must match a vacancy, or a
-    /// current member that it may be about to replace.
+    /// Returns whether a new member can join without a rebalance. Its subscription must match that of a
+    /// departed member whose assignment is reserved, or of a current member that it may be about to replace.
     pub(super) fn can_join_as_spare(&self, request: &JoinRequest, cx: &Context<'_, R>) -> bool {
         if !self.can_replace_members(cx) {
             return false;
@@ -146,7 +151,8 @@ impl<R> Group<R> {
             || (is_roll && is_like_a_member())
     }
 
-    /// Adds a member to the current generation as a spare, and gives it a vacancy if one matches.
+    /// Adds a member to the current generation without a rebalance. It takes over a matching reserved
+    /// assignment, or waits for one as a spare.
     pub(super) fn add_spare(
         &mut self,
         member_id: &str,
@@ -164,7 +170,8 @@ impl<R> Group<R> {
         self.offer_vacancy(member_id, token, cx);
     }
 
-    /// Returns whether the request is from a spare that rejoins with the same topics.
+    /// Returns whether the request is from a member that is waiting to replace another (a spare) and rejoins
+    /// with the same topics.
     pub(super) fn is_rejoining_spare(&self, request: &JoinRequest) -> bool {
         let spare = self.members.get(&request.member_id).filter(|member| member.is_spare);
         spare.is_some_and(|spare| self.topics_of(spare) == self.topics_in(request))
@@ -185,12 +192,14 @@ impl<R> Group<R> {
                 .is_some_and(|member| self.topics_of(member) != self.topics_in(request))
     }
 
-    /// Returns whether the member is a spare that would get a vacancy by rejoining.
+    /// Returns whether the member is waiting to replace another, and would get a departed member's assignment
+    /// by rejoining.
     pub(super) fn has_vacancy_for(&self, member_id: &str) -> bool {
         self.vacancy_for(member_id).is_some()
     }
 
-    /// Responds to a spare's JoinGroup, after giving it a vacancy if one matches.
+    /// Responds to the JoinGroup of a member that is waiting to replace another, after giving it a departed
+    /// member's assignment if one matches.
     pub(super) fn offer_vacancy(&mut self, member_id: &str, token: R, cx: &mut Context<'_, R>) {
         if let Some(place) = self.vacancy_for(member_id)
             && let Some(member) = self.members.get_mut(member_id)
@@ -213,8 +222,8 @@ impl<R> Group<R> {
         self.respond_as_follower(member_id, token, cx);
     }
 
-    /// Responds to a JoinGroup once the member's assignment is committed. The response never asks the member
-    /// to assign.
+    /// Responds to a JoinGroup once the member's assignment is committed. The response never makes the member
+    /// the leader, so the member computes no assignment.
     pub(super) fn respond_as_follower(&self, member_id: &str, token: R, cx: &mut Context<'_, R>) {
         let mut response = JoinResponse { members: Vec::new(), ..self.joined_response(member_id, false) };
         if self.is_leader(member_id) {
@@ -223,13 +232,15 @@ impl<R> Group<R> {
         cx.out.reply_when_committed(&self.group_id, token, Response::Join(response));
     }
 
-    /// Discards all vacancies and spares, because a rebalance reassigns everything.
+    /// Discards all reserved assignments and stops members from waiting for them, because a rebalance
+    /// reassigns everything.
     pub(super) fn clear_reservations(&mut self) {
         self.reservations = Reservations::default();
         self.members.values_mut().for_each(|member| member.is_spare = false);
     }
 
-    /// Gives vacancies and spares a full grace period after the log is loaded.
+    /// Restarts the `milena.restart.grace.ms` period of reserved assignments and waiting replacements after
+    /// the log is loaded.
     pub(super) fn restart_grace_periods(&mut self, cx: &Context<'_, R>) {
         let grace_ms = cx.config.restart_grace_ms(&self.group_id);
         let until_ms = cx.now_ms.saturating_add(grace_ms);
@@ -244,7 +255,7 @@ impl<R> Group<R> {
         self.arm(self.reservations.deadline_ms());
     }
 
-    /// Rebalances if a grace period has expired or new partitions are unassigned.
+    /// Rebalances if a `milena.restart.grace.ms` period has expired or new partitions are unassigned.
     pub(super) fn tick_reservations(&mut self, cx: &mut Context<'_, R>) {
         if self.reservations.waiting_until_ms() <= cx.now_ms {
             return self.prepare_rebalance("milena.restart.grace.ms expired", "", cx);
@@ -300,8 +311,8 @@ impl<R> Group<R> {
         Some(wanted.all(|topic| (0..topic.partitions).all(|index| assigned.contains(&(topic.id, index)))))
     }
 
-    /// Returns the index of the vacancy that a spare would take: its own if it is a static member, otherwise
-    /// the oldest.
+    /// Returns the index of the reserved assignment that a waiting member would take over: its own if it is a
+    /// static member, otherwise the oldest.
     fn vacancy_for(&self, member_id: &str) -> Option<usize> {
         let spare = self.members.get(member_id).filter(|member| member.is_spare)?;
         let topics = self.topics_of(spare);

@@ -6,7 +6,7 @@ use super::{Context, Group, State};
 use crate::groups::Error;
 use crate::groups::effects::Completion;
 
-/// A static member whose new id is being written.
+/// A static member whose new member id is being written to the log.
 #[derive(Debug)]
 pub(crate) struct StaticMemberWrite {
     generation_id: i32,
@@ -76,8 +76,8 @@ impl<R> Group<R> {
         self.members.insert(new_member_id.to_owned(), member);
     }
 
-    /// Responds to the member once its new id is committed. If a rebalance has started meanwhile, the
-    /// rebalance responds.
+    /// Responds to a static member's JoinGroup once its new member id is committed. If a rebalance has
+    /// started meanwhile, the member gets its response from that rebalance.
     pub(crate) fn static_member_written(&mut self, write: StaticMemberWrite, cx: &mut Context<'_, R>) {
         let waits = self.members.get(&write.new_member_id).is_some_and(|member| member.join.is_some());
         if self.state != State::Stable || self.generation_id != write.generation_id || !waits {

@@ -9,7 +9,7 @@ use super::{Context, Group, State};
 use crate::groups::Error;
 use crate::groups::effects::{Completion, Event, Response};
 
-/// An assignment that is being written.
+/// A leader's assignment that is being written to the log.
 #[derive(Debug)]
 pub(crate) struct AssignmentWrite {
     generation_id: i32,

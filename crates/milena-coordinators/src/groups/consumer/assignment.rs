@@ -83,7 +83,8 @@ impl<R> Group<R> {
         if !must && hash == last_hash {
             return;
         }
-        // The assignor also gives partitions to spares.
+        // No member has to wait for a departed member's partitions any longer, because the assignor gives
+        // partitions to all members.
         self.spares_until_ms.clear();
         let epoch = self.state.epoch().saturating_add(1);
         let value = GroupEpoch { epoch, metadata_hash: hash.unwrap_or(0) };
@@ -180,8 +181,8 @@ impl<R> Group<R> {
             return;
         }
         self.assigning = None;
-        // An empty assignment does not start the interval, because topics that are still being resolved may
-        // follow.
+        // An empty assignment does not start the assignment interval, because topics whose regular expression
+        // is still being resolved may follow.
         if done.targets.iter().any(|target| !target.is_empty()) {
             self.assigned_at_ms = Some(cx.now_ms);
         }

@@ -72,7 +72,8 @@ impl<R> Group<R> {
         }
     }
 
-    /// Returns whether all classic members support `protocol`. After a downgrade they must agree on one.
+    /// Returns whether all classic members support `protocol`. They must agree on a protocol if the group is
+    /// downgraded to a classic group.
     fn is_offered_by_all(&self, protocol: &str) -> bool {
         let mut classic = self.state.members.values().filter_map(|member| member.metadata.classic.as_ref());
         classic.all(|member| member.protocols.iter().any(|offer| offer.name == protocol))
@@ -203,9 +204,9 @@ impl<R> Group<R> {
         Ok(())
     }
 
-    /// Returns whether the member has a newer target, or will have one as soon as any member joins. An epoch
-    /// that still waits for the assignment interval does not count, because the member would rejoin in a
-    /// loop.
+    /// Returns whether the member has a newer target assignment, or will have one as soon as any member
+    /// joins. A group epoch that still waits for the assignment interval does not count, because the member
+    /// would rejoin in a loop.
     fn has_newer_target(&self, member: &Member, cx: &Context<'_, R>) -> bool {
         let may_assign = self.assigning.is_none() && self.assignment_due_ms(cx) <= cx.now_ms;
         let epoch = if may_assign { self.state.epoch() } else { self.state.target_epoch() };

@@ -14,17 +14,19 @@ use crate::groups::log::{
     TargetEpoch,
 };
 
-/// The sentinel metadata hash that marks a group as a copy. It matches no real topics, so the first locally
-/// served heartbeat reassigns all partitions among the local members.
+/// The sentinel metadata hash that marks a group as the local copy of a group that a mirror's source
+/// coordinates. It matches no real topics, so the first locally served heartbeat reassigns all partitions
+/// among the local members.
 const COPIED: i64 = 1;
 
 impl<R> Group<R> {
-    /// Returns whether the group is a copy and has members.
+    /// Returns whether the group has members and is the local copy of a group that a mirror's source
+    /// coordinates.
     pub(crate) fn is_copy(&self) -> bool {
         !self.is_empty() && self.state.epoch.is_some_and(|epoch| epoch.metadata_hash == COPIED)
     }
 
-    /// Starts coordinating the copy locally.
+    /// Starts coordinating the group locally, in place of the mirror's source.
     pub(crate) fn resume(&mut self, cx: &Context<'_, R>) {
         self.was_copy = true;
         self.loaded(cx);
@@ -35,7 +37,8 @@ impl<R> Group<R> {
         self.state.members.iter().map(|(id, member)| (id, &member.metadata))
     }
 
-    /// Records a proxied heartbeat and its response. Most heartbeats change nothing.
+    /// Records a heartbeat that was proxied to a mirror's source, and the source's response. Most heartbeats
+    /// change nothing.
     pub(crate) fn copy_heartbeat(
         &mut self,
         mut request: HeartbeatRequest,
@@ -76,7 +79,7 @@ impl<R> Group<R> {
         self.write(records, cx);
     }
 
-    /// Removes a member from the copy.
+    /// Removes a member from the local copy of a group that a mirror's source coordinates.
     pub(crate) fn remove_copied(&mut self, id: &str, cx: &mut Context<'_, R>) {
         if self.state.members.contains_key(id) {
             let mut records = Vec::new();
@@ -93,8 +96,8 @@ impl<R> Group<R> {
         self.put(ConsumerRecord::Current(id, Some(current)), records);
     }
 
-    /// Removes `taken` from all other members. The source reassigns a partition only after its owner has
-    /// revoked it or left.
+    /// Removes the partitions `taken` from all other members. The mirror's source reassigns a partition only
+    /// after its owner has revoked it or left.
     fn take_from_others(&mut self, id: &str, taken: &HeldPartitions, records: &mut Vec<ConsumerRecord>) {
         let others = self.state.members.iter().filter(|(other, _)| ***other != *id);
         let mut changed = Vec::new();

@@ -122,7 +122,8 @@ impl<R> Group<R> {
             Some(member) => {
                 // librdkafka times out a heartbeat that waits for a cutover, and retries it without its owned
                 // partitions. The first attempt has bumped the member epoch by then, which happens only after
-                // all revocations are complete.
+                // all revocations are complete. So it is safe to assume that the member owns nothing outside
+                // its assignment.
                 let nothing_else = self.was_copy.then(Partitions::new);
                 member.check_epoch(request.member_epoch, request.owned.as_ref().or(nothing_else.as_ref()))
             }

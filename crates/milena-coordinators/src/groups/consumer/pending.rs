@@ -116,7 +116,7 @@ impl<R> Group<R> {
         let usual_ms = cx.config.timeouts(&self.group_id).heartbeat_interval_ms;
         let mut interval_ms = usual_ms;
         if member.current.state == MemberState::UnreleasedPartitions || self.is_spare(id) {
-            // Other members are about to release its partitions.
+            // Shorten the interval, because other members are about to release partitions for this member.
             interval_ms = interval_ms.min(SHORT_HEARTBEAT_INTERVAL_MS);
         }
         if self.assigning.is_none() && self.state.epoch() > self.state.target_epoch() {
@@ -129,13 +129,13 @@ impl<R> Group<R> {
         }
         let has_changed = known.map_or(!assigned.is_empty(), |known| known != assigned);
         if has_changed {
-            // The member sends a heartbeat on its own after applying this assignment. If it got the next one
-            // before that, its report for this one would be mistaken for a revocation of partitions that it
-            // is only about to take.
+            // Keep the normal interval. The member sends a heartbeat on its own after applying this
+            // assignment. If it got the next assignment before that, its report of owned partitions would be
+            // mistaken for a revocation of partitions that it is only about to take.
             interval_ms = usual_ms;
         }
-        // librdkafka waits only one interval for a response, then sends the next heartbeat as if nothing had
-        // been lost.
+        // librdkafka waits only one heartbeat interval for a response, then sends the next heartbeat as if
+        // nothing had been lost. So after a short interval, the member may miss this assignment.
         if self.shortened_interval.remove(id) && has_changed {
             self.unconfirmed.insert(id.clone());
         }

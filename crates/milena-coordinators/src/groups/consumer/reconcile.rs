@@ -33,7 +33,7 @@ pub(super) struct Step<'a> {
     pub(super) subscription_changed: bool,
 }
 
-/// The member must abandon all its partitions and rejoin.
+/// The error that the member is fenced: it must abandon all its partitions and rejoin.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Fenced;
 

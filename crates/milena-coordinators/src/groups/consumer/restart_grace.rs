@@ -21,8 +21,9 @@ use crate::groups::classic::Context;
 use crate::groups::effects::Event;
 use crate::groups::log::{ConsumerRecord, CurrentAssignment, MemberMetadata, MemberState, Partitions};
 
-/// The placeholder topic id in a spare's target, with no partitions. In the log it distinguishes a spare from
-/// a member with an empty assignment. The next assignor run removes it.
+/// The placeholder topic id, with no partitions, in the target assignment of a spare (a member waiting to
+/// replace another). In the log it distinguishes a spare from a member with an empty assignment. The next
+/// assignor run removes it.
 const SPARE_MARK: Uuid = Uuid::nil();
 
 /// Returns whether one member can replace the other.
@@ -38,7 +39,7 @@ impl Member {
         self.current.epoch == AWAY
     }
 
-    /// Returns whether the member has left and only reserves its target for a successor.
+    /// Returns whether the member has left and only reserves its target assignment for a replacement.
     pub(super) fn is_vacancy(&self) -> bool {
         self.is_away() && self.metadata.instance_id.is_none()
     }
@@ -49,7 +50,8 @@ impl<R> Group<R> {
         self.state.has_target_in(id, SPARE_MARK)
     }
 
-    /// Returns whether the group has reached `group.consumer.max.size`. Vacancies do not count.
+    /// Returns whether the group has reached `group.consumer.max.size`. Departed members whose assignment is
+    /// reserved do not count.
     pub(super) fn is_full(&self, config: &Config) -> bool {
         let members = &self.state.members;
         members.len() >= config.consumer_max_size
@@ -67,8 +69,9 @@ impl<R> Group<R> {
         }
     }
 
-    /// Lets a member leave without an epoch bump if the grace period applies, and returns whether it did.
-    /// `silent_ms` is the time since the member's last heartbeat.
+    /// Lets a member leave without a group epoch bump and reserves its assignment, if
+    /// `milena.restart.grace.ms` applies. Returns whether it did. `silent_ms` is the time since the member's
+    /// last heartbeat.
     pub(super) fn vacate(&mut self, id: &Arc<str>, silent_ms: i64, cx: &mut Context<'_, R>) -> bool {
         let grace_ms = cx.config.restart_grace_ms(&self.group_id);
         let Some(member) = self.state.members.get(id).filter(|_| grace_ms > 0) else { return false };
@@ -78,7 +81,7 @@ impl<R> Group<R> {
         }
         let mut records = Vec::new();
         if self.is_spare(id) {
-            // A running assignor may be giving the spare partitions.
+            // A running assignor may be giving partitions to this waiting member.
             if self.state.epoch() != self.state.target_epoch() {
                 return false;
             }
@@ -89,7 +92,8 @@ impl<R> Group<R> {
             let mut spares = others.filter(|(other, _)| self.is_spare(other));
             let has_successor =
                 spares.any(|(_, spare)| is_interchangeable(&spare.metadata, &member.metadata));
-            // A spare finds the vacancy with its next heartbeat, so wait at least that long.
+            // A waiting replacement learns of the reserved assignment with its next heartbeat, so reserve it
+            // at least that long.
             let to_learn_ms = cx.config.timeouts(&self.group_id).heartbeat_interval_ms;
             let least_ms = if has_successor { i64::from(to_learn_ms).saturating_mul(2) } else { 0 };
             let wait_ms = grace_ms.saturating_sub(silent_ms).max(least_ms);
@@ -105,8 +109,8 @@ impl<R> Group<R> {
         true
     }
 
-    /// Returns the vacancies if no other members remain. Removing them empties the group, so that its offsets
-    /// can be reset.
+    /// Returns the departed members whose assignments are reserved, if no other members remain. Removing them
+    /// empties the group, so that its offsets can be reset.
     pub(super) fn orphaned_vacancies(&self) -> Vec<Arc<str>> {
         let members = &self.state.members;
         if members.values().all(|member| member.is_vacancy()) {
@@ -115,8 +119,9 @@ impl<R> Group<R> {
         Vec::new()
     }
 
-    /// Returns whether a new member can join without an epoch bump. It must match an away member, or a
-    /// current member that it may be about to replace.
+    /// Returns whether a new member can join without a group epoch bump. Its subscription must match that of
+    /// a departed member whose assignment is reserved, or of a current member that it may be about to
+    /// replace.
     pub(super) fn can_join_as_spare(&self, metadata: &MemberMetadata, config: &Config) -> bool {
         if config.restart_grace_ms(&self.group_id) == 0 {
             return false;
@@ -129,7 +134,7 @@ impl<R> Group<R> {
         alike.any(|member| may_wait || member.is_away())
     }
 
-    /// Adds a member as a spare.
+    /// Adds a member as a spare: it has no partitions until it takes over those of a departed member.
     pub(super) fn add_spare(
         &mut self,
         id: &Arc<str>,
@@ -149,7 +154,7 @@ impl<R> Group<R> {
         self.arm(until_ms);
     }
 
-    /// Restores a member that rejoins with its old id. Its target is still reserved.
+    /// Restores a departed member that rejoins with its old id. Its target assignment is still reserved.
     pub(super) fn reclaim_vacancy(&mut self, id: &Arc<str>, records: &mut Vec<ConsumerRecord>) {
         if self.state.members.get(id).is_some_and(|member| member.is_away()) {
             let current = CurrentAssignment { epoch: JOINING, ..CurrentAssignment::default() };
@@ -157,7 +162,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// Gives a spare the target of the matching member that has been away the longest.
+    /// Gives a waiting member the target assignment of the matching member that left longest ago.
     pub(super) fn offer_vacancy(
         &mut self,
         id: &Arc<str>,
@@ -186,7 +191,8 @@ impl<R> Group<R> {
         });
     }
 
-    /// Gives spares a full grace period after the log is loaded.
+    /// Restarts the `milena.restart.grace.ms` period of the members that wait to replace another, after the
+    /// log is loaded.
     pub(super) fn restart_grace_periods(&mut self, cx: &Context<'_, R>) {
         self.spares_until_ms.clear();
         if self.state.epoch() == self.state.target_epoch() {
@@ -195,7 +201,8 @@ impl<R> Group<R> {
         }
     }
 
-    /// Triggers a reassignment that includes the spares when the earliest grace period expires.
+    /// Triggers a reassignment when a new member has waited `milena.restart.grace.ms` without replacing
+    /// another.
     pub(super) fn expire_spares(&mut self, cx: &mut Context<'_, R>) {
         if self.spares_until_ms.front().is_some_and(|until_ms| *until_ms <= cx.now_ms) {
             let mut records = Vec::new();

@@ -19,7 +19,8 @@ pub(crate) struct State {
     /// The group epoch, or `None` if the log has no such group.
     pub(super) epoch: Option<GroupEpoch>,
     pub(super) target_epoch: Option<TargetEpoch>,
-    /// The members are boxed because a B-tree node allocates 11 entries, and many groups have only 1 or 2.
+    /// The members by id. They are boxed because a B-tree node allocates 11 entries, and many groups have
+    /// only 1 or 2.
     pub(super) members: BTreeMap<Arc<str>, Box<Member>>,
     /// Member ids by instance id.
     pub(super) static_members: HashMap<String, Arc<str>>,

@@ -18,18 +18,19 @@ use crate::groups::offsets::{CommitRequest, CommittedOffset};
 use crate::groups::{Effects, Error, Response};
 use crate::transactions::Producer;
 
-/// The extra state of a group that is a copy.
+/// The extra state of the local copy of a group that a mirror's source coordinates.
 #[derive(Debug)]
 pub(super) enum Copied {
     Classic {
         generation: CopiedGeneration,
-        /// Whether the generation is written. Members that get responses at the same time share one record.
+        /// Whether the generation is written to the local log. Members that get responses at the same time
+        /// share one record.
         is_written: bool,
     },
     Consumer,
 }
 
-/// A response from the source to a member.
+/// A response from a mirror's source to a group member.
 #[derive(Debug)]
 pub enum SourceResponse {
     /// The member joined a generation.
@@ -49,7 +50,7 @@ pub enum SourceResponse {
     Gone(Vec<String>),
 }
 
-/// A member of a copy.
+/// A member of a group that a mirror's source coordinates, connected through this cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CopiedMember {
     /// The member id.
@@ -62,23 +63,23 @@ pub struct CopiedMember {
     pub client_host: String,
 }
 
-/// A committed offset that differs at the source.
+/// A committed offset whose value at the mirror's source differs from the local value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetChange {
     /// The topic.
     pub topic: Arc<str>,
     /// The partition.
     pub partition: i32,
-    /// The log offset of the local record at the time of the request to the source. A newer local commit is
-    /// kept.
+    /// The offset in `__consumer_offsets` of the local commit when the source was queried. A newer local
+    /// commit is kept.
     pub replaces: Option<i64>,
     /// The source's value, or `None` if it has none.
     pub value: Option<OffsetValue>,
 }
 
 impl<R> Coordinator<R> {
-    /// Records a response from the source. Call [`Self::write_copy`] before passing the response to the
-    /// member.
+    /// Records a response from a mirror's source in the local copy of the group. Call [`Self::write_copy`]
+    /// before passing the response to the member.
     ///
     /// # Errors
     /// The local group is being deleted, or the group limit is reached.
@@ -94,8 +95,8 @@ impl<R> Coordinator<R> {
         Ok(())
     }
 
-    /// Writes the recorded changes of a copy. The response is a [`Response::Copied`], sent once they are
-    /// committed.
+    /// Writes the changes that [`Self::copy_members`] recorded to the log. The response is a
+    /// [`Response::Copied`], sent once they are committed.
     pub fn write_copy(&mut self, group_id: &str, token: R, now_ms: i64, effects: &mut Effects<R>) {
         if !self.groups.contains_key(group_id) {
             return effects.replies.push((token, Response::Copied(Ok(()))));
@@ -106,13 +107,14 @@ impl<R> Coordinator<R> {
         });
     }
 
-    /// Returns whether the source coordinates the group and it has local members.
+    /// Returns whether a mirror's source coordinates the group and members connect to it through this
+    /// cluster.
     #[must_use]
     pub fn is_copy(&self, group_id: &str) -> bool {
         self.groups.get(group_id).is_some_and(|slot| slot.copied.is_some())
     }
 
-    /// Returns the locally connected members of a group that the source coordinates.
+    /// Returns the locally connected members of a group that a mirror's source coordinates.
     #[must_use]
     pub fn copied_members(&self, group_id: &str) -> Vec<CopiedMember> {
         let member = |id: &str, instance_id: &Option<String>, client_id: &str, host: &str| CopiedMember {
@@ -135,7 +137,8 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Turns a copy into an ordinary group and gives its members a full session timeout.
+    /// Takes over a group from a mirror's source: turns the local copy into an ordinary group and gives its
+    /// members a full session timeout.
     pub fn resume_copy(&mut self, group_id: &str, now_ms: i64, effects: &mut Effects<R>) {
         if self.groups.get(group_id).is_none_or(|slot| slot.copied.is_none()) {
             return;
@@ -153,7 +156,8 @@ impl<R> Coordinator<R> {
         });
     }
 
-    /// Checks whether the group or its copy would accept this commit.
+    /// Checks whether the group would accept this commit. For a group that a mirror's source coordinates, the
+    /// local copy decides.
     ///
     /// # Errors
     /// The client is not a member of the newest generation.
@@ -165,7 +169,7 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Stores offsets that the source has accepted. The response is a [`Response::Commit`].
+    /// Stores offsets that a mirror's source has accepted. The response is a [`Response::Commit`].
     pub fn copy_commit(
         &mut self,
         request: CommitRequest,
@@ -277,7 +281,8 @@ impl<R> Slot<R> {
         }
     }
 
-    /// Replaces the locally coordinated group. Its members are unknown at the source and must join there.
+    /// Replaces a locally coordinated group with a copy of the group at a mirror's source. The previous
+    /// members are unknown at the source and must join there.
     fn begin_copy(&mut self, group: Group<R>, cx: &mut Context<'_, R>) {
         let mut last = std::mem::replace(&mut self.group, group);
         if !last.is_unused() {

@@ -107,7 +107,8 @@ impl<R> Coordinator<R> {
         std::mem::take(&mut self.share_jobs)
     }
 
-    /// Reports that a job has finished. `failures` lists the partitions for which it failed.
+    /// Reports that a job for the share coordinators has finished. `failures` lists the partitions for which
+    /// it failed.
     pub fn share_job_done(
         &mut self,
         job: &Arc<StateJob>,

@@ -135,7 +135,8 @@ impl TargetEpoch {
     }
 }
 
-/// The tag of the extra `i64` in both epoch records. The field is omitted if it is 0.
+/// The tag of the optional `i64` field in the group epoch and target epoch records. The field is omitted if
+/// it is 0.
 const NUMBER_TAG: u32 = 0;
 
 fn encode_epoch(epoch: i32, number: i64) -> Result<Vec<u8>, EncodeError> {

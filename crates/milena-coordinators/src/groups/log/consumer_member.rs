@@ -108,7 +108,8 @@ impl MemberMetadata {
 }
 
 impl ClassicMember {
-    /// Encodes a nullable struct, which starts with 1 if present and is a single -1 if null.
+    /// Encodes the classic member as a nullable struct, which starts with 1 if present and is a single -1 if
+    /// null.
     fn encode(&self) -> Result<Vec<u8>, EncodeError> {
         let mut out = vec![1];
         put_i32(&mut out, self.session_timeout_ms);

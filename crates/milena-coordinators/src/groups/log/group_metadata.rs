@@ -42,7 +42,7 @@ pub struct MemberValue {
     pub assignment: Bytes,
 }
 
-/// The version that is written, as in Kafka 4.3.
+/// The version of `GroupMetadataValue` that is written, as in Kafka 4.3.
 const WRITTEN: i16 = 3;
 const LATEST: i16 = 4;
 

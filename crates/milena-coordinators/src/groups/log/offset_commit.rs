@@ -51,7 +51,7 @@ pub struct OffsetValue {
     pub topic_id: Option<Uuid>,
 }
 
-/// The only version with an expiry timestamp. It has no leader epoch or topic id.
+/// The only version of `OffsetCommitValue` with an expiry timestamp. It has no leader epoch or topic id.
 const WITH_EXPIRY: i16 = 1;
 const LATEST: i16 = 4;
 const TOPIC_ID_TAG: u32 = 0;

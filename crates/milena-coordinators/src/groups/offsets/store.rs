@@ -34,7 +34,8 @@ impl CommittedOffset {
 /// The offsets of one group.
 #[derive(Debug, Default)]
 pub(crate) struct Offsets {
-    /// The values are boxed because a B-tree node allocates 11 entries, and most groups have only a few.
+    /// The committed offsets by topic and partition. They are boxed because a B-tree node allocates 11
+    /// entries, and most groups have only a few.
     committed: BTreeMap<Arc<str>, BTreeMap<i32, Box<CommittedOffset>>>,
     /// The number of records per partition that are being written or belong to an open transaction.
     in_flight: HashMap<(Arc<str>, i32), u32>,
@@ -105,7 +106,7 @@ impl Offsets {
                 self.in_flight.remove(&in_flight);
             }
             if self.in_flight.is_empty() {
-                // An empty hash map retains its capacity.
+                // Replace the map to free its memory, because an empty hash map retains its capacity.
                 self.in_flight = HashMap::new();
             }
         }

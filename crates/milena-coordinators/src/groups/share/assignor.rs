@@ -94,8 +94,8 @@ fn assign_pool(had: &[&Partitions], partitions: &[Partition]) -> Vec<Vec<Partiti
     for share in &mut shares {
         openings.fill(share, least);
     }
-    // Every opening gets filled, because its partition has fewer members than there are members at the
-    // minimum.
+    // Every partition gets all its members. A partition that still needs a member has fewer members than
+    // there are members with only `least` partitions, so one of those can take it.
     for share in &mut shares {
         openings.fill(share, least + 1);
     }
@@ -110,7 +110,7 @@ fn each(partitions: &Partitions) -> impl Iterator<Item = Partition> {
 struct Openings(BTreeMap<Partition, usize>);
 
 impl Openings {
-    /// Adds partitions from `wanted` that have an opening, until the member has `size` partitions.
+    /// Gives a member partitions from `wanted` that still need a member, until it has `size` partitions.
     fn take(&mut self, share: &mut Vec<Partition>, size: usize, wanted: impl Iterator<Item = Partition>) {
         for partition in wanted {
             if share.len() >= size {
@@ -127,7 +127,7 @@ impl Openings {
         }
     }
 
-    /// Adds any partitions that have an opening, until the member has `size` partitions.
+    /// Gives a member any partitions that still need a member, until it has `size` partitions.
     fn fill(&mut self, share: &mut Vec<Partition>, size: usize) {
         let free: Vec<Partition> = self.0.keys().take(size).copied().collect();
         self.take(share, size, free.into_iter());

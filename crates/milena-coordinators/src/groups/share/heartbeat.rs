@@ -9,7 +9,8 @@ use crate::groups::consumer::{Heartbeat, HeartbeatResponse, JOINING, LEAVING, Re
 use crate::groups::effects::{Event, Response};
 use crate::groups::log::{ShareAssignment, ShareMember, ShareRecord, TargetEpoch};
 
-/// Maximum time that a heartbeat waits for its target. It blocks the client's later requests meanwhile.
+/// Maximum time that a heartbeat waits for its target assignment. It blocks the client's later requests
+/// meanwhile.
 const MAX_WAIT_MS: i64 = 1_500;
 
 /// A heartbeat that bumped the group epoch and waits for the new target, which saves its member a heartbeat
@@ -117,7 +118,8 @@ impl<R> Group<R> {
         let epoch = self.state.target_epoch();
         let mut assigned = (*self.state.target(id)).clone();
         if let Some(known) = cx.topics.filter(|_| epoch < self.state.epoch()) {
-            // The target may predate the member's subscription.
+            // Filter by subscription, because the target assignment may predate the member's current
+            // subscription.
             let is_wanted = |name: Arc<str>| member.metadata.topics.contains(&*name);
             assigned.retain(|topic_id, _| known.topics.name(*topic_id).is_some_and(is_wanted));
         }

@@ -1,6 +1,6 @@
 //! Jobs that initialize, reset and delete a group's state at the share coordinators.
 //!
-//! A job is released only after a record that lists its partitions is committed, so no state is ever
+//! A job is sent only after a group record that lists its partitions is committed, so no state is ever
 //! orphaned. Each job has a higher state epoch than earlier jobs. So a delayed job from a former coordinator
 //! is fenced and cannot undo later acknowledgements.
 
@@ -19,7 +19,7 @@ use crate::groups::log::{ShareRecord, StatePartitions};
 
 /// The start offset that lets the partition leader choose where to start.
 const NO_START_OFFSET: i64 = -1;
-/// Maximum time that a request waits for its job.
+/// Maximum time that a request waits for the share coordinators to apply its state changes.
 const MAX_WAIT_MS: i64 = 25_000;
 
 /// A job for the share coordinators. The broker reports the result to
@@ -55,7 +55,7 @@ pub struct Failure {
 /// Failures by topic id and partition.
 pub type Failures = BTreeMap<(Uuid, i32), Failure>;
 
-/// A running job.
+/// A state change that the share coordinators are applying for the group.
 #[derive(Debug)]
 pub(super) struct Running<R> {
     job: Arc<StateJob>,
@@ -81,7 +81,7 @@ impl<R> Running<R> {
         self.client.as_ref().map_or(NEVER, |(_, deadline_ms)| *deadline_ms)
     }
 
-    /// Fails the waiting client's request. The job continues.
+    /// Fails the waiting client's request. The state change at the share coordinators continues.
     pub(super) fn give_up(&mut self, error: Error) -> Option<(R, Response)> {
         let response = match self.purpose {
             Purpose::DeleteGroup => Response::DeleteGroup(Err(error)),
@@ -96,13 +96,13 @@ impl<R> Group<R> {
         self.running.as_ref().is_some_and(|running| matches!(running.purpose, Purpose::DeleteGroup))
     }
 
-    /// Returns whether the assignor must wait for the job. A retry of failed partitions does not delay the
-    /// other partitions.
+    /// Returns whether the assignor must wait for the running state change. A retry of failed partitions does
+    /// not delay the other partitions.
     pub(super) fn blocks_assignment(&self) -> bool {
         self.running.as_ref().is_some_and(|running| !matches!(running.purpose, Purpose::SubscribedAgain))
     }
 
-    /// Starts a job that initializes subscribed partitions without state.
+    /// Asks the share coordinators to initialize the subscribed partitions that have no share state yet.
     pub(super) fn initialize_subscribed(&mut self, topics: &dyn Topics, cx: &mut Context<'_, R>) {
         if self.running.is_some() || self.initialize_at_ms > cx.now_ms {
             return;
@@ -222,8 +222,8 @@ impl<R> Group<R> {
         self.running = Some(running);
     }
 
-    /// Records the result of a job. Returns `Some` with the waiting client, if any, when the group must now
-    /// be deleted.
+    /// Records the result of a state change at the share coordinators. Returns `Some` with the waiting
+    /// client, if any, when the group must now be deleted.
     pub(crate) fn job_done(
         &mut self,
         job: &Arc<StateJob>,

@@ -20,7 +20,7 @@ pub(crate) struct State {
     /// The group epoch, or `None` if the log has no such group.
     pub(super) epoch: Option<GroupEpoch>,
     target_epoch: Option<TargetEpoch>,
-    /// The members are boxed because a B-tree node allocates 11 entries.
+    /// The members by id. They are boxed because a B-tree node allocates 11 entries.
     pub(super) members: BTreeMap<Arc<str>, Box<Member>>,
     targets: BTreeMap<Arc<str>, Arc<Partitions>>,
     /// The distinct subscriptions, with the number of members that use each.

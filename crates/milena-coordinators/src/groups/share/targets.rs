@@ -68,8 +68,8 @@ impl<R> Group<R> {
         self.assigned_at_ms.map_or(i64::MIN, |at_ms| at_ms.saturating_add(interval_ms))
     }
 
-    /// Builds the assignor's input. Identical subscriptions form one pool. Otherwise each topic is assigned
-    /// separately.
+    /// Builds the assignor's input. If all subscriptions are identical, all partitions are assigned together.
+    /// Otherwise each topic is assigned separately.
     fn for_assignor(&self, topics: &dyn Topics) -> Assigning {
         let is_uniform = self.state.subscriptions().count() == 1;
         let mut pools: Vec<Pool> = Vec::new();
@@ -96,8 +96,8 @@ impl<R> Group<R> {
         if self.assigning.take_if(|assigning| Arc::ptr_eq(assigning, &done.work)).is_none() {
             return;
         }
-        // An empty assignment does not start the interval, because the next assignment cannot disrupt any
-        // member.
+        // An empty assignment does not start the assignment interval, because the next assignment cannot
+        // disrupt any member.
         if done.targets.iter().any(|target| !target.is_empty()) {
             self.assigned_at_ms = Some(cx.now_ms);
         }

@@ -55,7 +55,7 @@ struct TaskPlacement<'a> {
     processes: Vec<usize>,
 }
 
-/// A member's claim to a task, strongest first.
+/// Why a member is a preferred candidate for a task, strongest reason first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Claim {
     /// The member was chosen to take over the task.
@@ -137,8 +137,8 @@ impl AssignmentTable {
         self.spare = total.checked_rem(self.loads.len()).unwrap_or(0).saturating_sub(above);
     }
 
-    /// Assigns a task to the first member under quota that has its state. Standby and on-disk state count
-    /// only with `takes_copies`.
+    /// Assigns a task to the first member under quota that has the task's state. Members with only standby or
+    /// on-disk state count only if `takes_copies` is true.
     fn place_with_state(&mut self, job: &mut TaskPlacement<'_>, role: Role, takes_copies: bool) -> bool {
         let fits = |slot: &MemberLoad| {
             let count = slot.tasks.len();

@@ -10,8 +10,8 @@ use crate::groups::log::streams::{
     Endpoint, InternalTopic, MemberMetadata, Pairs, Role, Task, Tasks, Topology,
 };
 
-/// Maximum number of tasks per group. One member's tasks must fit in a record, as must the topology and the
-/// tags below.
+/// Maximum number of tasks per group, because one member's tasks must fit in a record. The limits below do
+/// the same for the topology and the client tags.
 pub const MAX_TASKS: usize = 50_000;
 const MAX_TOPOLOGY_BYTES: usize = 512 * 1024;
 const MAX_TAG_BYTES: usize = 32 * 1024;
@@ -199,7 +199,8 @@ pub struct Heartbeat {
     pub endpoints: Option<Vec<EndpointPartitions>>,
     /// Internal topics that do not exist.
     pub missing_topics: Vec<InternalTopic>,
-    /// Whether the broker must create them now, with this member's ACLs. False shortly after another attempt.
+    /// Whether the broker must create `missing_topics` now, with this member's ACLs. False shortly after
+    /// another attempt.
     pub creates_topics: bool,
 }
 

@@ -18,7 +18,8 @@ pub(crate) struct State {
     pub(super) epoch: Option<GroupEpoch>,
     pub(super) topology: Option<Arc<Topology>>,
     pub(super) target_epoch: Option<TargetEpoch>,
-    /// The members are boxed because a B-tree node allocates 11 entries, and many groups have only 1 or 2.
+    /// The members by id. They are boxed because a B-tree node allocates 11 entries, and many groups have
+    /// only 1 or 2.
     pub(super) members: BTreeMap<Arc<str>, Box<Member>>,
     targets: BTreeMap<Arc<str>, Arc<Tasks>>,
     /// For each task, the members that have it assigned or pending revocation.

@@ -30,8 +30,8 @@ fn known(offsets: &TaskOffsets, task: &Task) -> Option<i64> {
     offsets.get(task).copied().filter(|offset| (0..i64::MAX).contains(offset))
 }
 
-/// Returns whether a warm-up is complete. An unknown lag counts once it is overdue, because Kafka Streams
-/// never learns the end offset of an empty changelog.
+/// Returns whether a warm-up task has restored enough state. A task with an unknown lag counts as warm once
+/// its lag report is overdue, because Kafka Streams never learns the end offset of an empty changelog.
 pub(super) fn is_warm(
     task: &Task,
     progress: Option<&Progress>,

@@ -41,7 +41,8 @@ type Key = (Uuid, i32);
 struct Tasks {
     deletions: Deletions,
     guard: DeletionGuard,
-    /// The result of the last comparison of topics, with the phase and round of its plan.
+    /// The result of the last comparison of topics, with the mirror phase and attempt number that it was made
+    /// for.
     compared: Option<((Phase, i64), MirrorFindings)>,
     blocked: BTreeSet<Key>,
     claim_round: i64,
@@ -53,7 +54,7 @@ pub struct Broker {
     image: ClusterImage,
     logs: HashMap<Key, Log>,
     tasks: BTreeMap<String, Tasks>,
-    /// Names of topics that were candidates for a claim or followed a mirror.
+    /// Names of topics that a mirror could have taken over or has mirrored.
     seen: BTreeSet<String>,
 }
 
@@ -141,7 +142,7 @@ impl Broker {
         logs.flat_map(|(_, log)| &log.records[log.start..]).copied().collect()
     }
 
-    /// Returns the token in the mirror's condition, as a user would copy it.
+    /// Returns the value that confirms topic deletions, copied from the mirror's condition as a user would.
     pub fn deletion_token(&self, mirror: &str) -> Option<String> {
         let (_, report) = self.tasks.get(mirror)?.compared.as_ref()?;
         let trouble = report.troubles.iter().find(|trouble| trouble.reason == "SourceLostTopics")?;

@@ -32,15 +32,16 @@ use crate::auth::ApiClient;
 
 /// File with the last access review results. Apache Kafka ignores it.
 const FILE: &str = "last-known-rights";
-/// API group of the resources.
+/// API group of the virtual resources that RBAC rules for Kafka clients refer to.
 const GROUP: &str = "kafka.milena.dev";
 /// Maximum number of concurrent access reviews per user.
 const MAX_CONCURRENT_REVIEWS: usize = 16;
-/// Maximum number of names reviewed for one request. Lists omit the remaining names.
+/// Maximum number of resource names that get an access review in one request. List responses omit the
+/// remaining names.
 const MAX_NAMES_PER_REQUEST: usize = 1000;
 /// Time limit for one access review.
 const ACCESS_REVIEW_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time after a failed access review during which none is sent.
+/// Time after a failed access review during which no further review is sent.
 const ACCESS_REVIEW_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Interval between checks for cached results that need a refresh.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
@@ -64,9 +65,9 @@ pub struct RbacAuthorizer {
 pub struct RbacGrants {
     principal: Principal,
     answers: RwLock<RbacCache>,
-    /// Number of times that a result has changed.
+    /// Number of times that one of the user's cached RBAC results has changed.
     changes: AtomicU64,
-    /// Serializes reviews, because the connections of one user need the same ones.
+    /// Serializes access reviews, because the connections of one user need the same reviews.
     asking: tokio::sync::Mutex<()>,
     asked: Weak<RbacAuthorizer>,
 }
@@ -139,7 +140,7 @@ impl RbacAuthorizer {
         users.into_iter().flat_map(of_user).collect()
     }
 
-    /// Refreshes the results of connected users and evicts the other users. Never returns.
+    /// Refreshes the cached RBAC results of connected users and evicts those of other users. Never returns.
     pub async fn keep_fresh(self: Arc<Self>) {
         let mut looks = interval(REFRESH_INTERVAL);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -185,7 +186,7 @@ impl RbacAuthorizer {
 }
 
 impl RbacGrants {
-    /// Returns the number of times that a result has changed.
+    /// Returns the number of times that one of the user's cached RBAC results has changed.
     pub(super) fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
     }
@@ -195,7 +196,8 @@ impl RbacGrants {
         self.answers.read().may(operation, kind, name)
     }
 
-    /// Reviews an operation for all names first and, if that is denied, for each of `names`.
+    /// Asks Kubernetes whether the operation is allowed on all resources of the type and, if it is not, on
+    /// each of `names`.
     pub(super) async fn review_access(
         &self,
         operation: AclOperation,

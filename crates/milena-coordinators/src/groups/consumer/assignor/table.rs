@@ -8,7 +8,7 @@ use crate::groups::log::Partitions;
 /// The assignors' working state: all partitions and the owner of each.
 pub(super) struct AssignmentTable {
     pub(super) slots: Vec<Slot>,
-    /// The first slot index and the partition count of each topic.
+    /// For each topic, the table index of its first partition, and its partition count.
     topics: BTreeMap<Uuid, (usize, usize)>,
     /// The number of partitions per member.
     pub(super) loads: Vec<usize>,
@@ -58,7 +58,7 @@ impl AssignmentTable {
         Some(first + partition)
     }
 
-    /// Returns the slot indexes of a topic.
+    /// Returns the table indexes of a topic's partitions.
     pub(super) fn slots_of(&self, topic_id: Uuid) -> std::ops::Range<usize> {
         self.topics.get(&topic_id).map_or(0..0, |(first, count)| *first..first + count)
     }

@@ -57,7 +57,7 @@ impl Default for Balance {
 /// Text form `0-2,7`, or `all`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pinned {
-    /// First and last partition of each range.
+    /// The pinned ranges, each as its first and last partition.
     runs: BTreeSet<(i32, i32)>,
 }
 

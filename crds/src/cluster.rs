@@ -220,8 +220,8 @@ fn one_broker() -> i32 {
 }
 
 /// The endpoint for legacy tools that find Kafka through ZooKeeper.
-// `{}` is meaningful here. Unless the map is atomic, server-side apply turns it into null if a field was set
-// before.
+// `{}` enables the endpoint. Unless the map is atomic, server-side apply turns it into null if a field was
+// set before.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// Maximum length of a Secret key.
 const MAX_KEY: usize = 253;
 
-/// One user's entry. It can verify the password but does not contain it (RFC 5802).
+/// One user's entry in the credentials Secret. It can verify the password but does not contain it (RFC 5802).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserCredentials {
     /// Kafka user name.
@@ -17,7 +17,7 @@ pub struct UserCredentials {
     /// For SCRAM-SHA-512.
     #[serde(rename = "SCRAM-SHA-512", default, skip_serializing_if = "Option::is_none")]
     pub sha512: Option<ScramCredential>,
-    /// Name and version of the password Secret from which the operator derived the entry, such as
+    /// Name and version of the password Secret from which the operator derived these credentials, such as
     /// `alice/4711`. `None` if a broker wrote the entry for kafka-configs.sh; the operator does not touch
     /// such entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -38,30 +38,32 @@ pub struct DeletedTopic {
     /// Partitions excluded from load balancing, in the format of [`crate::balance::Pinned`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pinned: Option<String>,
-    /// Its [`names::MIRROR_OF`] annotation, if it was cut over. The annotation keeps mirrors from claiming it (rule 15).
+    /// The KafkaTopic's [`names::MIRROR_OF`] annotation, if the topic was cut over. The annotation keeps
+    /// mirrors from taking the topic over again (rule 15).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cut_over_from: Option<String>,
     /// Partition count across all KafkaPartitions objects.
     pub count: i32,
-    /// States of the partitions in this object.
+    /// States of the partitions in the KafkaPartitions object that stores this record.
     #[serde(default)]
     pub partitions: BTreeMap<i32, String>,
-    /// Held partitions, whose newest state was unknown (rule 13).
+    /// Partitions that are on hold because their newest state is unknown, as after an etcd restore (rule 13).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub held: BTreeSet<i32>,
-    /// Whether they are held because their object was created from a copy.
+    /// Whether the `held` partitions are on hold because their KafkaPartitions object was created from a
+    /// backup copy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub copied: bool,
 }
 
 impl DeletedTopic {
-    /// Parses a record. Returns `None` if it is invalid.
+    /// Parses the record of a soft-deleted topic. Returns `None` if it is invalid.
     #[must_use]
     pub fn read(text: &str) -> Option<Self> {
         serde_json::from_str(text).ok()
     }
 
-    /// Serializes the record. Returns `None` on failure.
+    /// Serializes the record of a soft-deleted topic. Returns `None` on failure.
     #[must_use]
     pub fn text(&self) -> Option<String> {
         serde_json::to_string(self).ok()
@@ -92,10 +94,11 @@ impl DeletedTopic {
 pub struct PermanentDeletions(pub BTreeMap<Uuid, Uuid>);
 
 impl PermanentDeletions {
-    /// Maximum number of listed deletions. It is limited because every renewal rewrites the Lease.
+    /// Maximum number of permanent deletions in a broker's Lease. It is limited because every renewal
+    /// rewrites the Lease.
     pub const MOST: usize = 300;
 
-    /// Returns whether this deletion is listed.
+    /// Returns whether the permanent deletion of this topic is requested for the KafkaTopic with this `uid`.
     #[must_use]
     pub fn contains(&self, topic: Uuid, uid: Uuid) -> bool {
         self.0.get(&topic) == Some(&uid)

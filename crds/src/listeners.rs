@@ -244,9 +244,9 @@ fn tls_key() -> String {
 /// The resolved listeners. The operator writes them as JSON to the Secret [`crate::names::listeners_secret`].
 /// Brokers watch the Secret and apply changes without a restart.
 ///
-/// If `spec.listeners` is removed, the Secret remains without this document. Brokers serve plaintext on port
-/// 9092 only in that case, or if the cluster never had listeners. A Secret that is missing for another reason
-/// was deleted by mistake, and must not open a port.
+/// If `spec.listeners` is removed, the Secret remains without the JSON document. Brokers serve plaintext on
+/// port 9092 only in that case, or if the cluster never had listeners. A Secret that is missing for another
+/// reason was deleted by mistake, and must not open a port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ServedListeners {

@@ -8,7 +8,7 @@ use crate::partition::MAX_REPLICAS;
 use crate::topic::MAX_PARTITIONS;
 use crate::topic::requests::plain;
 
-/// Maximum length of the text in bytes, which is Kubernetes' limit for annotations.
+/// Maximum length of the annotation value in bytes, which is Kubernetes' limit for annotations.
 const MAX_TEXT: usize = 256 * 1024;
 
 /// Target replicas by partition, in order of preference as leader.

@@ -20,7 +20,7 @@ pub use topic::{
 pub const CLUSTER: &str = "milena.dev/cluster";
 /// Label on pods and leases of brokers: the broker id.
 pub const BROKER: &str = "milena.dev/broker";
-/// Label on the pods, claims and StatefulSet of a pool: its name.
+/// Label on the pods, PersistentVolumeClaims and StatefulSet of a pool: its name.
 pub const POOL: &str = "milena.dev/pool";
 /// Label on a broker's Lease: `true` if the last write was only a renewal. Other brokers watch only Leases
 /// without it.
@@ -55,9 +55,11 @@ pub const MIRROR_OF: &str = "milena.dev/mirror-of";
 /// Annotation of a KafkaMirror: `true` allows a cutover without the source, which may lose the source's
 /// newest records.
 pub const CUT_WITHOUT_SOURCE: &str = "milena.dev/cut-without-source";
-/// Annotation of a KafkaMirror: the token from its `SourceLostTopics` condition. It lets the mirror soft-delete those topics.
+/// Annotation of a KafkaMirror: the confirmation code from its `SourceLostTopics` condition. It lets the
+/// mirror soft-delete those topics.
 pub const CONFIRM_DELETIONS: &str = "milena.dev/confirm-deletions";
-/// Annotation of a KafkaMirror: comma-separated patterns of topics that it may claim although another mirror cut them over.
+/// Annotation of a KafkaMirror: comma-separated patterns of topics that it may take over although another
+/// mirror cut them over.
 pub const RECLAIM_TOPICS: &str = "milena.dev/reclaim-topics";
 /// Annotation of a KafkaCluster: comma-separated ids of soft-deleted or missing topics whose data may be
 /// deleted.
@@ -94,7 +96,7 @@ pub const TAKES_OVER: &str = "milena.dev/takes-over";
 /// sets it so that a restored or re-created KafkaCluster keeps its id.
 pub const CLUSTER_ID: &str = "milena.dev/cluster-id";
 /// Annotation of a KafkaPartitions object: its own UID. A mismatch means that the object was created from a
-/// copy.
+/// backup copy.
 pub const OWN_UID: &str = "milena.dev/own-uid";
 /// Annotation of any Milena resource: `true` pauses its reconciliation.
 pub const PAUSED: &str = "milena.dev/paused";
@@ -105,7 +107,7 @@ pub const APPLIED: &str = "milena.dev/applied";
 /// Annotation of the pod template: hash of the configs that require a restart.
 pub const RESTART_SETTINGS: &str = "milena.dev/restart-settings";
 
-/// Annotation of a cluster's members, written by the operator: addresses and pod ranges of nodes, as
+/// Annotation of a cluster's membership object, written by the operator: addresses and pod CIDRs of nodes, as
 /// [`crate::zones::RangesByZone`] in JSON.
 pub const NODE_RANGES: &str = "milena.dev/node-ranges";
 
@@ -113,7 +115,7 @@ pub const NODE_RANGES: &str = "milena.dev/node-ranges";
 pub const ENDPOINT: &str = "milena.dev/endpoint";
 /// Annotation of a broker's Lease: IP address of its pod.
 pub const POD_IP: &str = "milena.dev/pod-ip";
-/// Annotation of a broker's Lease: its rack, where the broker itself knows it.
+/// Annotation of a broker's Lease: its rack, if the broker knows it.
 pub const RACK: &str = "milena.dev/rack";
 /// Annotation of a broker's Lease, written by the operator: the zone of its node. It serves as the rack if
 /// the broker reports none.

@@ -9,7 +9,7 @@ use crate::moves::Moves;
 use crate::names;
 use crate::topic::MAX_PARTITIONS;
 
-/// Maximum length of the text in bytes, which is Kubernetes' limit for annotations.
+/// Maximum length of the annotation value in bytes, which is Kubernetes' limit for annotations.
 const MAX_TEXT: usize = 256 * 1024;
 
 /// Partitions with a custom replica count, valid while the topic's `spec.replicas` equals `asked`.
@@ -18,9 +18,9 @@ const MAX_TEXT: usize = 256 * 1024;
 /// `spec.replicas` changes, the new value applies to all partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OwnReplicas {
-    /// The value of `spec.replicas`.
+    /// The value of `spec.replicas` for which the annotation was written.
     pub asked: i32,
-    /// The partitions.
+    /// The partitions whose replica count differs from `asked`.
     pub partitions: BTreeSet<i32>,
 }
 

@@ -49,7 +49,7 @@ pub struct Generation {
 pub struct Member {
     /// Broker id.
     pub broker: i32,
-    /// Generation of its data directory when it joined.
+    /// Generation of the broker's data directory when it joined the ISR.
     pub generation: Generation,
 }
 
@@ -76,9 +76,10 @@ pub struct PartitionState {
     pub elr: Vec<Member>,
     /// Replicas that a reassignment is adding (KIP-455), in replica order.
     pub adding: Vec<i32>,
-    /// Replicas that leave once all others are in sync, in replica order.
+    /// Replicas that a reassignment removes once all other replicas are in sync, in replica order.
     pub removing: Vec<i32>,
-    /// The KafkaMirror whose source decides what the log holds: the leader appends only what it fetched from there.
+    /// The KafkaMirror that the partition follows, if any. The leader then appends only records that it
+    /// fetched from the mirror's source.
     pub mirror: Option<Arc<str>>,
 }
 
@@ -104,8 +105,8 @@ impl PartitionState {
         find(&self.elr, broker)
     }
 
-    /// Returns whether the ISR is unknown because logs were found without their state. The longest log then
-    /// becomes leader, after all replicas have reported their log end (rule 8).
+    /// Returns whether the ISR is unknown because logs were found on disk without their partition state. The
+    /// longest log then becomes leader, after all replicas have reported their log end (rule 8).
     #[must_use]
     pub fn is_unproven(&self) -> bool {
         self.isr.is_empty() && self.elr.is_empty()

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use crate::deleted::DeletedTopic;
 use crate::{KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, names};
 
-/// The hold reason for partitions whose KafkaPartitions object was created from a copy.
+/// The reason for putting partitions on hold if their KafkaPartitions object was created from a backup copy.
 pub const COPIED: &str = "copied";
 /// The label that Velero sets on restored objects.
 const VELERO: &str = "velero.io/restore-name";
@@ -26,16 +26,16 @@ const MAX_ID: usize = 64;
 /// An etcd restore that a user has declared.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeclaredRestore {
-    /// The whole annotation.
+    /// The whole value of the annotation `milena.dev/restored`.
     pub text: String,
     /// Id of the restore: the annotation without its `without=` parts.
     pub id: String,
-    /// Brokers that are not waited for.
+    /// Brokers whose last known partition states the recovery does not wait for.
     pub without: BTreeSet<i32>,
 }
 
 impl DeclaredRestore {
-    /// Reads the declaration from a KafkaCluster's annotations.
+    /// Reads the declared etcd restore from a KafkaCluster's annotations.
     #[must_use]
     pub fn of(annotations: Option<&BTreeMap<String, String>>) -> Option<Self> {
         annotations?.get(names::RESTORED).map(|text| Self::parse(text))
@@ -78,8 +78,8 @@ impl KafkaCluster {
 }
 
 impl KafkaPartitions {
-    /// Returns whether the object was created from a copy and the operator has not written it since. Objects
-    /// from earlier releases have no recorded UID.
+    /// Returns whether the KafkaPartitions object was created from a backup copy and the operator has not
+    /// written it since. Objects from earlier releases have no recorded UID.
     #[must_use]
     pub fn is_copy(&self) -> bool {
         match self.annotations().get(names::OWN_UID) {
@@ -88,7 +88,8 @@ impl KafkaPartitions {
         }
     }
 
-    /// Holds every partition of a copy (rule 13), because its states may be older or newer than the volumes.
+    /// Puts every partition on hold if the object was created from a backup copy (rule 13), because its
+    /// states may be older or newer than the volumes.
     pub fn hold_if_copy(&mut self) {
         if !self.is_copy() {
             return;
@@ -101,8 +102,8 @@ impl KafkaPartitions {
 }
 
 impl KafkaPartitionsSpec {
-    /// Holds the partitions of soft-deleted topics and restarts their retention at `restored`, because they
-    /// may have been undeleted since the backup.
+    /// Puts the partitions of soft-deleted topics on hold and restarts their retention at `restored`, because
+    /// the topics may have been undeleted since the backup.
     pub fn hold_deleted(&mut self, restored: Option<&Time>, is_copy: bool) {
         for text in self.restorable.values_mut() {
             let Some(mut topic) = DeletedTopic::read(text) else { continue };

@@ -12,7 +12,7 @@ use crate::{
     KafkaUser,
 };
 
-/// A rule on the field at `path`, or on the whole object if the path is empty.
+/// A CEL validation rule on the field at `path`, or on the whole object if the path is empty.
 struct Rule {
     path: &'static [&'static str],
     /// The CEL expression. It must not use `oldSelf`, because some tools react to a rejected update by
@@ -311,7 +311,7 @@ fn set_default_status(definition: &mut CustomResourceDefinition) {
     }
 }
 
-/// Returns the number of rules, excluding those generated for configs. Used by tests.
+/// Returns the number of CEL rules, excluding those generated for configs. Used by tests.
 #[must_use]
 pub fn count() -> usize {
     TOPIC.len()

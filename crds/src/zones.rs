@@ -37,7 +37,8 @@ impl Default for Zones {
     }
 }
 
-/// Validates with a format instead of a CEL rule, because the API server's cost budget for rules is used up.
+/// Returns the schema of the client CIDRs. It validates them with a format instead of a CEL rule, because the
+/// API server's cost budget for rules is used up.
 fn ranges_schema(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "object",
@@ -51,7 +52,7 @@ fn ranges_schema(_: &mut SchemaGenerator) -> Schema {
 }
 
 impl Zones {
-    /// Checks the ranges.
+    /// Validates the client CIDRs in `ranges`.
     ///
     /// # Errors
     /// Returns an error for the first range that is invalid or belongs to two zones.

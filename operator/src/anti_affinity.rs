@@ -205,7 +205,7 @@ async fn restart(
         Next::Nothing => return Ok(String::new()),
     }
     context.may_write()?;
-    // Record the attempt before deleting the pod, so that it cannot repeat forever.
+    // Record the attempt before deleting the pod, so that the broker is not restarted forever.
     tried.entry(broker).or_default().extend(free.clone());
     record_attempts(handle, context, set, &tried).await?;
     let name = cluster.spec.pod_name(&handle.name.1, broker);
@@ -239,7 +239,7 @@ fn is_scheduled(name: &str, pods: &[Pod]) -> bool {
     })
 }
 
-/// The nodes that each broker already failed to move to.
+/// By broker: the nodes that were free when a restart failed to move it off a shared node.
 type Attempts = BTreeMap<i32, BTreeSet<String>>;
 
 async fn record_attempts(

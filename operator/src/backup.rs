@@ -25,7 +25,7 @@ use crate::state::Handle;
 
 pub use restore::lead_after_restore;
 
-/// Minimum interval between two writes, so that changes are batched.
+/// Minimum interval between two writes of the backup Secrets, so that changes are batched.
 const MIN_WRITE_INTERVAL: Duration = Duration::from_secs(1);
 /// Grace period after a KafkaCluster is deleted. If a tool re-creates it within this time, its brokers keep
 /// running.

@@ -29,7 +29,7 @@ use crate::identity::Identity;
 use crate::liveness::{ProbeOutcome, probe};
 use crate::state::{Handle, State};
 
-/// Minimum delay between two rounds of requests to the same broker.
+/// Minimum delay between two batches of requests to the same broker.
 const REQUEST_RETRY_DELAY: Duration = Duration::from_millis(300);
 /// Timeout of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -54,7 +54,7 @@ pub struct BrokerClient {
 struct PendingRequests {
     /// Partitions whose log end is needed, with the leader epochs that the broker must reject from now on.
     log_ends: Vec<(PartitionKey, i32)>,
-    /// Whether to list the topics in its log directories that it does not serve.
+    /// Whether to list the topics in the broker's log directories that it does not serve.
     disk_topics: bool,
     /// Partitions whose last known state is needed.
     known_states: Vec<(PartitionKey, PartitionRequest)>,
@@ -188,8 +188,8 @@ impl Broker {
             });
         }
         if wanted.disk_topics {
-            // Request these before the states: once the last state is known, the topics on disk may be the
-            // only missing input.
+            // Request the topics on disk before the partition states. Once the last state is known, the
+            // topics may be the only input that the controller still lacks.
             let response = self.disk_topics().await;
             self.apply_response(handle, response, |state, response| {
                 let disk_topics::Response { epoch, generation, topics, .. } = response;

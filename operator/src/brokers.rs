@@ -40,7 +40,8 @@ pub struct Brokers {
     zones: BTreeMap<String, Option<String>>,
     /// The registered keys and addresses of the brokers and the operator.
     members: Members,
-    /// Whether membership is established, so that keys and addresses in Leases are no longer trusted.
+    /// Whether the operator and all brokers have registered in the membership object, so that keys and
+    /// addresses in Leases are no longer trusted.
     are_members_known: bool,
     /// Number of times the `Members` condition disappeared. An operator of version 0.1.0 removes it with
     /// every status write.
@@ -52,15 +53,15 @@ pub struct Brokers {
 /// The state of one broker.
 #[derive(Debug, Default)]
 struct BrokerState {
-    /// Its parsed Lease.
+    /// The broker's parsed Lease.
     parsed: Option<ParsedLease>,
-    /// The time and content of its last Lease renewal.
+    /// The time and content of the broker's last Lease renewal.
     renewed: Option<(Instant, Broker)>,
-    /// The node of its pod.
+    /// The node of the broker's pod.
     node: Option<String>,
-    /// The IP address of its pod.
+    /// The IP address of the broker's pod.
     address: Option<IpAddr>,
-    /// Its pod, if the pod's `reachable` label is wrong.
+    /// The broker's pod, if the pod's `reachable` label is wrong.
     mislabeled: Option<MislabeledPod>,
 }
 
@@ -69,11 +70,11 @@ struct BrokerState {
 pub struct Process {
     /// Broker epoch.
     pub epoch: i64,
-    /// IP address of its pod.
+    /// IP address of the broker's pod.
     pub pod_ip: Option<String>,
     /// Internal port and public key. None for brokers of the first release.
     pub internal: Option<Endpoint>,
-    /// Whether it forwards the operator's requests to its schema registry.
+    /// Whether the broker forwards the operator's requests to its schema registry.
     pub serves_schemas: bool,
 }
 
@@ -85,34 +86,36 @@ impl Process {
     }
 }
 
-/// A broker that is considered dead but whose Lease is not yet marked accordingly.
+/// A broker that is considered dead but whose Lease does not have the `believed-dead` annotation yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnmarkedDeadBroker {
     /// Broker id.
     pub broker: i32,
     /// Broker epoch.
     pub epoch: i64,
-    /// The resourceVersion of the Lease that the decision was based on.
+    /// The resourceVersion of the Lease from which the broker was judged dead.
     pub version: String,
 }
 
-/// A broker that is not registered, or whose Lease has a different key than its registration.
+/// A broker that is not registered in the membership object, or whose Lease has a different key than its
+/// registration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnverifiedBroker {
     /// Broker id.
     pub broker: i32,
     /// The broker epoch in its Lease.
     pub epoch: i32,
-    /// The IP address of its pod.
+    /// The IP address of the broker's pod.
     pub address: IpAddr,
     /// The internal port in its Lease. None if the broker claims to run the first release.
     pub port: Option<u16>,
 }
 
-/// Pending changes to the membership object.
+/// Pending changes to the membership object, which lists the public keys and addresses of a cluster's
+/// members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MembershipChanges {
-    /// Whether this operator's key must be written.
+    /// Whether this operator's public key must be written.
     pub operator: bool,
     /// Brokers whose keys must be verified.
     pub unverified: Vec<UnverifiedBroker>,
@@ -120,7 +123,7 @@ pub struct MembershipChanges {
     pub departed: Vec<i32>,
 }
 
-/// A broker whose Lease does not have this operator's key.
+/// A broker whose Lease does not have this operator's public key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MissingOperatorKey {
     /// Broker id.
@@ -134,7 +137,7 @@ pub struct MissingOperatorKey {
 pub struct ZoneUpdate {
     /// Broker id.
     pub broker: i32,
-    /// The zone of its node.
+    /// The zone of the broker's node.
     pub zone: String,
 }
 
@@ -260,8 +263,8 @@ impl Brokers {
         has_exited_since(pod, acquired) && self.apply_exit(id, epoch, now) || is_changed
     }
 
-    /// Handles a deleted pod. Its replacement cannot have started earlier, so the current incarnation has
-    /// exited.
+    /// Handles a deleted broker pod. The replacement pod cannot have started before the deletion, so the
+    /// broker's current process has exited.
     pub fn remove_pod(&mut self, cluster: &str, name: &str, now: Instant) -> bool {
         let Some(id) = names::broker_of_pod(cluster, name) else { return false };
         let Some(record) = self.records.get_mut(&id) else { return false };
@@ -317,8 +320,8 @@ impl Brokers {
         self.leases.watch_broken(now);
     }
 
-    /// Returns all brokers with their liveness, as input for elections. Liveness is unknown while the
-    /// expiries are suspicious.
+    /// Returns all brokers with their liveness, as input for elections. Liveness is unknown while so many
+    /// Leases have expired together that an API server problem is more likely.
     pub fn evaluate(&self, now: Instant) -> broker::Brokers {
         let verdict = self.leases.judge(now);
         let liveness = |id: &i32| match &verdict {
@@ -390,7 +393,8 @@ impl Brokers {
         matches!(self.leases.judge(now), Verdict::Suspicious(_))
     }
 
-    /// Returns brokers that are considered dead but whose Leases are not yet marked.
+    /// Returns brokers that are considered dead but whose Leases do not have the `believed-dead` annotation
+    /// yet.
     pub fn unmarked(&self, now: Instant) -> Vec<UnmarkedDeadBroker> {
         let Verdict::Brokers(verdicts) = self.leases.judge(now) else { return Vec::new() };
         let unmarked = |(id, parsed): (i32, &ParsedLease)| {
@@ -418,8 +422,8 @@ impl Brokers {
         self.parsed_leases().filter_map(missing_key).collect()
     }
 
-    /// Returns the process of each broker. An unregistered broker has no address, because a Lease could
-    /// contain an attacker's address and key.
+    /// Returns the process of each broker. A broker that is not in the membership object has no address,
+    /// because a Lease could contain an attacker's address and key.
     pub fn processes(&self) -> BTreeMap<i32, Process> {
         let process =
             |id: i32, PublishedState { epoch, pod_ip, internal, serves_schemas, .. }: &PublishedState| {
@@ -447,20 +451,21 @@ impl Brokers {
         self.members = object.map(|object| Members::read(object.annotations())).unwrap_or_default();
     }
 
-    /// Records whether the KafkaCluster's status says that membership is established.
+    /// Records whether the KafkaCluster's status says that all members have registered their keys, so that
+    /// keys in Leases are no longer trusted.
     pub fn set_members_known(&mut self, are_known: bool) {
         let were_known = std::mem::replace(&mut self.are_members_known, are_known);
         self.members_condition_removals =
             self.members_condition_removals.saturating_add(u32::from(were_known && !are_known));
     }
 
-    /// Returns whether a broker is registered with this address and key.
+    /// Returns whether a broker is registered in the membership object with this address and key.
     pub fn is_known(&self, broker: i32, at: &Registration) -> bool {
         let known = self.members.brokers.get(&broker);
         known.is_some_and(|known| (known.address, known.endpoint) == (at.address, at.endpoint))
     }
 
-    /// Returns whether an operator and all running brokers are registered.
+    /// Returns whether an operator and all running brokers are registered in the membership object.
     pub fn has_all_members(&self) -> bool {
         self.members.operator.is_some() && self.unverified().next().is_none()
     }
@@ -481,7 +486,8 @@ impl Brokers {
         }
     }
 
-    /// Returns running brokers whose pod address or Lease key differs from their registration.
+    /// Returns running brokers whose pod address or Lease key differs from their entry in the membership
+    /// object.
     fn unverified(&self) -> impl Iterator<Item = UnverifiedBroker> {
         self.records.iter().filter_map(|(id, record)| {
             let published = &record.parsed.as_ref().filter(|parsed| parsed.published.is_held)?.published;

@@ -118,7 +118,7 @@ impl<K: Object> Cache<K> {
         let (sender, receiver) = mpsc::unbounded();
         let mut publisher = self.publisher();
         for object in self.store.state() {
-            // The receiver is still open.
+            // Sending cannot fail, because the receiver is still open.
             let _ = sender.unbounded_send(object);
         }
         publisher.subscribers.push(sender);

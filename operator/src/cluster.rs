@@ -183,7 +183,8 @@ pub fn is_paused(cluster: &KafkaCluster) -> bool {
     cluster.annotations().get(names::PAUSED).is_some_and(|value| value == "true")
 }
 
-/// Runs steps 2 to 5. Returns true if only a watch event can change the result, so that no polling is needed.
+/// Validates the cluster, builds and applies its objects, and writes its status (steps 2 to 5). Returns true
+/// if only a watch event can change the result, so that no polling is needed.
 async fn reconcile_and_report(
     handle: &Handle,
     context: &Context,
@@ -191,7 +192,7 @@ async fn reconcile_and_report(
     saved: &mut ReconcilerState,
 ) -> Result<bool, Error> {
     if !is_paused(&observed.cluster) {
-        // Write the id before creating pods, because brokers report it to clients.
+        // Write the cluster id before creating pods, because brokers report it to clients.
         if cluster_identity::write_cluster_id(handle, context, &observed.cluster).await? {
             return Ok(true);
         }
@@ -211,7 +212,8 @@ async fn reconcile_and_report(
     outcome
 }
 
-/// Runs steps 2 to 4, then advances rolling restarts and broker replacements.
+/// Validates the cluster, builds and applies its objects (steps 2 to 4), then advances rolling restarts and
+/// broker replacements.
 async fn reconcile(
     handle: &Handle,
     context: &Context,

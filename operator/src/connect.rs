@@ -69,8 +69,8 @@ impl NotReady {
 struct Workers {
     /// REST API addresses of the ready workers, by pod name.
     ready: BTreeMap<String, SocketAddr>,
-    /// Values of the referenced Secret keys. None if the workers have their own config provider named
-    /// `secrets`.
+    /// Values of the Secret keys that configs refer to as `${secrets:NAME:KEY}`. None if the workers have
+    /// their own config provider named `secrets`.
     secrets: Option<references::Values>,
     /// Lag in records, by consumer group.
     lags: BTreeMap<String, i64>,

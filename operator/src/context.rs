@@ -49,8 +49,8 @@ pub struct Context {
     pub metrics: Metrics,
     /// Namespace and name of the leader election Lease, which also identify this installation.
     pub lease: ObjectName,
-    /// Whether this replica is the leader. For a cluster's tasks, it also requires that this installation has
-    /// claimed the namespace.
+    /// Whether this replica is the leader. For a cluster's tasks, it also requires that this installation
+    /// holds the namespace's Lease.
     pub leader: watch::Receiver<bool>,
     /// Whether the initial lists of the core watches are complete.
     pub synced: watch::Receiver<bool>,

@@ -41,7 +41,7 @@ impl CrdTracker {
         Self { client, plural, uid: None, ended }
     }
 
-    /// Records the UID of the CRD that the listed resources belong to.
+    /// Records the CRD's UID after a list, so that a later re-creation of the CRD can be detected.
     pub async fn record(&mut self) {
         if self.uid.is_none() {
             self.uid = self.read_uid().await.flatten();

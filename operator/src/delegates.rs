@@ -86,14 +86,15 @@ impl Kind for KafkaUser {
     }
 }
 
-/// An object in the cluster's namespace that represents an original.
+/// An object in the cluster's namespace that represents a KafkaTopic or KafkaUser of another namespace (its
+/// original).
 #[derive(Debug)]
 pub struct Delegate<K> {
     /// The delegate object.
     pub object: K,
-    /// Namespace and name of the original.
+    /// Namespace and name of the KafkaTopic or KafkaUser that the delegate represents.
     pub of: ObjectName,
-    /// The recorded state of the original.
+    /// What the delegate's annotation records about the object that it represents.
     pub record: DelegateRecord,
 }
 
@@ -101,14 +102,14 @@ pub struct Delegate<K> {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct DelegateRecord {
-    /// Namespace and name of the original.
+    /// Namespace and name of the original, the KafkaTopic or KafkaUser that the delegate represents.
     pub of: ObjectName,
-    /// UID of the original.
+    /// UID of the object that the delegate represents.
     pub uid: String,
     /// The delegate's own UID. It is only set while the delegate must be deleted with its original.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delegate_uid: Option<String>,
-    /// The last spec that both KafkaTopics had in common, used as the base of a three-way merge.
+    /// The last spec that the delegate and its original had in common, used as the base of a three-way merge.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub agreed: Option<KafkaTopicSpec>,
     /// Whether the user was issued a certificate, which cannot be revoked.
@@ -117,18 +118,19 @@ pub struct DelegateRecord {
 }
 
 impl DelegateRecord {
-    /// Returns the record for an original that has no delegate yet.
+    /// Returns the annotation content for the future delegate of a KafkaTopic or KafkaUser in another
+    /// namespace.
     pub fn of(original: &impl Resource) -> Self {
         Self { of: name_of(original), uid: original.uid().unwrap_or_default(), ..Self::default() }
     }
 
-    /// Serializes the record.
+    /// Serializes the record as the value of the delegate's annotation.
     pub fn text(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
     }
 }
 
-/// Returns the original that an object's annotation refers to.
+/// Returns the namespace and name of the object that a delegate represents, from the delegate's annotation.
 pub fn original_of(object: &impl Resource) -> Option<ObjectName> {
     let (namespace, name) = namespaces::split(object.annotations().get(DELEGATE_OF)?)?;
     Some((namespace.to_owned(), name.to_owned()))
@@ -148,9 +150,9 @@ impl<K: Kind> Delegate<K> {
         Some(Arc::new(Self { object: object.clone(), of, record }))
     }
 
-    /// Returns whether this exact object has seen its original. If so, a missing original was deleted, even
-    /// if no operator saw the deletion. A delegate restored from a backup has a new UID, and its original may
-    /// not be restored yet.
+    /// Returns whether this delegate, with its current UID, is bound to the object that it represents (its
+    /// original). If so, a missing original was deleted, even if no operator saw the deletion. A delegate
+    /// restored from a backup has a new UID, and its original may not be restored yet.
     pub fn is_bound(&self) -> bool {
         self.record.delegate_uid.is_some() && self.record.delegate_uid == self.object.uid()
     }

@@ -18,9 +18,9 @@ use crate::metrics::Metrics;
 
 /// Delay after a failed CRD adoption.
 const ADOPTION_RETRY_DELAY: Duration = Duration::from_secs(10);
-/// How long the check waits for a Lease renewal.
+/// How long the `helm test` check waits for a Lease renewal.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(90);
-/// Polling interval of the check.
+/// Polling interval of the `helm test` check.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Updates the CRDs to this version and assigns them to a Helm release. Helm refuses to install over another
@@ -80,7 +80,8 @@ async fn find_leader(args: &Args) -> Result<String, String> {
     for kind in kinds {
         for api in args.scope().dynamic(&client, &kind) {
             with_timeout(api.list(&ListParams::default().limit(1))).await.map_err(|error| match error {
-                // This response is plain text and has no reason.
+                // A 404 for an unknown resource type is plain text and has no reason, so match the status
+                // code.
                 Error::Api(kube::Error::Api(status)) if status.code == 404 => {
                     format!("the {} CRD is not installed", kind.kind)
                 }

@@ -32,9 +32,9 @@ pub use namespaces::NamespaceClaims;
 /// Label on the Lease of an operator that watches all namespaces.
 const WATCHES_ALL: &str = "milena.dev/watches-all-namespaces";
 
-/// Lease duration. A broker's Lease lasts one second longer. A failed node may run both the leader and a
-/// broker, and the new leader, which has been watching the brokers all along, must be active when the
-/// broker's Lease expires.
+/// Duration of the leader election Lease. A broker's Lease lasts one second longer, because a failed node may
+/// run both the operator's leader and a broker. The new leader, which has been watching the brokers all
+/// along, must be active when that broker's Lease expires.
 const DURATION: Duration = Duration::from_secs(2);
 /// Interval between renewals or checks of the Lease.
 const PERIOD: Duration = Duration::from_millis(500);
@@ -42,7 +42,7 @@ const PERIOD: Duration = Duration::from_millis(500);
 /// over.
 const DEADLINE: Duration = Duration::from_millis(1500);
 
-/// A candidate for the Lease.
+/// An operator replica that competes for the leader election Lease.
 pub struct Candidate {
     api: Api<Lease>,
     name: String,
@@ -246,7 +246,7 @@ impl Candidate {
     }
 }
 
-/// Completes `after` the operator is asked to stop.
+/// Completes once the delay `after` has passed since the operator was asked to stop.
 async fn stopped(stop: &mut watch::Receiver<bool>, after: Duration) {
     // A dropped sender also means shutdown.
     let _ = stop.wait_for(|stop| *stop).await;

@@ -77,7 +77,7 @@ impl Liveness {
         self.connections.hold(&self.handle.state().brokers.processes());
     }
 
-    /// Closes all connections, because another replica is the leader and brokers only trust its key.
+    /// Closes all connections, because another replica is the leader and brokers only trust the leader's key.
     pub fn disconnect(&mut self) {
         self.connections.hold(&BTreeMap::new());
     }

@@ -146,7 +146,8 @@ impl Metrics {
         }
     }
 
-    /// Sets the number of partitions that are on hold after an etcd restore.
+    /// Sets the number of partitions that are on hold until their latest state is recovered after an etcd
+    /// restore.
     pub fn set_held_partitions(&self, namespace: &str, cluster: &str, held: i32) {
         let labels = ClusterLabels::named(namespace, cluster);
         self.partitions.held.get_or_create(&labels).set(i64::from(held));

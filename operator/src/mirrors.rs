@@ -36,7 +36,8 @@ const RECONCILE_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(20))
     .with_max_delay(Duration::from_secs(2))
     .without_max_times();
-/// Polling interval until the first partition plan, before which no broker is known.
+/// Polling interval until the partition controller has run for the first time. No broker is known before
+/// that.
 const FIRST_PLAN_WAIT: Duration = Duration::from_millis(50);
 
 /// Reconciles the mirrors of one cluster until the cluster is gone or the operator stops.
@@ -97,7 +98,7 @@ impl Task<'_> {
         }
     }
 
-    /// Takes one step. Returns the delay until the next step if nothing changes.
+    /// Advances the cluster's mirrors by one step. Returns the delay until the next step if nothing changes.
     async fn reconcile(&mut self) -> Result<Duration, Error> {
         let (cluster, objects) = {
             let state = self.handle.state();

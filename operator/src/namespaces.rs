@@ -48,14 +48,15 @@ use write::{Outcome, Writer};
 pub use plan::Rejection;
 pub use secret::COMPONENT as CONNECTION_COMPONENT;
 
-/// Minimum interval between reconciles. Each covers all originals of a cluster, so changes are batched.
+/// Minimum interval between reconciles. Each reconcile covers all of a cluster's topics and users in other
+/// namespaces, so changes are batched.
 const MIN_RECONCILE_INTERVAL: Duration = Duration::from_millis(100);
 /// Delay after a failure.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Interval between checks whether a Secret refresh or a retry of a rejected write is due.
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Starts a task for each cluster that has originals or delegates.
+/// Starts a task for each cluster that has topics or users in other namespaces, or delegates for them.
 pub async fn run(clusters: Arc<Clusters>, context: Context) {
     let labels = Arc::new(LabelWatch::default());
     loop {
@@ -109,7 +110,7 @@ pub async fn check_namespace(
     }
 }
 
-/// Reconciles the originals of one cluster.
+/// Reconciles one cluster's KafkaTopics and KafkaUsers in other namespaces.
 struct Task {
     clusters: Arc<Clusters>,
     context: Context,

@@ -37,7 +37,7 @@ pub struct Owner {
 /// The relation of an object to a KafkaCluster or KafkaUser.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim {
-    /// The object has an owner reference to it.
+    /// The object has an owner reference to the KafkaCluster or KafkaUser.
     Own,
     /// The object was created for an owner of the same name, and has no owner or a deleted one.
     Orphan,
@@ -45,7 +45,7 @@ pub enum Claim {
     Foreign,
 }
 
-/// Returns the relation of an object to an owner.
+/// Returns whether an object belongs to an owner, is an orphan that the owner may adopt, or is foreign.
 pub fn classify(object: &ObjectMeta, owner: &Owner) -> Claim {
     let owners = || object.owner_references.iter().flatten();
     if owners().any(|one| one.uid == owner.reference.uid) {
@@ -68,9 +68,9 @@ pub fn is_created_for(object: &ObjectMeta, cluster: &str) -> bool {
         && label(object, SLICE_MANAGED_BY).is_none_or(|program| program == MANAGER)
 }
 
-/// Returns whether an object has the labels and the name of an optional cluster object, which a reconcile may
-/// no longer ask for. Labels alone are not enough: a user's copy of a Service has them too, and must not be
-/// pruned.
+/// Returns whether an object has the labels and the name of an optional cluster object, which is pruned when
+/// the spec no longer needs it. Labels alone are not enough: a user's copy of a Service has them too, and
+/// must not be pruned.
 pub fn is_optional_part(plural: &str, object: &ObjectMeta) -> bool {
     let (Some(cluster), Some(name)) = (label(object, names::CLUSTER), object.name.as_deref()) else {
         return false;

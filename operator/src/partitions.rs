@@ -121,8 +121,8 @@ struct Task {
     terminating_waits: backon::ExponentialBackoff,
 }
 
-/// The state that a plan was based on: the KafkaCluster, if any, and the versions of the objects that it
-/// changes.
+/// The state that a plan was based on: the KafkaCluster, if any, and the versions of the KafkaPartitions
+/// objects that the plan changes.
 struct PlanBasis {
     cluster: Option<Arc<KafkaCluster>>,
     versions: Versions,
@@ -195,7 +195,8 @@ impl Task {
         is_idle && all_marked
     }
 
-    /// Removes the annotations of handled requests. Returns the delay before a retry, or zero.
+    /// Removes the annotations of handled one-time requests, such as reassignments. Returns the delay before
+    /// a retry, or zero.
     async fn remove_handled_requests(&self, answers: Vec<HandledAnnotation>) -> Duration {
         let mut wait = Duration::ZERO;
         for response in answers {
@@ -220,13 +221,14 @@ impl Task {
             let (namespace, name) = &self.handle.name;
             tracing::warn!(namespace, name, %error, "failed to remove the annotation {}; retrying", names::RESTORED);
         }
-        // Retry after the delay.
+        // Wake this task, so that the removal is retried after the delay.
         self.handle.wake_partitions.notify_one();
         PARTITIONS_WRITE_RETRY_DELAY
     }
 
-    /// Returns the next plan and the state that it is based on, or None if the cluster is being deleted.
-    /// `confirmed` has the log generation of each broker that has just confirmed that it is running.
+    /// Returns the controller's next writes and the state that they are based on, or None if the cluster is
+    /// being deleted. `confirmed` has the log generation of each broker that has just confirmed that it is
+    /// running.
     fn plan(&mut self, confirmed: BTreeMap<i32, Generation>) -> Option<(Plan, PlanBasis)> {
         let now = self.clock.now();
         let handle = Arc::clone(&self.handle);
@@ -294,7 +296,7 @@ impl Task {
         let state = self.handle.state();
         let until = |time: Instant| time.saturating_sub(now);
         let expiry = state.brokers.next_expiry(now).map_or(LONGEST_WAIT, until);
-        // A terminating cluster gets no plans, so a passed deadline would stay due forever.
+        // A terminating cluster is never planned, so a deadline that has passed would stay due forever.
         let is_deleted =
             state.cluster.as_ref().is_some_and(|cluster| cluster.metadata.deletion_timestamp.is_some());
         let deadline =

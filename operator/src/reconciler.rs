@@ -142,7 +142,7 @@ mod tests {
     use super::*;
     use crate::cache::tests::object;
 
-    /// Reports what happens to it. Its first reconcile fails.
+    /// A test reconciler that reports its reconciles and its drop. Its first reconcile fails.
     struct Probe {
         is_leader: watch::Receiver<bool>,
         events: mpsc::UnboundedSender<String>,

@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::watch::trim;
 
-/// A request that was handled, fully or in part.
+/// A one-time request in an annotation that was handled, fully or in part.
 pub struct HandledRequest<'a> {
     /// Namespace of the object.
     pub namespace: &'a str,
@@ -28,9 +28,9 @@ pub struct HandledRequest<'a> {
     /// The annotation's value without previously handled parts. If it has changed since, the annotation is
     /// kept.
     pub text: &'a str,
-    /// The part that was handled and must not run again.
+    /// The part of the annotation's value that was handled and must not run again.
     pub carried_out: &'a str,
-    /// The part that is still pending.
+    /// The part of the annotation's value that is still pending.
     pub left: Option<&'a str>,
 }
 

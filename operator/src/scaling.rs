@@ -72,7 +72,7 @@ impl ErrorResponse {
 struct Server {
     context: Context,
     clusters: Arc<Clusters>,
-    /// None until the CA is available.
+    /// The TLS certificates of this replica. None until the CA is available.
     credentials: watch::Receiver<Option<Arc<Credentials>>>,
 }
 

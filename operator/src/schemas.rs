@@ -59,7 +59,8 @@ pub fn start(context: &Context, clusters: &Arc<Clusters>, claimed: &NamespaceCla
     });
 }
 
-/// Enqueues the cluster of each changed schema, and removes the key of a cluster that has no schemas left.
+/// Enqueues the cluster of each changed schema, and removes the queue entry of a cluster that has no schemas
+/// left.
 async fn enqueue_clusters(schemas: Arc<Cache<KafkaSchema>>, keys: Arc<Cache<ClusterKey>>) {
     let mut changes = schemas.subscribe();
     while let Some(changed) = changes.next().await {
@@ -103,12 +104,13 @@ struct SchemasReconciler {
     claimed: NamespaceClaims,
     /// A context that allows writes while this replica is the leader.
     operator: Context,
-    /// A context that also requires this operator to have claimed the namespace of the cluster in `handle`.
+    /// A context that also requires this operator to hold the Lease on the namespace of the cluster in
+    /// `handle`.
     context: Context,
     handle: Weak<Handle>,
     clock: Clock,
     checks: HashMap<ObjectName, ScheduledCheck>,
-    /// Cached results by namespace.
+    /// Whether the cluster accepts each namespace, as last checked.
     permits: HashMap<String, Permit>,
 }
 

@@ -100,8 +100,8 @@ pub struct DesiredSecret<'a> {
 }
 
 impl Owner {
-    /// Returns the relation of a Secret to this owner. It also checks `component`, so that a KafkaUser named
-    /// like the CA Secret cannot adopt it.
+    /// Returns whether a Secret belongs to this owner, may be adopted by it, or is foreign. It also checks
+    /// `component`, so that a KafkaUser named like the CA Secret cannot adopt that Secret.
     pub fn claim(&self, secret: &Secret, component: Component) -> Claim {
         let is_component = secret.labels().get(names::COMPONENT).is_some_and(|one| one == component.name());
         match classify(&secret.metadata, self) {

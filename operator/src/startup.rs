@@ -124,7 +124,8 @@ fn start_optional_watches(
     starter.lists.done();
 }
 
-/// Starts the KafkaMirror watch. It has its own sync flag, so that users do not wait for this even newer CRD.
+/// Starts the KafkaMirror watch. It has its own sync flag, so that KafkaUsers are reconciled even if the
+/// newer KafkaMirror CRD is missing.
 fn start_mirrors(context: &Context, clusters: &Arc<Clusters>, synced: Sender<bool>, ended: &Sender<bool>) {
     let starter = Starter { context, lists: Arc::new(PendingLists::new(synced)), is_optional: true, ended };
     let (apis, into) = (context.scope.apis(&context.client), Arc::clone(clusters));
@@ -226,7 +227,7 @@ struct PendingLists {
 }
 
 impl PendingLists {
-    /// Starts at one, which the caller completes after it has started all watches.
+    /// Starts with one extra pending list, which the caller completes after it has started all watches.
     fn new(synced: Sender<bool>) -> Self {
         Self { missing: AtomicUsize::new(1), synced }
     }

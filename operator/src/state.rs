@@ -43,20 +43,20 @@ pub type OwnedName = (String, String);
 pub struct State {
     /// The KafkaCluster. None if only resources that refer to it, or its leftover objects, exist.
     pub cluster: Option<Arc<KafkaCluster>>,
-    /// The live objects that it owns.
+    /// The live objects that the cluster owns.
     pub owned: BTreeMap<OwnedName, Arc<DynamicObject>>,
-    /// Its KafkaUsers by name, without their ACLs and quotas.
+    /// The cluster's KafkaUsers by name, without their ACLs and quotas.
     pub users: BTreeMap<String, Arc<KafkaUser>>,
-    /// Its KafkaMirrors, by name.
+    /// The cluster's KafkaMirrors, by name.
     pub mirrors: BTreeMap<String, Arc<KafkaMirror>>,
-    /// Whether it has had a mirror since the operator started. Brokers keep their RBAC permissions, which
-    /// they need to see the last mirror's removal.
+    /// Whether the cluster has had a mirror since the operator started. Brokers keep their RBAC permissions,
+    /// which they need to see the last mirror's removal.
     pub had_mirrors: bool,
     /// The Secrets that the operator created for the cluster and its users.
     pub secrets: BTreeMap<String, SecretMetadata>,
     /// Recent deletions of objects that the operator creates.
     deletions: Deletions,
-    /// Topics and partitions.
+    /// The controller that decides on the cluster's topics and partitions.
     pub controller: Controller,
     /// Versions of the KafkaPartitions objects.
     pub objects: ChunkIndex,
@@ -66,7 +66,8 @@ pub struct State {
     pub backup: Ledger,
     /// A message about brokers that share a node.
     pub shared_nodes: Option<String>,
-    /// The node ranges annotation of the membership object. None while that object does not exist.
+    /// The address ranges by zone, as annotated on the membership object. None while that object does not
+    /// exist.
     pub node_ranges: Option<String>,
     /// Whether partitions have been planned since this replica became the leader. Until then, the summary is
     /// incomplete.
@@ -124,7 +125,7 @@ pub struct Handle {
     pub wake_mirrors: Notify,
     /// Wakes the task that writes the backup Secrets.
     pub wake_backup: Notify,
-    /// Wakes the task that publishes node ranges.
+    /// Wakes the task that publishes the nodes' address ranges by zone.
     pub wake_node_ranges: Notify,
 }
 
@@ -181,7 +182,7 @@ pub struct Clusters {
     begin: Box<dyn Fn(Arc<Handle>) + Send + Sync>,
 }
 
-/// The tasks to wake after a change.
+/// Which of a cluster's tasks to wake after a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Wake {
     Objects,

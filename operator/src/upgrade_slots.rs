@@ -1,14 +1,14 @@
-//! Limits how many clusters upgrade their image at once. A cluster needs a slot for each restart, so a new
-//! leader needs no state from the previous leader.
+//! Limits how many clusters upgrade their image at once. A cluster takes one of a limited number of slots for
+//! each broker restart, so a new leader needs no state from the previous leader.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The clusters that hold a slot. Clones share the same state.
+/// The clusters that are currently allowed to upgrade. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct UpgradeSlots(Arc<Mutex<BTreeSet<String>>>);
 
-/// One cluster's slot, which is released on drop.
+/// One cluster's permission to upgrade, which is released on drop.
 #[derive(Debug)]
 pub struct UpgradeSlot {
     slots: UpgradeSlots,
@@ -16,10 +16,10 @@ pub struct UpgradeSlot {
 }
 
 impl UpgradeSlots {
-    /// Takes a slot if fewer than `most` clusters hold one.
+    /// Allows a cluster to upgrade if fewer than `most` clusters are upgrading.
     ///
     /// # Errors
-    /// The clusters that hold slots.
+    /// Returns the clusters that are upgrading.
     pub fn take(&self, cluster: String, most: u32) -> Result<UpgradeSlot, Vec<String>> {
         let mut all = self.lock();
         if u32::try_from(all.len()).unwrap_or(u32::MAX) >= most {

@@ -94,9 +94,10 @@ pub fn start(
 struct UsersReconciler {
     clusters: Arc<Clusters>,
     context: Context,
-    /// Keeps the namespace claimed.
+    /// Keeps this operator installation's Lease on the namespace while the reconciler exists.
     _claim: Arc<()>,
-    /// None after the first reconcile.
+    /// The namespaces whose Secrets have been listed. The first reconcile waits for its namespace and sets
+    /// this to None.
     secrets_listed: Option<Receiver<BTreeSet<String>>>,
     saved: UsersState,
 }
@@ -116,7 +117,8 @@ impl Reconciler for UsersReconciler {
     async fn reconcile(&mut self, key: Arc<ClusterKey>) -> Result<Requeue, Error> {
         let name = name_of(&*key);
         if let Some(mut listed) = self.secrets_listed.take() {
-            // Without permission to list Secrets, each write reveals whether its Secret exists.
+            // Continue after the timeout. Without permission to list Secrets, each write reveals whether its
+            // Secret exists.
             let _ = timeout(SECRETS_LIST_TIMEOUT, listed.wait_for(|listed| listed.contains(&name.0))).await;
         }
         let handle = self.clusters.find(&name).ok_or(Error::NotFound)?;
@@ -231,7 +233,7 @@ async fn reconcile_batch(
     if let Some(entries) = &mut saved.entries {
         match entries.write(context, cluster, new).await {
             Ok(()) => {}
-            // A Secret holds at most 1 MiB.
+            // The credentials Secret may be full, because a Secret holds at most 1 MiB.
             Err(Error::Refused(why)) => {
                 for one in done.iter_mut().filter(|one| one.entry.is_some()) {
                     one.result = Err(UserProblem::new("PasswordNotStored", why.clone()));

@@ -31,8 +31,8 @@ const BATCH: usize = 256;
 
 /// Delay before retrying a rejected watch. CRDs and RBAC permissions can come back.
 const REFUSED_WATCH_DELAY: Duration = Duration::from_secs(10);
-/// The delay only applies once a watch has been rejected for this long, because CRDs that are being installed
-/// appear within moments.
+/// Time for which a watch must have been rejected before [`REFUSED_WATCH_DELAY`] applies, because CRDs that
+/// are being installed appear within moments.
 const REJECTION_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 /// Namespace and name of an object.
@@ -98,7 +98,7 @@ where
                     refused_since.take_if(|_| matches!(event, Event::InitDone));
                     if let Some(definition) = &mut definition {
                         if !is_intentional && index.removes_known(&event) {
-                            // One check covers the whole batch.
+                            // One check that the CRD still exists covers all deletions in the batch.
                             is_intentional = definition.still_exists().await;
                             if !is_intentional {
                                 definition.signal_deletion();

@@ -23,16 +23,16 @@ use crate::writes::Writes;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DiskTopics {
     listings: BTreeMap<i32, Listing>,
-    /// The ids of those topics, by topic name.
+    /// The ids of the unserved topics on disk, by topic name.
     ids: BTreeMap<String, BTreeSet<Uuid>>,
-    /// Running brokers that have not listed their topics yet, each with the deadline until which new topics
-    /// wait for it.
+    /// Running brokers that have not listed the topics on their disks yet, each with the deadline until which
+    /// topic creation waits for that broker.
     unheard: BTreeMap<i32, Timestamp>,
-    /// Whether new topics are currently waiting.
+    /// Whether the creation of new topics is waiting for a broker to list the topics on its disks.
     waits: bool,
 }
 
-/// One broker's list of topics.
+/// One broker's list of the unserved topics on its disks.
 #[derive(Clone, Debug)]
 struct Listing {
     epoch: i64,
@@ -63,7 +63,7 @@ impl DiskTopics {
         self.of(id).next().is_some()
     }
 
-    /// Returns a lower bound of a topic's partition count.
+    /// Returns a lower bound of a topic's partition count, from what the brokers found on their disks.
     pub(crate) fn partitions(&self, id: Uuid) -> i32 {
         self.of(id).map(|(_, topic)| topic.partitions).max().unwrap_or(0)
     }
@@ -93,8 +93,8 @@ impl DiskTopics {
 }
 
 impl Controller {
-    /// Returns the brokers that the caller should ask for their unserved topics. Keep asking until the result
-    /// is empty.
+    /// Returns the brokers that the caller should ask for the topics that are on their disks but not served.
+    /// Keep asking until the result is empty.
     #[must_use]
     pub fn wanted_disk_topics(&self) -> BTreeSet<i32> {
         let said =
@@ -118,9 +118,9 @@ impl Controller {
         self.dirty_chunks.extend(self.restores.keys());
     }
 
-    /// Makes new topics wait for brokers that have not listed their topics. The wait is limited, because a
-    /// running broker may be unreachable from here. A restarted broker is asked again but not waited for,
-    /// because its disks have most likely not changed.
+    /// Makes new topics wait for brokers that have not listed the topics on their disks. The wait is limited,
+    /// because a running broker may be unreachable from the operator. A restarted broker is asked again but
+    /// not waited for, because its disks have most likely not changed.
     pub(crate) fn wait_for_disk_topics(&mut self, now: Timestamp) {
         let mut unheard = self.wanted_disk_topics();
         unheard.retain(|id| !self.disks.listings.contains_key(id));
@@ -194,8 +194,8 @@ impl Controller {
 
     /// Returns the ids of the topics on disk that have this name and that no resource refers to.
     ///
-    /// If `some_unheard` is set, topics without any known log count too, because their logs may be on a
-    /// broker that has not responded.
+    /// If `some_unheard` is set because a broker has not listed its disks, topics without any known log count
+    /// too, because their logs may be on that broker.
     fn on_disks(&self, name: &str, some_unheard: bool, writes: &Writes<'_>) -> Vec<Uuid> {
         let may_be_there = |topic: &DiskTopic| some_unheard || !topic.logs.is_empty();
         let is_nobodys = |id: &Uuid| {

@@ -20,8 +20,8 @@ use crate::status::TopicReadiness;
 use crate::writes::Writes;
 
 impl Controller {
-    /// Returns the replicas of each new partition and adds them to the load. If the partitions cannot be
-    /// placed, returns the reason and leaves the load unchanged.
+    /// Returns the replicas of each new partition and adds them to the brokers' replica counts. If the
+    /// partitions cannot be placed, returns the reason and leaves the counts unchanged.
     pub(crate) fn place_new(
         &self,
         cluster: &Cluster,

@@ -57,7 +57,8 @@ impl Controller {
         self.obstacles = DrainBlockers::default();
         let Some(cluster) = &self.cluster else { return };
         let mut settled = cluster.settled.clone().unwrap_or_else(|| cluster.staying().collect());
-        // A drained broker counts as a new broker if it returns, so that it gets its share again.
+        // A drained broker counts as a new broker if it returns, so that it gets its share of partitions
+        // again.
         settled.retain(|id| !cluster.is_leaving(*id) || chunks.load().share(*id).replicas > 0);
         // During a restore, the real assignments are unknown until all partition states are recovered.
         if cluster.paused || is_being_restored(cluster, chunks) {
@@ -118,7 +119,8 @@ impl Controller {
                 continue;
             }
             evacuation.losers.extend(target.iter().filter(|id| leaving(**id)));
-            // Redirecting a running reassignment away from a leaving broker needs no additional slot.
+            // Redirecting a running reassignment away from a leaving broker does not count against the
+            // concurrency limit.
             if *free == 0 && !state.is_reassigning() {
                 continue;
             }
@@ -143,7 +145,7 @@ impl Controller {
         leaving.map(|id| (*id, self.chunks.in_use(*id))).collect()
     }
 
-    /// Counts completed reassignments, and resets the count when none are running or pending.
+    /// Counts completed reassignments, and resets the count when no reassignment is running or pending.
     pub(crate) fn count_moves(&mut self) {
         let arrived = self.chunks.take_completed_moves();
         let over = self.chunks.totals().moving == 0 && self.to_move() == 0;
@@ -160,7 +162,8 @@ impl Controller {
     }
 }
 
-/// Returns whether an etcd restore is declared or partitions are on hold.
+/// Returns whether an etcd restore is declared, or partitions are on hold until their latest state is
+/// recovered from the brokers.
 pub(crate) fn is_being_restored(cluster: &Cluster, chunks: &Chunks) -> bool {
     cluster.restored.is_some() || chunks.objects().values().any(|object| !object.held.is_empty())
 }
@@ -176,7 +179,8 @@ pub(crate) fn all(chunks: &Chunks) -> impl Iterator<Item = (PartitionKey, Stored
     })
 }
 
-/// Returns `target` with each leaving broker replaced, or `None` if there are too few brokers.
+/// Returns the replica list `target` with each leaving broker replaced, or `None` if there are too few
+/// brokers.
 fn replace(
     target: &[i32],
     leaving: impl Fn(i32) -> bool,

@@ -33,7 +33,8 @@ pub struct Broker {
     pub draining: bool,
     /// Partitions whose logs are offline on this broker.
     pub offline: Offline,
-    /// Partitions whose stored state is older than the broker's last known state.
+    /// Partitions for which this broker remembers a newer state than the API server stores, as after an etcd
+    /// restore.
     pub older: Offline,
     /// Whether the broker can list the topics in its log directories.
     pub lists_topics: bool,

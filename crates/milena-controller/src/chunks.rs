@@ -15,14 +15,14 @@ use uuid::Uuid;
 
 use crate::{deleted::SoftDeletedTopics, placement::Load};
 
-/// The KafkaPartitions objects of one cluster, by index.
+/// The KafkaPartitions objects ("chunks") of one cluster, by the index in their names.
 ///
-/// States are kept only as text and parsed on each access. Parsing takes about a microsecond, and no memory
-/// is spent on parsed copies.
+/// Partition states are kept only as text and parsed on each access. Parsing takes about a microsecond, and
+/// no memory is spent on parsed copies.
 #[derive(Clone, Debug, Default)]
 pub struct Chunks {
     objects: BTreeMap<u32, KafkaPartitionsSpec>,
-    /// The objects that hold each topic's partitions.
+    /// The indexes of the KafkaPartitions objects that hold each topic's partitions.
     of_topic: HashMap<Uuid, BTreeSet<u32>>,
     /// Soft-deleted topics.
     deleted: SoftDeletedTopics,
@@ -52,7 +52,7 @@ impl Counts {
     }
 }
 
-/// Partition counts.
+/// Partition counts of the whole cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
     /// All partitions.
@@ -68,7 +68,7 @@ pub struct Totals {
 /// A partition as stored in a KafkaPartitions object.
 #[derive(Clone, Debug)]
 pub struct StoredPartition {
-    /// Index of the object.
+    /// Index of the KafkaPartitions object that stores the partition.
     pub chunk: u32,
     /// The partition number.
     pub partition: i32,
@@ -77,7 +77,7 @@ pub struct StoredPartition {
 }
 
 impl Chunks {
-    /// Returns all objects.
+    /// Returns the specs of all KafkaPartitions objects, by index.
     #[must_use]
     pub fn objects(&self) -> &BTreeMap<u32, KafkaPartitionsSpec> {
         &self.objects
@@ -95,7 +95,8 @@ impl Chunks {
         &self.deleted
     }
 
-    /// Returns the names of the topics whose soft deletion changed since the last call.
+    /// Returns the names of the topics whose soft-deletion record was added, changed or removed since the
+    /// last call.
     pub(crate) fn take_touched_names(&mut self) -> BTreeSet<String> {
         self.deleted.take_touched()
     }
@@ -105,7 +106,7 @@ impl Chunks {
         self.of_topic.keys().copied()
     }
 
-    /// Replaces or removes an object, and returns the ids of the topics that changed.
+    /// Replaces or removes a KafkaPartitions object, and returns the ids of the topics that changed.
     pub fn replace(&mut self, chunk: u32, spec: Option<KafkaPartitionsSpec>) -> BTreeSet<Uuid> {
         let old = self.objects.remove(&chunk).unwrap_or_default();
         let exists = spec.is_some();
@@ -226,14 +227,14 @@ impl Chunks {
         found
     }
 
-    /// Returns the index of the object that holds a partition, and the partition's state.
+    /// Returns the index of the KafkaPartitions object that holds a partition, and the partition's state.
     pub(crate) fn find(&self, key: PartitionKey) -> Option<(u32, PartitionState)> {
         let name = key.to_string();
         let state = |chunk: u32| self.objects.get(&chunk)?.partitions.get(&name)?.parse().ok();
         self.chunks_of(key.topic_id).find_map(|chunk| Some((chunk, state(chunk)?)))
     }
 
-    /// Returns the indexes of the objects that hold a topic's partitions.
+    /// Returns the indexes of the KafkaPartitions objects that hold a topic's partitions.
     pub fn chunks_of(&self, topic: Uuid) -> impl Iterator<Item = u32> {
         self.of_topic.get(&topic).into_iter().flatten().copied()
     }
@@ -246,7 +247,7 @@ pub struct ChunkAllocator {
 }
 
 impl ChunkAllocator {
-    /// Creates an allocator from the current contents of the objects.
+    /// Creates an allocator from the current contents of the KafkaPartitions objects.
     #[must_use]
     pub fn new(chunks: &Chunks) -> Self {
         let mut used: BTreeMap<u32, usize> =
@@ -257,9 +258,12 @@ impl ChunkAllocator {
         Self { used }
     }
 
-    /// Runs for the new partitions of a topic whose last partitions, `last`, lie in one object: the last run goes on
-    /// while it has fewer than [`RUN`] and its object has room, then new runs begin, each in the first object that
-    /// has room for all of it. New runs never go back to an earlier object, so that writing the objects in ascending order
+    /// Assigns a topic's `new` partitions to KafkaPartitions objects, in runs of up to [`RUN`] consecutive
+    /// partitions. Returns the object index and the partitions of each run.
+    ///
+    /// `last` is the object with the topic's last partitions, and their number. The last run grows while its
+    /// object has free space. Each further run goes into the first object that can hold all of it, but never
+    /// into an earlier object than the previous new run. Writing the objects in ascending order therefore
     /// stores a new topic's partitions in order.
     pub fn assign(&mut self, new: Range<i32>, last: Option<(u32, usize)>) -> Vec<(u32, Range<i32>)> {
         let mut runs = Vec::new();
@@ -278,8 +282,8 @@ impl ChunkAllocator {
         runs
     }
 
-    /// Assigns all partitions of a new topic to one object, so that no broker sees only some of them. Returns
-    /// `None` if they do not fit in one object.
+    /// Assigns all partitions of a new topic to one KafkaPartitions object, so that no broker sees only some
+    /// of them. Returns `None` if they do not fit in one object.
     pub fn assign_together(&mut self, new: Range<i32>) -> Option<Vec<(u32, Range<i32>)>> {
         (new.len() <= MAX_PARTITIONS_PER_OBJECT).then(|| {
             let (mut runs, mut next) = (Vec::new(), new.start);
@@ -324,7 +328,8 @@ fn moves(text: &str) -> bool {
     text.contains(" adding=") || text.contains(" removing=")
 }
 
-/// Returns the partitions of one topic in an object. Their keys share the topic id as a prefix.
+/// Returns the partitions of one topic in a KafkaPartitions object. Their keys share the topic id as a
+/// prefix.
 pub(crate) fn states_of(spec: &KafkaPartitionsSpec, topic: Uuid) -> impl Iterator<Item = (i32, &str)> {
     let prefix = format!("{}/", topic.as_hyphenated());
     let from = prefix.clone();

@@ -9,9 +9,9 @@ use crate::controller::Controller;
 /// The current use of a topic id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicIdUse {
-    /// A KafkaTopic has this id.
+    /// A KafkaTopic has this topic id.
     Taken,
-    /// The topic was deleted, but the deletion is not recorded yet.
+    /// The topic was deleted, but the deletion is not recorded in the KafkaPartitions objects yet.
     Going,
     /// The topic is soft-deleted and can be restored.
     Restorable {
@@ -29,7 +29,7 @@ pub enum TopicIdUse {
 }
 
 impl Controller {
-    /// Returns the names of the KafkaTopics that claim a topic name.
+    /// Returns the names of the KafkaTopics that ask for this Kafka topic name.
     #[must_use]
     pub fn claims_of(&self, topic: &str) -> Vec<String> {
         self.claims.get(topic).into_iter().flatten().cloned().collect()

@@ -30,7 +30,8 @@ pub struct Cluster {
     /// Whether topic ids are written to the KafkaTopics' annotations, so that the ids survive a restore of
     /// only those resources.
     pub names_ids: bool,
-    /// The missing topics listed in the status, with the time at which each was found missing.
+    /// Topics that have data but no KafkaTopic, as listed in the status, with the time at which each was
+    /// found missing.
     pub missing: BTreeMap<Uuid, Time>,
     /// How long soft-deleted topics can be restored.
     pub deleted_kept: SignedDuration,

@@ -1,4 +1,5 @@
-//! The controller's cached state of one KafkaCluster, and the changes since the last plan.
+//! The controller's cached state of one KafkaCluster, and the changes since the last call to
+//! [`Controller::plan`].
 
 use std::borrow::{Borrow, Cow};
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -45,7 +46,7 @@ pub struct Controller {
     pub(crate) name: String,
     pub(crate) cluster: Option<Cluster>,
     pub(crate) topics: BTreeMap<String, CachedTopic>,
-    /// KafkaTopic names by the topic name that they claim.
+    /// The names of the KafkaTopics that ask for each Kafka topic name.
     pub(crate) claims: HashMap<String, BTreeSet<String>>,
     /// KafkaTopic names by topic id.
     pub(crate) ids: HashMap<Uuid, BTreeSet<String>>,
@@ -59,17 +60,17 @@ pub struct Controller {
     /// KafkaPartitions objects that were deleted and have not reappeared yet. Their contents are still
     /// cached.
     pub(crate) absent: BTreeSet<u32>,
-    /// KafkaTopics that are waiting for brokers.
+    /// KafkaTopics that are waiting for brokers, and are reconciled again when a broker changes.
     pub(crate) waiting: BTreeSet<String>,
     /// KafkaTopics whose annotation requests elections.
     pub(crate) election_topics: BTreeSet<String>,
     /// Elections requested through [`Controller::ask_elections`].
     pub(crate) asked: BTreeMap<PartitionKey, ElectionRequest>,
-    /// The wait of a new cluster's first topics for brokers that are still starting.
+    /// Delays the first topics of a new cluster while brokers are still starting.
     pub(crate) startup_wait: StartupWait,
-    /// Pending recovery elections, for partitions in which every member's log generation has changed.
+    /// Pending recovery elections, for partitions in which every ISR and ELR member may have lost data.
     pub(crate) recoveries: Recoveries,
-    /// Partitions on hold after an etcd restore, with the brokers' responses.
+    /// Partitions on hold after an etcd restore, with the last known states that brokers have reported.
     pub(crate) restores: Restores,
     /// Partitions for which a broker reports a newer state than the stored state.
     pub(crate) reported: StaleStateReports,
@@ -85,17 +86,17 @@ pub struct Controller {
     pub(crate) load_balancer: LoadBalancer,
     /// Brokers that have received their share of partitions, as of the last plan.
     pub(crate) settled: BTreeSet<i32>,
-    /// Number of reassignments completed in the current series.
+    /// Number of reassignments completed since the last time that none was running or pending.
     pub(crate) moved: usize,
     /// The brokers that may be evicted, as of the last plan.
     pub(crate) evictable: Evictable,
-    /// Topic ids whose deletion has yet to be recorded.
+    /// Topic ids whose deletion has yet to be recorded in the KafkaPartitions objects.
     pub(crate) pending_deletions: BTreeSet<Uuid>,
     /// Topic ids that have partitions but no KafkaTopic, with the time at which this was noticed.
     pub(crate) orphans: BTreeMap<Uuid, Option<Time>>,
-    /// Ids of the topics whose deletion was observed, oldest first.
+    /// Ids of the topics whose KafkaTopic a watch reported as deleted, oldest first.
     gone: VecDeque<Uuid>,
-    /// The deleted KafkaTopics, kept until their deletion is recorded.
+    /// The deleted KafkaTopics, kept until their deletion is recorded in the KafkaPartitions objects.
     pub(crate) deleted_objects: HashMap<Uuid, Arc<KafkaTopic>>,
 }
 
@@ -112,7 +113,7 @@ pub(crate) struct CachedTopic {
 /// How the removal of a KafkaTopic was noticed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Removal {
-    /// The deletion was observed.
+    /// A watch event reported the deletion.
     Seen,
     /// The resource was missing from a list. It may have been deleted, or a backup may have been restored.
     FoundMissing,
@@ -183,7 +184,8 @@ impl Controller {
         self.update_default_min_in_sync();
         if self.cluster.is_none() {
             self.disks = DiskTopics::default();
-            // These objects were deleted together with the cluster.
+            // The absent KafkaPartitions objects were deleted together with the cluster, so do not re-create
+            // them.
             for chunk in std::mem::take(&mut self.absent) {
                 self.forget_chunk(chunk);
             }
@@ -204,7 +206,8 @@ impl Controller {
         self.moved = moved;
         self.chunks.take_completed_moves();
         self.load_balancer = LoadBalancer::default();
-        // The previous operator may have adopted topics from disk and deleted them since.
+        // Discard the brokers' lists of topics on disk, because the previous operator may have adopted and
+        // then deleted some of those topics.
         self.disks = DiskTopics::default();
     }
 
@@ -226,7 +229,8 @@ impl Controller {
         if is_minor {
             return;
         }
-        // Finding the affected objects would cost as much as checking all of them for elections.
+        // Check every KafkaPartitions object for elections, because finding those that involve this broker
+        // would cost as much.
         self.dirty_chunks.extend(self.chunks.objects().keys());
         self.dirty.extend(self.waiting.iter().cloned());
     }
@@ -335,7 +339,7 @@ impl Controller {
     }
 
     /// Handles a KafkaTopic that changed its topic id. The previous topic is soft-deleted if possible, and
-    /// otherwise counts as missing.
+    /// otherwise counts as missing (data without a KafkaTopic).
     fn leave(&mut self, former: &Arc<KafkaTopic>) {
         let Some(id) = former.topic_id() else { return };
         let has_data = self.chunks.chunks_of(id).next().is_some();

@@ -1,9 +1,9 @@
 //! Soft deletion of topics (rule 12).
 //!
-//! When a KafkaTopic's deletion is observed, its partition states move into a single record that elections,
-//! reassignments and counts ignore, and brokers stop serving them. A KafkaTopic with the topic's id restores
-//! the states, with higher epochs. The topic is permanently deleted when its retention period ends, or
-//! earlier if a broker or an administrator requests it.
+//! When a KafkaTopic's deletion is observed, its partition states move into a soft-deletion record in
+//! KafkaPartitions that elections, reassignments and counts ignore, and brokers stop serving them. A
+//! KafkaTopic with the topic's id restores the states, with higher epochs. The topic is permanently deleted
+//! when its retention period ends, or earlier if a broker or an administrator requests it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -39,15 +39,16 @@ pub(crate) struct SoftDeletedTopics {
 /// A soft-deleted topic.
 #[derive(Clone, Debug)]
 pub(crate) struct SoftDeletedTopic {
-    /// The topic's record from one of the objects, without the partition states.
+    /// The soft-deletion record from one of the topic's KafkaPartitions objects, without the partition
+    /// states.
     pub(crate) topic: Arc<DeletedTopic>,
-    /// Number of the topic's partitions in each object.
+    /// Number of the topic's partitions in each KafkaPartitions object.
     pub(crate) chunks: BTreeMap<u32, usize>,
 }
 
 impl SoftDeletedTopics {
-    /// Updates or removes one object's record of a soft-deleted topic. A record that cannot be parsed is not
-    /// indexed.
+    /// Updates or removes one KafkaPartitions object's record of a soft-deleted topic. A record that cannot
+    /// be parsed is not indexed.
     pub(crate) fn replace(&mut self, chunk: u32, id: Uuid, text: Option<&String>) {
         if let Some(mut topic) = text.and_then(|text| DeletedTopic::read(text)) {
             let count = std::mem::take(&mut topic.partitions).len();
@@ -58,7 +59,8 @@ impl SoftDeletedTopics {
                 .topics
                 .entry(id)
                 .or_insert(SoftDeletedTopic { topic: topic.clone(), chunks: BTreeMap::new() });
-            // An etcd restore resets the deletion time, one object at a time.
+            // Keep the latest deletion time. After an etcd restore, it is reset in one KafkaPartitions object
+            // at a time.
             if topic.deleted.0 > away.topic.deleted.0 {
                 away.topic = topic;
             }
@@ -80,7 +82,8 @@ impl SoftDeletedTopics {
         }
     }
 
-    /// Returns the names of the topics whose soft deletion changed since the last call.
+    /// Returns the names of the topics whose soft-deletion record was added, changed or removed since the
+    /// last call.
     pub(crate) fn take_touched(&mut self) -> BTreeSet<String> {
         std::mem::take(&mut self.touched)
     }
@@ -97,7 +100,8 @@ impl SoftDeletedTopics {
         self.topics.len()
     }
 
-    /// Returns the space that the partitions will need in each object if they are restored.
+    /// Returns the number of soft-deleted partitions per topic and KafkaPartitions object. They need that
+    /// much space if they are restored.
     pub(crate) fn room(&self) -> impl Iterator<Item = (u32, usize)> {
         self.topics.values().flat_map(|away| &away.chunks).map(|(chunk, count)| (*chunk, *count))
     }
@@ -123,8 +127,8 @@ impl Cluster {
 }
 
 impl Controller {
-    /// Records an observed deletion. The topic is soft-deleted if possible, and otherwise permanently
-    /// deleted.
+    /// Records in the KafkaPartitions objects that a KafkaTopic was deleted. The topic is soft-deleted if
+    /// possible, and otherwise permanently deleted.
     pub(crate) fn record_deletion(
         &mut self,
         id: Uuid,
@@ -222,7 +226,7 @@ impl Controller {
 
 /// The result of restoring a soft-deleted topic.
 pub(crate) enum Undelete {
-    /// The partitions are in this plan's writes.
+    /// The restored partitions are among the writes that are being planned.
     Now,
     /// The KafkaTopic is paused.
     Paused,
@@ -245,8 +249,8 @@ pub(crate) fn note_deleted(mut topics: Vec<String>, cluster: &Cluster, now: Time
 }
 
 impl Writes<'_> {
-    /// Soft-deletes a topic by saving its partition states and spec in a record. Returns false if it has no
-    /// partitions.
+    /// Soft-deletes a topic by saving its partition states and spec in a soft-deletion record. Returns false
+    /// if it has no partitions.
     fn soft_delete(&mut self, id: Uuid, topic: &KafkaTopic, now: Timestamp) -> bool {
         let annotations = topic.metadata.annotations.as_ref();
         let record = DeletedTopic {
@@ -268,8 +272,9 @@ impl Writes<'_> {
             && chunks.into_iter().all(|chunk| soft_delete(self.object(chunk), id, record.clone()))
     }
 
-    /// Restores a soft-deleted topic's partition states, without leaders. Unless `is_mirrored`, they become
-    /// local, because a mirror only deletes a topic that its source no longer has.
+    /// Restores a soft-deleted topic's partition states, without leaders. Unless `is_mirrored`, the
+    /// partitions stop following their mirror, because a mirror only deletes a topic that its source no
+    /// longer has.
     fn undelete_states(&mut self, id: Uuid, is_mirrored: bool) {
         let chunks: Vec<u32> = self.deleted(id).iter().flat_map(|away| away.chunks.keys().copied()).collect();
         for chunk in chunks {

@@ -13,7 +13,7 @@ pub enum Evictable {
     /// Any broker, one at a time.
     #[default]
     Any,
-    /// Only unready brokers, because partitions depend on the others.
+    /// Only unready brokers, because partitions depend on the ready brokers.
     Unready,
     /// No broker. Partitions even depend on a broker that is unready because it is still catching up on other
     /// partitions.
@@ -24,17 +24,17 @@ pub enum Evictable {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct BlockingPartition {
     pub(crate) key: PartitionKey,
-    /// Number of other replicas that are in sync and running. `least` is the required number.
+    /// Number of replicas on other brokers that are in sync and running. `least` is the required number.
     pub(crate) others: usize,
     pub(crate) least: usize,
     /// The other replicas that are out of sync or down.
     pub(crate) missing: Vec<i32>,
-    /// Whether the partition accepts `acks=all` while the broker is running.
+    /// Whether the partition accepts `acks=all` while the broker that it depends on is running.
     pub(crate) is_writable: bool,
 }
 
 impl Controller {
-    /// Returns the number of a partition's other replicas that are in sync and running.
+    /// Returns the number of a partition's replicas that are in sync and running, not counting `broker`.
     pub(crate) fn others_in_sync(&self, broker: i32, state: &PartitionState) -> usize {
         state.isr.iter().filter(|member| member.broker != broker && self.is_up(member)).count()
     }
@@ -45,8 +45,8 @@ impl Controller {
         name.cloned().unwrap_or_else(|| key.topic_id.to_string())
     }
 
-    /// Returns whether the member's broker is alive, is not handing over leadership, and has the log
-    /// generation in its entry.
+    /// Returns whether an ISR or ELR member's broker is alive, is not handing over leadership, and has the
+    /// log generation that the member's entry names.
     fn is_up(&self, member: &Member) -> bool {
         self.brokers.get(&member.broker).is_some_and(|known| {
             known.liveness == Liveness::Alive && !known.draining && known.generation == member.generation
@@ -87,8 +87,8 @@ impl Controller {
         })
     }
 
-    /// Returns the brokers that may be evicted. Only under-replicated partitions are checked, because the
-    /// others tolerate any single eviction.
+    /// Returns the brokers that may be evicted. Only under-replicated partitions are checked, because fully
+    /// replicated partitions tolerate any single eviction.
     pub(crate) fn find_evictable(&self) -> Evictable {
         let (mut needed, mut behind) = (BTreeSet::new(), BTreeSet::new());
         for (key, state) in self.chunks.under_replicated() {

@@ -21,7 +21,8 @@ pub enum ElectionReason {
     Unclean,
     /// After an etcd restore, the latest state that a replica knows was recovered.
     Restored,
-    /// Like `Restored`, but without the state of a broker that is down. Records may be lost.
+    /// Like `Restored`, but without waiting for a broker that is down and may know a newer state. Records may
+    /// be lost.
     RestoredWithout,
     /// No replica can lead.
     Offline,
@@ -53,8 +54,8 @@ impl Election<'_> {
         }
     }
 
-    /// Decides on a healthy leader. Nothing changes unless it has restarted, or is handing over leadership
-    /// and another replica can take over.
+    /// Decides the election for a partition whose leader is healthy. Nothing changes unless the leader has
+    /// restarted, or is handing over leadership and another replica can take over.
     fn keep(&self, leader: i32, broker: &Broker) -> Option<(PartitionState, ElectionReason)> {
         if broker.draining
             && let Some(other) = self.find(&self.state.isr, |other| !other.draining)
@@ -172,8 +173,8 @@ impl Election<'_> {
         Some((self.state.elect(broker).ok()?, why))
     }
 
-    /// Runs a recovery election (rule 8) for a partition whose only member is back with its disk. There are
-    /// no logs to compare.
+    /// Runs a recovery election (rule 8) for a partition whose only ISR or ELR member is back with its disk.
+    /// There are no logs to compare.
     fn recover_alone(&self) -> Option<PartitionState> {
         let mut members = self.state.isr.iter().chain(&self.state.elr);
         let (Some(only), None) = (members.next(), members.next()) else { return None };

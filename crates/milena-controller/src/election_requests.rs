@@ -15,20 +15,21 @@ use crate::election::{Election, ElectionReason};
 use crate::plan::{Note, Plan};
 use crate::preferred_leaders::MAX_ELECTIONS;
 
-/// A handled election annotation to remove. Call [`Controller::election_request_done`] after the attempt.
+/// A KafkaTopic's election annotation that was handled and must be removed. Call
+/// [`Controller::election_request_done`] after trying to remove it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandledElectionRequest {
     /// Name of the KafkaTopic.
     pub name: String,
     /// The KafkaTopic's uid.
     pub uid: Option<String>,
-    /// The handled value. Do not remove the annotation if it has changed.
+    /// The annotation value that was handled. Do not remove the annotation if it has changed.
     pub text: String,
     /// Partitions whose elections failed. They may be requested again.
     pub refused: Vec<i32>,
 }
 
-/// The elections that are requested for one plan.
+/// The leader elections to attempt in one call to [`Controller::plan`].
 #[derive(Debug, Default)]
 pub(crate) struct ElectionRequests {
     wishes: HashMap<PartitionKey, ElectionRequest>,
@@ -59,7 +60,8 @@ impl ElectionRequests {
         self.wishes.get(&key).map(|wish| wish.kind)
     }
 
-    /// Returns whether the limit of automatic elections was reached, so that more may be needed.
+    /// Returns whether the limit of automatic preferred leader elections was reached, so that more may be
+    /// needed.
     pub(crate) fn reached_preferred_limit(&self) -> bool {
         self.preferred_elections_left.get() == 0
     }

@@ -13,8 +13,8 @@ impl Controller {
     /// Sets the brokers that have just confirmed that they are running, with their log generations. The
     /// confirmations apply only to the next plan.
     ///
-    /// They prove that a leader has the log that its ISR entry names. A Lease cannot prove that, because it
-    /// may be stale.
+    /// A confirmation proves that a leader has the log generation that its ISR entry names. A Lease cannot
+    /// prove that, because it may be stale.
     pub fn confirm_alive(&mut self, confirmed: BTreeMap<i32, Generation>) {
         self.confirmed = confirmed;
     }

@@ -1,7 +1,7 @@
 //! Gives new brokers their share of replicas and preferred leaders.
 //!
 //! The KafkaCluster's status lists the brokers that have received their share. Any other desired broker is
-//! joining, so the process continues after an operator failover.
+//! joining, so the reassignments continue after an operator failover.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,11 +16,11 @@ use crate::moves::reassign;
 use crate::placement::{Load, Share};
 use crate::writes::Writes;
 
-/// The inputs for evaluating a move.
+/// The inputs for evaluating a replica move to a joining broker.
 struct View<'a> {
     /// The brokers that may give up replicas.
     hosts: &'a Hosts<'a>,
-    /// The maximum that a joining broker should receive.
+    /// The maximum numbers of replicas and preferred leaders that a joining broker should receive.
     share: Share,
     load: &'a Load,
 }
@@ -37,7 +37,7 @@ impl Controller {
     ) -> BTreeSet<i32> {
         let hosts = self.hosts(cluster, true);
         let joining: BTreeSet<i32> = hosts.keys().filter(|id| !settled.contains(id)).copied().collect();
-        // While a broker is down, the others already carry extra load.
+        // Wait while an established broker is down, because the other brokers already carry extra load.
         let waits = cluster.staying().any(|id| settled.contains(&id) && !hosts.contains_key(&id));
         if joining.is_empty() || free == 0 || waits {
             return BTreeSet::new();
@@ -79,7 +79,8 @@ impl Controller {
     }
 }
 
-/// Returns each remaining broker's share in an even distribution.
+/// Returns the numbers of replicas and preferred leaders per broker in an even distribution over the brokers
+/// that are not being drained.
 fn share(cluster: &Cluster, load: &Load, divide: fn(usize, usize) -> usize) -> Share {
     let shares = || cluster.staying().map(|id| load.share(id));
     let brokers = shares().count().max(1);
@@ -110,7 +111,8 @@ impl View<'_> {
         best.map(|(_, key, next)| (key, next))
     }
 
-    /// Returns an upper bound of the gain of any move to broker `to`.
+    /// Returns an upper bound of how much any move to broker `to` can improve the balance (the gain of
+    /// [`Self::improve`]).
     fn most(&self, to: i32) -> i64 {
         let to = self.load.share(to);
         let shares = || self.hosts.keys().map(|id| self.load.share(*id));
@@ -121,8 +123,8 @@ impl View<'_> {
 
     /// Returns the gain and the new replica list of a partition's best move to broker `to`.
     ///
-    /// The gain is the reduction in the sum of the brokers' squared counts, so two moves never undo each
-    /// other.
+    /// The gain is the reduction in the sum of the brokers' squared replica and leader counts, so two moves
+    /// never undo each other.
     fn improve(&self, state: &PartitionState, to: i32) -> Option<(i64, Vec<i32>)> {
         let target = state.target();
         let first = *target.first()?;
@@ -158,15 +160,16 @@ impl View<'_> {
         best
     }
 
-    /// Returns the gain of making `to` the preferred leader instead of `first`, or `None` if `to` already has
-    /// its share of leaders.
+    /// Returns how much the balance improves if `to` replaces `first` as the preferred leader, or `None` if
+    /// `to` already has its share of leaders.
     fn leads(&self, first: i32, to: i32) -> Option<i64> {
         let (first, to) = (self.load.share(first), self.load.share(to));
         (to.leaders < self.share.leaders).then(|| difference(first.leaders, to.leaders))
     }
 
-    /// Returns the gain of making `id` the preferred leader among the replicas `next`. It may be the previous
-    /// preferred leader `first`, the joining broker `to`, or any replica if `first` is removed.
+    /// Returns how much the balance improves if `id` becomes the preferred leader among the replicas `next`.
+    /// `id` may be the previous preferred leader `first`, the joining broker `to`, or any replica if `first`
+    /// is removed.
     fn leads_after(&self, first: i32, id: i32, next: &[i32], to: i32) -> Option<i64> {
         match id {
             id if id == first => Some(0),
@@ -184,8 +187,8 @@ impl View<'_> {
     }
 }
 
-/// Returns half the reduction in the sum of squares if one item moves from a broker with `from` items to a
-/// broker with `to` items.
+/// Returns half the reduction in the sum of the brokers' squared counts if one replica or leader moves from a
+/// broker that has `from` of them to a broker that has `to`.
 fn difference(from: usize, to: usize) -> i64 {
     let number = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
     number(from).saturating_sub(number(to)).saturating_sub(1)

@@ -30,19 +30,20 @@ struct LeaseState {
     asked: Option<Instant>,
     /// Whether the Lease has changed since the watch last failed, which proves that it is being renewed.
     changed: bool,
-    /// Set if another signal shows that this epoch's process is gone. Counts the Lease changes since that
-    /// signal.
+    /// Set if a signal other than Lease expiry, such as a terminated container, shows that the broker's
+    /// process is gone. Counts the Lease changes since that signal.
     gone: Option<u32>,
 }
 
-/// Number of Lease changes that overrule a signal that the process is gone. The first change may already have
-/// been in flight.
+/// Number of Lease changes that overrule a signal that a broker's process is gone. The first change may
+/// already have been in flight.
 const CHANGES_TO_OVERRULE: u32 = 2;
-/// Time after the last sign of life at which a broker is probed. It can respond until its Lease expires.
+/// Time after its last renewal or probe response at which a broker is probed. It can respond until its Lease
+/// expires.
 const OVERDUE: Duration = Duration::from_millis(1500);
 /// Minimum time that a broker gets to respond to a probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Interval between renewals at which a renewal counts as late.
+/// Interval between two Lease renewals at which the second counts as late.
 const LATE: Duration = Duration::from_secs(2);
 /// Time for which a late renewal is remembered. It covers a write that an admission webhook delays, plus the
 /// backoff after it.
@@ -74,7 +75,7 @@ pub enum Verdict {
 }
 
 impl Leases {
-    /// Records a Lease from a watch event (`live`) or a list. The stamp is its `renewTime` or
+    /// Records a Lease from a watch event (`live`) or a list. `snapshot.stamp` is its `renewTime` or
     /// `resourceVersion`. A watch event proves that the Lease is being renewed, whereas a listed Lease may be
     /// arbitrarily old.
     pub fn observe(&mut self, broker: i32, snapshot: &LeaseSnapshot<'_>, live: bool, now: Instant) {
@@ -181,8 +182,8 @@ impl Leases {
             return;
         }
         (seen.since, seen.asked) = (now, None);
-        // A broker delays its first renewal until it has checked its last known states (rule 13). While other
-        // brokers can renew, wait for that renewal.
+        // A broker delays its first Lease renewal until it has checked its last known partition states (rule
+        // 13). While other brokers can renew, do not let a probe response stand in for that renewal.
         seen.changed |= others_are_stuck && seen.is_stuck(now);
     }
 

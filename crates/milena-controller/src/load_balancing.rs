@@ -38,24 +38,24 @@ use samples::Samples;
 
 pub use messages::{BalanceStatus, MOVE_REASONS};
 
-/// Minimum number of samples in which an imbalance must appear.
+/// Minimum number of broker polls that must show an imbalance before partitions move.
 const MIN_SAMPLES: i64 = 10;
-/// Maximum interval between polls, in seconds.
+/// Maximum interval between polls of the brokers' load, in seconds.
 const LONGEST_INTERVAL: i64 = 60;
 /// Time after which a poll is abandoned if a broker has not responded.
 const POLL_TIMEOUT: SignedDuration = SignedDuration::from_secs(15);
 /// Time during which a partition does not return to a broker that it left. Load follows daily and weekly
 /// cycles.
 const NO_RETURN: SignedDuration = SignedDuration::from_hours(7 * 24);
-/// Maximum number of departures tracked for [`NO_RETURN`]. The oldest are dropped first.
+/// Maximum number of past moves that are remembered to enforce [`NO_RETURN`]. The oldest are dropped first.
 const MAX_DEPARTURES: usize = 4096;
-/// Number of plans in which the new leader's election is requested, because a write can lose against another
-/// write.
+/// Number of times that the election of a moved partition's new leader is requested, because the election's
+/// write can conflict with another write.
 const ELECTION_ATTEMPTS: u8 = 3;
 /// A log is copied to its producers' zone only if that saves its size in cross-zone traffic within this many
 /// seconds.
 const PAYBACK_SECONDS: u64 = 24 * 3600;
-/// Interval at which the numbers in the condition are refreshed if nothing else changes.
+/// Interval at which the numbers in the `Balanced` condition are refreshed if nothing else changes.
 const STATUS_REFRESH_INTERVAL: SignedDuration = SignedDuration::from_mins(15);
 
 /// The state of load-based balancing.
@@ -68,35 +68,36 @@ pub(crate) struct LoadBalancer {
     under_way: Vec<Move>,
     /// The brokers that partitions have left, as a replica or as the leader. Oldest first.
     departures: VecDeque<(Timestamp, PartitionKey, i32)>,
-    /// The current status and the time at which it was set.
+    /// The current balancing status and the time at which it was set.
     standing: Option<(BalanceStatus, Timestamp)>,
 }
 
-/// The state of the next or current poll.
+/// The state of the next or current poll of the brokers' disk usage and traffic.
 #[derive(Debug, Default)]
 enum Poll {
-    /// Starts as soon as nothing blocks balancing.
+    /// The poll starts as soon as nothing blocks balancing.
     #[default]
     Due,
-    /// Starts at this time.
+    /// The poll starts at this time.
     At(Timestamp),
-    /// Starts at this time, or earlier if all replicas are in sync and no broker is handing over leadership.
+    /// The poll starts at this time, or earlier if all replicas are in sync and no broker is handing over
+    /// leadership.
     OnceHealthy(Timestamp),
-    /// In progress, with its deadline and the responses so far.
+    /// The poll is in progress. Holds its deadline and the responses so far.
     Open(Timestamp, BTreeMap<i32, Response>),
 }
 
-/// A move that a plan has started.
+/// A leader or replica move that load balancing has started.
 #[derive(Debug)]
 struct Move {
     choice: SelectedMove,
-    /// The Event to publish once the move is stored.
+    /// The Event to publish once the move is stored in the partition's state.
     note: Option<Note>,
     elections_left: u8,
 }
 
 impl LoadBalancer {
-    /// Returns when the next plan is needed even if nothing changes.
+    /// Returns when [`Controller::plan`] must run again even if nothing changes.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
         if self.under_way.iter().any(|one| one.note.is_some()) {
             // A leader-only move may write nothing, so no watch event would trigger the next plan.
@@ -210,7 +211,7 @@ impl Controller {
         }
     }
 
-    /// Polls the brokers when due, and starts moves if an imbalance has persisted.
+    /// Polls the brokers' load when a poll is due, and starts moves if an imbalance has persisted.
     pub(crate) fn balance_by_load(&mut self, chunks: &Chunks, writes: &mut Writes<'_>, now: Timestamp) {
         let mut load_balancer = std::mem::take(&mut self.load_balancer);
         match self.cluster.as_ref().filter(|cluster| cluster.staying().count() > 1) {
@@ -256,7 +257,7 @@ impl Controller {
         let is_calm = unhealthy_brokers.is_empty() && chunks.totals().offline == 0;
         let Some(mut answers) = load_balancer.take_responses(next, is_calm, now) else { return };
         // A broker with a full disk leads nothing and falls behind. That must not block balancing, because
-        // this broker needs it most.
+        // this broker needs balancing most.
         let is_full = |id: &i32| answers.get(id).is_some_and(|answer| answer.full);
         let unhealthy_brokers: Vec<i32> = unhealthy_brokers.into_iter().filter(|id| !is_full(id)).collect();
         if !unhealthy_brokers.is_empty() || chunks.totals().offline > 0 {
@@ -282,7 +283,7 @@ impl Controller {
         }
     }
 
-    /// Returns the reason why brokers cannot be compared, if any. Measuring starts over afterward.
+    /// Returns the reason why the brokers' load cannot be compared, if any. Measuring starts over afterward.
     fn blocker(&self, cluster: &Cluster, chunks: &Chunks) -> Option<Blocker> {
         let those = |wanted: &dyn Fn(i32) -> bool| {
             Some(cluster.staying().filter(|id| wanted(*id)).collect::<Vec<_>>()).filter(|ids| !ids.is_empty())
@@ -315,7 +316,7 @@ impl Controller {
         behind.chain(draining).collect()
     }
 
-    /// Starts the moves that the latest sample calls for, and returns the resulting status.
+    /// Starts the moves that the latest load measurements call for, and returns the resulting status.
     fn move_for_load(
         &self,
         load_balancer: &mut LoadBalancer,
@@ -394,8 +395,8 @@ impl Controller {
         }
     }
 
-    /// Adds a move to the plan. `origin` is set if the move follows the producers' zone instead of balancing
-    /// load.
+    /// Adds a move to the planned writes. `origin` is set if the move follows the producers' zone instead of
+    /// balancing load.
     fn plan_choice(
         &self,
         choice: SelectedMove,
@@ -414,8 +415,8 @@ impl Controller {
         Some(Move { choice, note, elections_left: ELECTION_ATTEMPTS })
     }
 
-    /// Returns the state of a partition if it may move off `holder`. Partitions of internal topics never
-    /// move, because their clients would have to wait while the new coordinator loads.
+    /// Returns the state of a partition if it may move off the broker `holder`. Partitions of internal topics
+    /// never move, because their clients would have to wait while the new coordinator loads.
     fn movable(
         &self,
         key: PartitionKey,
@@ -425,7 +426,8 @@ impl Controller {
     ) -> Option<PartitionState> {
         let object = self.object_of(key)?;
         let annotations = object.metadata.annotations.as_ref();
-        // The partitions in these annotations are about to be pinned.
+        // Partitions in a reassignment or assignment annotation are about to be pinned, so leave the topic
+        // alone.
         let is_being_placed = annotations
             .is_some_and(|all| all.contains_key(names::REASSIGN) || all.contains_key(names::ASSIGN));
         let stays = is_being_placed

@@ -16,7 +16,7 @@ pub(crate) struct MinInSync {
     set: Option<usize>,
     /// The default, if neither the topic nor the cluster sets a value.
     usual: usize,
-    /// The values that topics set.
+    /// The `min.insync.replicas` of each topic that sets it, by topic id.
     own: HashMap<Uuid, usize>,
 }
 
@@ -35,7 +35,7 @@ impl Controller {
         own.get(&key.topic_id).copied().or(*set).unwrap_or_else(|| state.default_min_in_sync(*usual))
     }
 
-    /// Updates the cluster-wide values after the KafkaCluster has changed.
+    /// Updates the cluster-wide `min.insync.replicas` after the KafkaCluster has changed.
     pub(crate) fn update_default_min_in_sync(&mut self) {
         let Some(cluster) = &self.cluster else { return };
         let set = cluster.config.contains_key(NAME);
@@ -43,7 +43,7 @@ impl Controller {
         self.min_in_sync.usual = value(&Config::new(), &cluster.usual);
     }
 
-    /// Updates a topic's value after its KafkaTopic was created, changed or deleted.
+    /// Updates a topic's `min.insync.replicas` after its KafkaTopic was created, changed or deleted.
     pub(crate) fn update_topic_min_in_sync(&mut self, id: Uuid) {
         let name = self.ids.get(&id).and_then(BTreeSet::first);
         let config = name.and_then(|name| self.topics.get(name)).map(|entry| &entry.object.spec.config);

@@ -1,9 +1,9 @@
-//! Drives KafkaMirrors: builds the brokers' mirror plans and runs the rounds (attempts) of a cutover or
-//! failback (rule 15).
+//! Drives KafkaMirrors: builds the mirror plans that tell brokers what to mirror, and runs the rounds
+//! (attempts) of a cutover or failback (rule 15).
 //!
-//! [`Mirrors::step`] takes the KafkaMirrors, their stored records and the brokers' reports. The caller writes
-//! the returned records by compare-and-swap, and may act on the rest of the result only if that write
-//! succeeds.
+//! [`Mirrors::step`] takes the KafkaMirrors, their persisted state ([`MirrorRecords`]) and the brokers'
+//! reports. The caller writes the returned records by compare-and-swap, and may act on the rest of the result
+//! only if that write succeeds.
 
 mod admission;
 mod blockers;
@@ -74,10 +74,11 @@ pub struct MirrorNote {
 /// The result of [`Mirrors::step`].
 #[derive(Clone, Debug, Default)]
 pub struct MirrorStep {
-    /// The records to write.
+    /// The state of all mirrors, which the caller must persist.
     pub records: MirrorRecords,
-    /// The input for [`Controller::permit_switches`]. Pass it only after `records` has been written, or has
-    /// been read again after this step.
+    /// The partitions that start or stop following their source, as input for
+    /// [`Controller::permit_switches`]. Pass it only after `records` has been written, or has been read again
+    /// after this step.
     pub switches: Vec<Switch>,
     /// The status of each KafkaMirror, by name.
     pub statuses: BTreeMap<String, KafkaMirrorStatus>,
@@ -85,8 +86,8 @@ pub struct MirrorStep {
     pub notes: Vec<MirrorNote>,
     /// Delay until the next broker poll.
     pub next_look: Duration,
-    /// Whether status writes should be deferred, because clients are waiting for a round that has just
-    /// started.
+    /// Whether status writes should be deferred, because clients are waiting for a cutover or failback
+    /// attempt that has just started.
     pub is_hurried: bool,
 }
 
@@ -112,7 +113,7 @@ pub struct Mirrors {
 }
 
 impl Mirrors {
-    /// Advances each mirror by one step.
+    /// Advances each mirror's cutover or failback by one step.
     pub fn step(
         &mut self,
         controller: &Controller,
@@ -194,7 +195,7 @@ impl Mirrors {
 }
 
 /// Cleans up after a deleted KafkaMirror. A cutover that was already decided is completed; no other partition
-/// is switched.
+/// stops following the source.
 fn end_deleted(record: &MirrorRecord, snapshot: &MirrorSnapshot<'_>, step: &mut MirrorStep) {
     let name = &record.plan.name;
     let following = snapshot.following().count();

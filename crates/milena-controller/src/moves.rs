@@ -163,8 +163,8 @@ pub(crate) fn answer(
     HandledAnnotation { topic, uid, annotation, value: text.to_owned(), placed: BTreeSet::new() }
 }
 
-/// Writes the state that starts a reassignment. A partition that is on hold, or that this plan has already
-/// changed, is left for a later plan.
+/// Writes the state that starts a reassignment. A partition that is on hold after an etcd restore, or that
+/// this plan has already changed, is left for a later plan.
 pub(crate) fn reassign(
     there: &StoredPartition,
     key: PartitionKey,

@@ -123,7 +123,7 @@ pub fn add_replicas(
     Ok(chosen)
 }
 
-/// Returns a partition's replicas reduced to `wanted` replicas.
+/// Returns a partition's replica list, shortened to `wanted` replicas.
 ///
 /// Replicas that are down or out of sync are removed first, then replicas that share a node or rack, and then
 /// those on the most loaded brokers. A usable preferred leader is removed last.

@@ -30,20 +30,21 @@ use crate::{
     writes::Writes,
 };
 
-/// How long the data of a missing topic is kept.
+/// How long the data of a topic is kept after its KafkaTopic went missing without an observed deletion.
 pub(crate) const MISSING_TOPIC_RETENTION: SignedDuration = SignedDuration::from_hours(24);
 
-/// Maximum number of blocking topics listed in the status.
+/// Maximum number of topics that the status lists as blocking a drain.
 const MAX_STUCK: usize = 10;
 
-/// The writes to execute. KafkaPartitions objects have priority; statuses do not depend on them and may be
-/// written concurrently.
+/// The writes that the controller has decided on. KafkaPartitions objects have priority; statuses do not
+/// depend on them and may be written concurrently.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
     /// Complete KafkaPartitions objects to create, or to update with the last seen `resourceVersion`.
     pub chunks: Vec<ChunkWrite>,
-    /// New partitions of each topic that gets them in more than one object, in partition order. Unless all objects are
-    /// stored atomically, write these objects one at a time, each after [`Controller::remove_runs_after_gaps`].
+    /// The new partitions of topics that grow in more than one KafkaPartitions object, in partition order.
+    /// Unless all objects are stored atomically, write these objects one at a time, each after
+    /// [`Controller::remove_runs_after_gaps`].
     pub runs: Vec<PartitionRun>,
     /// KafkaTopic statuses to write.
     pub topics: Vec<StatusWrite>,
@@ -67,7 +68,7 @@ pub struct Plan {
 /// [`Controller::apply_chunk`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChunkWrite {
-    /// Index of the object.
+    /// Index of the KafkaPartitions object.
     pub chunk: u32,
     /// Whether the object must be created.
     pub create: bool,
@@ -78,7 +79,7 @@ pub struct ChunkWrite {
 /// Consecutive new partitions of one topic in one KafkaPartitions object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionRun {
-    /// Number of the object.
+    /// Index of the KafkaPartitions object.
     pub chunk: u32,
     /// The topic.
     pub topic_id: Uuid,
@@ -112,9 +113,9 @@ pub struct HandledAnnotation {
     pub topic: String,
     /// The KafkaTopic's uid, so that a re-created resource with the same name does not lose its own request.
     pub uid: Option<String>,
-    /// Name of the annotation.
+    /// Name of the annotation to remove.
     pub annotation: &'static str,
-    /// The handled value.
+    /// The annotation value that was handled.
     pub value: String,
     /// Partitions that are assigned as requested. Pin them before removing the annotation, so that load-based
     /// balancing never moves them.
@@ -156,7 +157,7 @@ pub struct Summary {
     /// Number of replicas that still have to move off drained brokers or onto new brokers, excluding running
     /// reassignments.
     pub to_move: usize,
-    /// Number of reassignments completed in the current series. Reset to 0 when nothing is left to move.
+    /// Number of reassignments completed so far. Reset to 0 when nothing is left to move.
     pub moved: usize,
     /// Replica count of each broker that is being drained but keeps running.
     pub emptying: BTreeMap<i32, usize>,
@@ -168,11 +169,11 @@ pub struct Summary {
     pub stuck: Vec<String>,
     /// Topics that block draining because they are paused.
     pub left_alone: Vec<String>,
-    /// Brokers that have received their share of partitions. Must be saved in the status.
+    /// Brokers that have received their share of partitions. Must be saved in the KafkaCluster's status.
     pub settled: BTreeSet<i32>,
     /// Number of partitions on hold after an etcd restore.
     pub held: usize,
-    /// Brokers that the partitions on hold are waiting for.
+    /// Brokers that must report their last known states before the partitions on hold can be recovered.
     pub awaited: BTreeSet<i32>,
     /// The brokers that may be evicted.
     pub evictable: Evictable,
@@ -184,7 +185,7 @@ impl Controller {
     /// Returns the writes to execute. `now` is the wall clock time.
     ///
     /// Everything in the plan counts as in flight. A status is planned again only after
-    /// [`Controller::status_done`], and an object only after [`Controller::apply_chunk`] or
+    /// [`Controller::status_done`], and a KafkaPartitions object only after [`Controller::apply_chunk`] or
     /// [`Controller::chunk_failed`].
     pub fn plan(&mut self, now: Timestamp) -> Plan {
         let mut plan = Plan::default();
@@ -238,8 +239,12 @@ impl Controller {
         plan
     }
 
-    /// Removes new partitions from `write` if the partition before them is neither stored nor part of `write`. A gap in a
-    /// topic's partitions cannot be told from lost state, so it would never be filled. A later plan creates them again.
+    /// Removes new partitions from `write` if the partition before them is neither stored nor part of
+    /// `write`. A later plan creates them again.
+    ///
+    /// Storing them would leave a gap in the topic's partition numbers. The controller treats a gap as a
+    /// partition whose state was lost, and never re-creates such a partition because that would reset its
+    /// epochs.
     pub fn remove_runs_after_gaps(&self, write: &mut ChunkWrite, runs: &[PartitionRun]) {
         let ChunkWrite { chunk, spec, .. } = write;
         for run in runs.iter().filter(|run| run.chunk == *chunk && run.partitions.start > 0) {
@@ -258,9 +263,9 @@ impl Controller {
         }
     }
 
-    /// Reports that the write of an object failed or has an unknown outcome, so that its changes are planned
-    /// again. First pass the current object to [`Controller::apply_chunk`] (rule 1: a proposal is retried,
-    /// never withdrawn).
+    /// Reports that the write of a KafkaPartitions object failed or has an unknown outcome, so that its
+    /// changes are planned again. First pass the current object to [`Controller::apply_chunk`] (rule 1: a
+    /// proposal is retried, never withdrawn).
     pub fn chunk_failed(&mut self, write: &ChunkWrite) {
         self.dirty_chunks.insert(write.chunk);
         let there: BTreeSet<Uuid> = write.spec.partitions.keys().filter_map(|key| topic_of(key)).collect();
@@ -331,7 +336,8 @@ impl Controller {
             .min()
     }
 
-    /// Updates the first topics' wait for brokers, and reconciles them again when the wait ends.
+    /// Checks whether a new cluster's first topics must still wait for starting brokers, and reconciles them
+    /// again when the wait ends.
     fn update_startup_wait(&mut self, chunks: &Chunks, now: Timestamp) {
         let Some(cluster) = &self.cluster else { return };
         let before = self.startup_wait.deadline();
@@ -351,7 +357,8 @@ impl Controller {
         }
     }
 
-    /// Reports missing topics. Their data is deleted only on request or after [`MISSING_TOPIC_RETENTION`] (rule 12).
+    /// Reports topics that have data but no KafkaTopic. Their data is deleted only on request or after
+    /// [`MISSING_TOPIC_RETENTION`] (rule 12).
     fn report_missing_topics(&mut self, writes: &mut Writes<'_>, notes: &mut Vec<Note>, now: Timestamp) {
         let Some(cluster) = &self.cluster else { return };
         let for_good: BTreeSet<Uuid> =
@@ -363,8 +370,9 @@ impl Controller {
             if new {
                 notes.push(missing_note(*id));
             }
-            // The status comes from the backup too, so restart the timer. Do it at most once per hour,
-            // because each change is a write.
+            // After an etcd restore, the time at which the topic went missing comes from the backup too, so
+            // restart its retention period. Do that at most once per hour, because each change is a status
+            // write.
             if cluster.restored.is_some() && now.duration_since(since.0).as_hours() > 0 {
                 *since = Time(now);
             }
@@ -376,7 +384,7 @@ impl Controller {
         }
     }
 
-    /// Runs elections in every object that changed or is affected by a broker change.
+    /// Runs elections in every KafkaPartitions object that changed or is affected by a broker change.
     fn hold_elections(&mut self, writes: &mut Writes<'_>, asked: &ElectionRequests) -> ElectionTally {
         let mut tally = ElectionTally::default();
         for chunk in std::mem::take(&mut self.dirty_chunks) {

@@ -6,7 +6,8 @@ use milena_crds::settings::{Config, broker_setting};
 
 use crate::cluster::Cluster;
 
-/// Maximum number of elections per round, as in Kafka. If more are needed, the next round starts immediately.
+/// Maximum number of preferred leader elections per round, as in Kafka. If more are needed, the next round
+/// starts immediately.
 pub(crate) const MAX_ELECTIONS: usize = 1000;
 
 /// The time of the next round of preferred leader elections.
@@ -16,7 +17,7 @@ pub(crate) struct Rebalance {
 }
 
 impl Rebalance {
-    /// Returns whether a round is due, and the updated schedule.
+    /// Returns whether a round of preferred leader elections is due, and the updated schedule.
     pub(crate) fn update(self, cluster: Option<&Cluster>, now: Timestamp) -> (bool, Self) {
         let Some(cluster) = cluster.filter(|cluster| is_auto_rebalance_enabled(cluster)) else {
             return (false, Self::default());
@@ -30,12 +31,13 @@ impl Rebalance {
         (is_due, Self { due: Some(due) })
     }
 
-    /// Schedules the next round immediately, because the last round reached [`MAX_ELECTIONS`].
+    /// Schedules the next round of preferred leader elections immediately, because the last round reached
+    /// [`MAX_ELECTIONS`].
     pub(crate) fn schedule_now(self, now: Timestamp) -> Self {
         Self { due: self.due.map(|_| now) }
     }
 
-    /// Returns when the next round is due, if one is scheduled.
+    /// Returns when the next round of preferred leader elections is due, if it is scheduled.
     pub(crate) fn deadline(self) -> Option<Timestamp> {
         self.due
     }

@@ -14,9 +14,9 @@ use crate::election::{Election, ElectionReason};
 /// The pending recovery election of one partition.
 #[derive(Clone, Debug)]
 pub(crate) struct Recovery {
-    /// Leader epoch and partition epoch of the state that the responses refer to.
+    /// Leader epoch and partition epoch of the partition state that the log end reports refer to.
     epochs: (i32, i32),
-    /// The replicas that must respond.
+    /// The replicas that must report their log end.
     members: Vec<Member>,
     reports: BTreeMap<i32, Report>,
 }
@@ -30,7 +30,7 @@ impl Recovery {
         Self { epochs: epochs(state), members: members(state), reports: BTreeMap::new() }
     }
 
-    /// Returns whether the responses refer to `state`.
+    /// Returns whether the collected log end reports refer to the partition state `state`.
     pub(crate) fn is_for(&self, state: &PartitionState) -> bool {
         self.epochs == epochs(state)
     }
@@ -63,8 +63,8 @@ impl Election<'_> {
         self.state.leader.is_none() && members(self.state).iter().all(changed)
     }
 
-    /// Returns whether a recovery election is about to succeed: every member can respond, and at least one
-    /// still has its disk.
+    /// Returns whether a recovery election is about to succeed: every ISR and ELR member can respond, and at
+    /// least one still has its disk.
     pub(crate) fn recovers_soon(&self) -> bool {
         let broker = |member: &Member| self.brokers.get(&member.broker);
         let serves = |member: &Member| broker(member).is_some_and(|broker| self.serves(broker));
@@ -76,15 +76,15 @@ impl Election<'_> {
         self.is_for_recovery() && members.iter().all(serves) && members.iter().any(has_disk)
     }
 
-    /// Returns the result of the recovery election once all members have responded.
+    /// Returns the result of the recovery election once all ISR and ELR members have reported their log end.
     pub(crate) fn recover(&self, recovery: &Recovery) -> Option<(PartitionState, ElectionReason)> {
         let mut refused = self.state.leader_epoch;
         let mut candidates: Vec<(i32, Report)> = Vec::new();
         for member in &recovery.members {
             let (id, known) = (member.broker, self.brokers.get(&member.broker)?);
             let report = recovery.reports.get(&id)?;
-            // A member that reports the generation in its entry can be elected normally once its Lease shows
-            // that generation.
+            // A member that still has the log generation in its ISR or ELR entry has lost nothing. It can be
+            // elected normally once its Lease shows that generation.
             if report.generation == member.generation || report.generation != known.generation {
                 return None;
             }
@@ -142,8 +142,8 @@ impl Controller {
         }
     }
 
-    /// Runs the recovery election of a leaderless partition if all members have responded. The responses so
-    /// far are kept in `waiting`.
+    /// Runs the recovery election of a leaderless partition if all ISR and ELR members have reported their
+    /// log end. The responses so far are kept in `waiting`.
     pub(crate) fn try_recovery(
         ballot: &Election<'_>,
         before: &mut BTreeMap<PartitionKey, Recovery>,

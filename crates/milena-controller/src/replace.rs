@@ -11,9 +11,9 @@ use crate::controller::Controller;
 /// A PersistentVolumeClaim of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// The claim's name.
+    /// Name of the PersistentVolumeClaim.
     pub name: String,
-    /// The claim's uid.
+    /// UID of the PersistentVolumeClaim.
     pub uid: String,
 }
 
@@ -24,7 +24,7 @@ pub enum Step {
     Blocked(String),
     /// Save this record of the disks to replace before deleting anything.
     Remember(Replacing),
-    /// Delete these claims and the pod that uses them.
+    /// Delete these PersistentVolumeClaims and the pod that uses them.
     Delete(Vec<Claim>),
     /// The broker is running on empty disks, or is about to. This many partitions still have to catch up.
     CatchUp(usize),
@@ -33,7 +33,7 @@ pub enum Step {
 }
 
 impl Controller {
-    /// Returns the next step in replacing the disks of a broker that has these `claims`.
+    /// Returns the next step in replacing the disks of a broker that has the PersistentVolumeClaims `claims`.
     ///
     /// `known` is the record saved by [`Step::Remember`]. `lost_node` is set if the disks were lost together
     /// with that node.
@@ -60,7 +60,8 @@ impl Controller {
                 .check_safe_to_replace(broker, lost_node.is_some())
                 .map_or_else(Step::Blocked, |()| Step::Remember(next));
         };
-        // Claims that were created after the record are the new disks.
+        // PersistentVolumeClaims that are not in the saved record were created later, so they are the new
+        // disks.
         let old: Vec<Claim> = claims.into_iter().filter(|claim| known.claims.contains(&claim.uid)).collect();
         if !old.is_empty() {
             return self

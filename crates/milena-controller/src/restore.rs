@@ -27,36 +27,38 @@ use crate::status::TopicReadiness;
 use crate::tally::ElectionTally;
 use crate::writes::Writes;
 
-/// Upper bound on a partition's elections between a backup and its restore. The manifest in the bucket has
-/// seen those epochs and would fence a leader with a lower epoch (rule 16).
+/// Upper bound on a partition's elections between a backup and its restore. The partition's manifest in the
+/// bucket has seen those epochs and would fence a leader with a lower epoch (rule 16).
 const EPOCHS_SINCE_BACKUP: i32 = 10_000;
 
-/// The hold reason for a partition whose topic was created with an earlier topic's id.
+/// The reason for putting a partition on hold if its topic was created with an earlier topic's id.
 pub(crate) const ADOPTED: &str = "adopted";
 
-/// Partitions on hold, by KafkaPartitions object.
+/// Partitions that are on hold until their latest state is recovered, by KafkaPartitions object.
 pub(crate) type Restores = BTreeMap<u32, BTreeMap<PartitionKey, Restore>>;
 
-/// A partition on hold, with the brokers' responses.
+/// A partition that is on hold until its latest state is recovered, with the states that brokers have
+/// reported.
 #[derive(Clone, Debug)]
 pub(crate) struct Restore {
     /// Leader epoch and partition epoch of the stored state.
     stored: (i32, i32),
     heard: BTreeMap<i32, (Generation, RememberedState)>,
-    /// Brokers that have not responded yet.
+    /// Brokers that have not reported their last known state yet.
     missing: BTreeSet<i32>,
-    /// Whether the object was created from a backup copy, which may be older or newer than the volumes.
+    /// Whether the KafkaPartitions object was created from a backup copy, which may be older or newer than
+    /// the volumes.
     is_copy: bool,
     /// Number of leader epochs above the stored epoch that may have been used even though no broker knows
     /// them.
     skipped_epochs: i32,
 }
 
-/// The partitions of one object that elections must skip.
+/// The partitions of one KafkaPartitions object that elections must skip because they are on hold.
 #[derive(Debug, Default)]
 pub(crate) struct Held {
     pub(crate) partitions: BTreeSet<PartitionKey>,
-    /// The leaders of those partitions, in the stored or recovered states.
+    /// The leaders of the partitions on hold, in the stored or recovered states.
     pub(crate) leaders: BTreeSet<i32>,
 }
 
@@ -79,9 +81,9 @@ impl Restore {
     fn newest<'a>(&'a self, stored: &'a PartitionState) -> &'a PartitionState {
         let remembered = self.heard.values().filter_map(|(_, heard)| heard.state.as_ref());
         let newest = remembered.max_by_key(|state| state.epochs());
-        // Volumes restored from snapshots may be older than the copy. The records are then where the brokers'
-        // state says, not where they were reassigned later. No log that either state names is left, so a
-        // recovery election (rule 8) follows and reports the loss.
+        // Volumes restored from snapshots may be older than the backup copy of the KafkaPartitions object.
+        // The records are then where the brokers' state says, not where they were reassigned later. No log
+        // that either state names is left, so a recovery election (rule 8) follows and reports the loss.
         let is_of_volumes = |newest| self.is_copy && self.has_lost_logs(stored) && self.has_lost_logs(newest);
         newest.filter(|newest| !stored.is_successor_of(newest) || is_of_volumes(newest)).unwrap_or(stored)
     }
@@ -180,8 +182,8 @@ impl Controller {
         Some(held)
     }
 
-    /// Records the start or end of a declared restore in an object. The start puts all of its partitions on
-    /// hold.
+    /// Records the start or end of a declared etcd restore in a KafkaPartitions object. The start puts all of
+    /// the object's partitions on hold.
     fn note_declared(
         &self,
         chunk: u32,
@@ -229,8 +231,8 @@ impl Controller {
         restore.put_back(&Election { key, state, brokers: &self.brokers, elected_in: None })
     }
 
-    /// Returns the brokers that still have to respond: the replicas in the latest state, and all other live
-    /// brokers.
+    /// Returns the brokers that still have to report their last known state: the replicas in the latest
+    /// state, and all other live brokers.
     ///
     /// All desired brokers must respond if the log could be on any of them. That is the case for an adopted
     /// partition whose replicas no broker knows, and for a backup copy of unknown age.
@@ -268,8 +270,8 @@ impl Controller {
         })
     }
 
-    /// Returns the requests for last known states that the caller should send to each broker. Keep asking
-    /// until the result is empty.
+    /// Returns the requests for last known partition states that the caller should send to each broker. Keep
+    /// asking until the result is empty.
     #[must_use]
     pub fn wanted_known_states(&self) -> BTreeMap<i32, Vec<(PartitionKey, PartitionRequest)>> {
         let mut wanted = self.stale_state_requests();
@@ -306,16 +308,16 @@ impl Controller {
         }
     }
 
-    /// Returns the value of the restore annotation once every object has recorded the restore and no
-    /// partition is on hold.
+    /// Returns the value of the restore annotation once every KafkaPartitions object has recorded the restore
+    /// and no partition is on hold.
     pub(crate) fn restore_is_over(&self, chunks: &Chunks) -> Option<String> {
         let declared = self.cluster.as_ref()?.restored.as_ref()?;
         let done = |object: &KafkaPartitionsSpec| object.restored == declared.id && object.held.is_empty();
         chunks.objects().values().all(done).then(|| declared.text.clone())
     }
 
-    /// Forgets the observed deletions of the topics in an object that was created from a backup copy. Their
-    /// KafkaTopics are restored next.
+    /// Forgets the observed deletions of the topics in a KafkaPartitions object that was created from a
+    /// backup copy. Their KafkaTopics are restored next.
     pub fn forget_deletions(&mut self, copy: &KafkaPartitionsSpec) {
         for key in copy.partitions.keys().filter_map(|key| key.parse::<PartitionKey>().ok()) {
             self.pending_deletions.remove(&key.topic_id);
@@ -329,12 +331,14 @@ impl Controller {
         self.chunks.objects().get(&chunk)
     }
 
-    /// Returns the brokers that partitions on hold are waiting for.
+    /// Returns the brokers that must report their last known states before the partitions on hold can be
+    /// recovered.
     pub(crate) fn awaited(&self) -> BTreeSet<i32> {
         self.restores.values().flatten().flat_map(|(_, restore)| restore.missing.iter().copied()).collect()
     }
 
-    /// Returns the not-ready status of a topic that has partitions on hold.
+    /// Returns the not-ready status of a topic that has partitions on hold until their latest state is
+    /// recovered.
     pub(crate) fn restore_readiness(
         &self,
         id: Uuid,
@@ -379,7 +383,7 @@ impl Controller {
     }
 }
 
-/// Parses the key and state of a partition in an object.
+/// Parses the key and state of a partition in a KafkaPartitions object.
 fn parse(object: &KafkaPartitionsSpec, name: &str) -> Option<(PartitionKey, PartitionState)> {
     Some((name.parse().ok()?, object.partitions.get(name)?.parse().ok()?))
 }

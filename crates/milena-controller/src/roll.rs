@@ -41,7 +41,8 @@ pub struct Pods {
     pub by_broker: BTreeMap<i32, Pod>,
     /// Whether all ready pods have been ready long enough for clients to discover them.
     pub settled: bool,
-    /// Whether the restart has been blocked by the same cause for so long that waiting is unlikely to help.
+    /// Whether the rolling restart has been blocked by the same cause for so long that waiting is unlikely to
+    /// help.
     pub stuck: bool,
 }
 
@@ -128,8 +129,8 @@ impl Controller {
         }
     }
 
-    /// Returns whether waiting will not help a partition, so that the restart may be the fix: it already
-    /// rejects `acks=all`, or all of its out-of-sync brokers are running.
+    /// Returns whether waiting will not help a partition, so that the restart may be the fix: the partition
+    /// already rejects `acks=all`, or all of its out-of-sync brokers are running.
     fn waiting_cannot_help(&self, need: &BlockingPartition) -> bool {
         !need.is_writable || !need.missing.iter().any(|id| self.is_down(*id))
     }
@@ -139,8 +140,8 @@ impl Controller {
         self.brokers.get(&broker).is_none_or(|known| known.liveness == Liveness::Dead)
     }
 
-    /// Returns one blocking partition for each of these brokers that has any. Prefers a partition that
-    /// waiting can help.
+    /// Returns, for each of these brokers, a partition that would have too few in-sync replicas without it,
+    /// if there is any. Prefers a partition that waiting can help.
     fn blocking_partitions(&self, brokers: &[i32]) -> BTreeMap<i32, BlockingPartition> {
         let mut needs: BTreeMap<i32, BlockingPartition> = BTreeMap::new();
         for (key, _, state) in all(&self.chunks) {

@@ -62,7 +62,7 @@ pub struct Registration<'a> {
     object: &'a KafkaSchema,
     subject: String,
     stage: Stage<'a>,
-    /// The references resolved so far, in the registry's JSON format.
+    /// The schema references resolved so far, in the registry's JSON format.
     references: Vec<Value>,
     compatibility: Option<Compatibility>,
 }
@@ -134,8 +134,8 @@ impl<'a> Registration<'a> {
                 let holds = |level: &Compatibility| text("compatibilityLevel") == Some(level.name());
                 match wanted {
                     Some(level) if !holds(&level) => Stage::SetCompatibility(level),
-                    // Reset only the level that this resource set. A different level was set by someone else
-                    // and stays.
+                    // Reset only the compatibility level that this resource set. A different level was set by
+                    // someone else and stays.
                     None if self.compatibility.as_ref().is_some_and(holds) => Stage::ResetCompatibility,
                     _ => {
                         self.compatibility = wanted;

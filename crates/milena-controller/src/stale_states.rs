@@ -15,7 +15,7 @@ use crate::controller::Controller;
 /// Partitions for which a broker reports a newer state than the stored state.
 pub(crate) type StaleStateReports = BTreeMap<PartitionKey, Report>;
 
-/// The brokers' responses for one reported partition.
+/// The brokers' responses for a partition whose stored state a broker has reported as outdated.
 #[derive(Clone, Debug)]
 pub(crate) struct Report {
     chunk: u32,
@@ -25,9 +25,9 @@ pub(crate) struct Report {
 }
 
 impl Controller {
-    /// Returns the partitions of one object for which a broker has confirmed a newer state, each with that
-    /// broker. Returns `None` while a response is outstanding; no election may happen in the object until
-    /// then.
+    /// Returns the partitions of one KafkaPartitions object for which a broker has confirmed a newer state,
+    /// each with that broker. Returns `None` while a response is outstanding; no election may happen in the
+    /// object until then.
     pub(crate) fn find_stale_states(
         &mut self,
         chunk: u32,
@@ -71,7 +71,8 @@ impl Controller {
         (!is_pending).then_some(older)
     }
 
-    /// Returns the requests for the reporting brokers that have not sent their last known states yet.
+    /// Returns the requests for last known states to send to the brokers that reported an outdated state and
+    /// have not responded yet.
     pub(crate) fn stale_state_requests(&self) -> BTreeMap<i32, Vec<(PartitionKey, PartitionRequest)>> {
         let mut wanted: BTreeMap<i32, Vec<(PartitionKey, PartitionRequest)>> = BTreeMap::new();
         for (key, report) in &self.reported {

@@ -5,10 +5,11 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::broker::{Brokers, Liveness};
 
-/// Maximum wait, measured from when the first broker is available.
+/// Maximum time that a new cluster's first topics wait for the remaining brokers, measured from when the
+/// first broker is available.
 pub(crate) const FIRST_BROKERS_TIMEOUT: SignedDuration = SignedDuration::from_secs(20);
 
-/// The wait of a cluster without partitions for brokers that have never started.
+/// Delays topic creation in a cluster without partitions while some brokers have never started.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct StartupWait {
     until: Option<Timestamp>,
@@ -16,8 +17,8 @@ pub(crate) struct StartupWait {
 }
 
 impl StartupWait {
-    /// Returns the updated wait. `wanted` lists the desired broker ids, and `empty` is whether the cluster
-    /// has no partitions.
+    /// Returns the wait for starting brokers, updated to the current time. `wanted` lists the desired broker
+    /// ids, and `empty` is whether the cluster has no partitions.
     pub(crate) fn update(
         &self,
         brokers: &Brokers,
@@ -36,7 +37,7 @@ impl StartupWait {
         Self { until: Some(until), waits: now < until }
     }
 
-    /// Returns the end of the wait, if topics are waiting.
+    /// Returns when topics stop waiting for starting brokers, if they are waiting.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
         self.until.filter(|_| self.waits)
     }

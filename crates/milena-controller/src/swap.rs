@@ -1,6 +1,6 @@
 //! Applies the changes that partition leaders make, by compare-and-swap on one partition's state (rule 1).
-//! Standalone mode uses this because it stores the objects itself. With an API server, a JSON Patch does the
-//! same.
+//! Standalone mode uses this because it stores the KafkaPartitions objects itself. With an API server, a JSON
+//! Patch does the same.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,8 @@ use crate::controller::Controller;
 use crate::plan::ChunkWrite;
 
 impl Controller {
-    /// Replaces each old state with its new state if the old state is still stored. Returns the objects to
-    /// write, and whether each change was applied.
+    /// Replaces each old partition state with its new state if the old state is still stored. Returns the
+    /// KafkaPartitions objects to write, and whether each change was applied.
     #[must_use]
     pub fn swap<'a>(
         &self,
@@ -36,7 +36,8 @@ impl Controller {
         (writes.collect(), done)
     }
 
-    /// Applies changes to the partitions' tiered storage entries, and returns the objects to write.
+    /// Applies changes to the partitions' tiered storage entries, and returns the KafkaPartitions objects to
+    /// write.
     #[must_use]
     pub fn change_remote(&self, changes: &[RemoteChange]) -> Vec<ChunkWrite> {
         let mut objects: BTreeMap<u32, KafkaPartitionsSpec> = BTreeMap::new();

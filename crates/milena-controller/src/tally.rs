@@ -12,7 +12,7 @@ use crate::plan::Note;
 /// Maximum number of partitions listed in an Event. The rest are only counted.
 const MAX_LISTED: usize = 10;
 
-/// The elections of one plan.
+/// The leader elections of one call to [`Controller::plan`], counted for Events and metrics.
 #[derive(Debug, Default)]
 pub(crate) struct ElectionTally {
     counts: BTreeMap<&'static str, usize>,

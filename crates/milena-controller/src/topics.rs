@@ -39,7 +39,8 @@ impl Controller {
         let Some(entry) = self.topics.get(name) else { return };
         let object = Arc::clone(&entry.object);
         let id = object.topic_id();
-        // A soft-deleted topic is restored object by object. Until the last write succeeds, it counts as not restored.
+        // A soft-deleted topic is restored one KafkaPartitions object at a time. Until the last write
+        // succeeds, it counts as not restored.
         let live_id = id.filter(|id| writes.deleted(*id).is_none());
         let found = live_id.map(|id| chunks.partitions(id)).unwrap_or_default();
         let refused = self.refuse(name, &object, id, &found, chunks, writes);
@@ -139,7 +140,8 @@ impl Controller {
         None
     }
 
-    /// Returns the winning claim: a KafkaTopic that has data, or else the oldest.
+    /// Returns which of several KafkaTopics gets the name or id that they all ask for: the one that has data,
+    /// or else the oldest.
     fn first<'a>(
         &'a self,
         claims: Option<&'a std::collections::BTreeSet<String>>,
@@ -277,8 +279,8 @@ impl Controller {
     }
 }
 
-/// Returns the status of a KafkaTopic with a topic id that it cannot have, because it was copied from another
-/// KafkaTopic or re-created. The topic gets its own id and starts empty.
+/// Returns the status of a KafkaTopic with a topic id that it cannot have, because the resource was copied
+/// from another KafkaTopic or re-created. The topic gets its own id and starts empty.
 fn with_new_id(object: &KafkaTopic, id: Uuid, reason: &'static str, message: String) -> TopicReadiness {
     match object.own_id().filter(|own| *own != id) {
         Some(own) => TopicReadiness::not_ready(
@@ -334,7 +336,7 @@ fn refuse_replicas(replicas: i32) -> Option<TopicReadiness> {
 enum Created {
     /// No partitions were created.
     Nothing,
-    /// New partitions are in this plan's writes.
+    /// New partitions are among the writes that are being planned.
     Some,
     /// The partitions cannot be created yet, for this reason.
     Wait(TopicReadiness),

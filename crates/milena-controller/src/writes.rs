@@ -19,10 +19,11 @@ use crate::{
 /// How long a deleted topic's id stays recorded. A broker that was down for longer sets the topic's logs
 /// aside instead of deleting them.
 const DELETION_RECORD_RETENTION: SignedDuration = SignedDuration::from_hours(7 * 24);
-/// Maximum number of deleted topic ids per object. The oldest are dropped first.
+/// Maximum number of deleted topic ids per KafkaPartitions object. The oldest are dropped first.
 const MAX_DELETED: usize = 512;
 
-/// The changes of one plan, with one write per object regardless of how many partitions change.
+/// The changes that one call to `Controller::plan` makes, with one write per KafkaPartitions object
+/// regardless of how many partitions change.
 pub(crate) struct Writes<'a> {
     chunks: &'a Chunks,
     cluster: &'a str,
@@ -30,7 +31,7 @@ pub(crate) struct Writes<'a> {
     objects: BTreeMap<u32, KafkaPartitionsSpec>,
     /// See [`crate::Plan::runs`].
     pub(crate) runs: Vec<PartitionRun>,
-    /// Initialized when the first partition is placed.
+    /// Assigns new partitions to KafkaPartitions objects. Initialized when the first partition is placed.
     room: Option<ChunkAllocator>,
     load: Option<Load>,
 }
@@ -40,12 +41,12 @@ impl<'a> Writes<'a> {
         Self { chunks, cluster, now, objects: BTreeMap::new(), runs: Vec::new(), room: None, load: None }
     }
 
-    /// Returns the object as it was before this plan.
+    /// Returns a KafkaPartitions object without the planned changes.
     pub(crate) fn before(&self, chunk: u32) -> Option<&'a KafkaPartitionsSpec> {
         self.chunks.objects().get(&chunk)
     }
 
-    /// Returns this plan's mutable copy of the object.
+    /// Returns the mutable copy of a KafkaPartitions object that collects the planned changes.
     pub(crate) fn object(&mut self, chunk: u32) -> &mut KafkaPartitionsSpec {
         let (chunks, cluster) = (self.chunks, self.cluster);
         self.objects.entry(chunk).or_insert_with(|| match chunks.objects().get(&chunk) {
@@ -72,7 +73,8 @@ impl<'a> Writes<'a> {
         self.objects.get(&chunk).is_some_and(|spec| spec.partitions.get(&name) != before)
     }
 
-    /// Returns whether a partition is on hold, taking this plan's changes into account.
+    /// Returns whether a partition is on hold until its latest state is recovered, taking the planned changes
+    /// into account.
     pub(crate) fn is_held(&self, chunk: u32, key: PartitionKey) -> bool {
         let object = self.objects.get(&chunk).or_else(|| self.before(chunk));
         object.is_some_and(|object| object.held.contains_key(&key.to_string()))
@@ -88,8 +90,8 @@ impl<'a> Writes<'a> {
         self.load.get_or_insert_with(|| self.chunks.load().clone())
     }
 
-    /// Permanently deletes a topic: removes its partitions and records the deletion in each object that held
-    /// any.
+    /// Permanently deletes a topic: removes its partitions and records the deletion in each KafkaPartitions
+    /// object that held any of them.
     pub(crate) fn delete(&mut self, topic: Uuid) {
         let prefix = format!("{}/", topic.as_hyphenated());
         let mut chunks = self.chunks_of(topic);
@@ -117,7 +119,7 @@ impl<'a> Writes<'a> {
         self.objects.values().chain(known).any(|object| object.deleted.contains_key(&id))
     }
 
-    /// Returns the indexes of the objects that hold a topic's partitions.
+    /// Returns the indexes of the KafkaPartitions objects that hold a topic's partitions.
     pub(crate) fn chunks_of(&self, topic: Uuid) -> Vec<u32> {
         self.chunks.chunks_of(topic).collect()
     }
@@ -137,7 +139,8 @@ impl<'a> Writes<'a> {
         self.chunks.chunks_of(topic).next().is_some() || self.deleted(topic).is_some()
     }
 
-    /// Returns the writes: every changed object, plus the `absent` objects that must be re-created.
+    /// Returns the writes: every changed KafkaPartitions object, plus the `absent` objects that must be
+    /// re-created.
     pub(crate) fn finish(mut self, absent: &BTreeSet<u32>) -> Vec<ChunkWrite> {
         for chunk in absent {
             self.object(*chunk);

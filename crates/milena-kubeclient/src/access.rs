@@ -31,7 +31,7 @@ pub struct Access {
     pub proxy: Option<Secret>,
     /// Credentials and impersonation, from the kubeconfig's user or the pod's service account.
     pub user: Box<AuthInfo>,
-    /// A token that replaces the credentials in `user`.
+    /// A bearer token that replaces the credentials in `user`.
     pub token: Token,
     /// A client certificate.
     pub identity: Option<Identity>,
@@ -164,8 +164,8 @@ impl Access {
         })
     }
 
-    /// Returns true if this process runs in a pod and the server is that pod's own API server. Only then do the cluster's
-    /// Service names lead to the right pods.
+    /// Returns true if this process runs in a pod and the server is that pod's own API server. Only then do
+    /// the cluster's Service names resolve to the right pods.
     pub fn is_own_cluster(&self) -> bool {
         let (Ok(own_host), Ok(own_port)) = (env::var(SERVICE_HOST), env::var(SERVICE_PORT)) else {
             return false;

@@ -1,4 +1,4 @@
-//! Updates or removes a request annotation after the request has been handled.
+//! Updates or removes an annotation that requests a one-time action, after the request has been handled.
 
 use std::fmt::Debug;
 
@@ -23,7 +23,8 @@ pub struct Annotation<'a> {
 }
 
 impl Annotation<'_> {
-    /// Replaces the value, or removes the annotation if `value` is `None`. Returns the updated object.
+    /// Replaces the annotation's value, or removes the annotation if `value` is `None`. Returns the updated
+    /// object.
     ///
     /// # Errors
     /// The API server rejects the patch if the value or the object's uid has changed, so a newer request is

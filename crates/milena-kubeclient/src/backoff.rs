@@ -8,8 +8,8 @@ use kube::runtime::{
     watcher::ExponentialBackoff,
 };
 
-/// Starts short, so that watches resume soon after the API server returns. Jitter adds up to 100%, so that
-/// brokers do not all reconnect at once.
+/// Delays before a failed watch is retried. They start short, so that watches resume soon after the API
+/// server returns. Jitter adds up to 100%, so that brokers do not all reconnect at once.
 const WATCH_WAITS: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(50))
     .with_max_delay(Duration::from_millis(1500))
@@ -42,8 +42,8 @@ impl Iterator for WatchBackoff {
 }
 
 impl Backoff for WatchBackoff {
-    /// Does nothing. kube calls this for every event, including the one before the first request, which does
-    /// not indicate success.
+    /// Does nothing. kube calls this for every event, including the event that precedes the first request,
+    /// which does not indicate success.
     fn reset(&mut self) {}
 }
 

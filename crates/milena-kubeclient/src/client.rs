@@ -66,14 +66,16 @@ impl<S> ApiService for S where
 {
 }
 
-/// Replaces the session when its credentials stop working. kube itself renews only tokens that have an expiry time.
+/// Replaces the current credentials and their connections (a session) when the credentials stop working. kube
+/// itself renews only tokens that have an expiry time.
 struct Sessions {
     access: Access,
     agent: &'static str,
     has_plugin: bool,
     has_token_file: bool,
     current: Mutex<Option<Arc<Session>>>,
-    /// Held while a plugin runs, so that the user is prompted once however many requests are waiting.
+    /// Held while a credential plugin runs, so that the user is prompted once however many requests are
+    /// waiting.
     renewing: Mutex<()>,
 }
 
@@ -81,7 +83,7 @@ impl Sessions {
     fn new(access: &Access, agent: &'static str) -> Result<Sessions, Error> {
         let user = effective_user(access);
         let (has_plugin, has_token_file) = (user.exec.is_some(), user.token_file.is_some());
-        // A plugin may wait for the user, so it runs on a blocking thread at the first request.
+        // A credential plugin may wait for the user, so it runs on a blocking thread at the first request.
         let first = if has_plugin { None } else { Some(Arc::new(Session::new(access, agent)?)) };
         let (current, renewing) = (Mutex::new(first), Mutex::default());
         Ok(Sessions { access: access.clone(), agent, has_plugin, has_token_file, current, renewing })
@@ -119,14 +121,15 @@ impl Sessions {
     fn handle_error(&self, session: &Arc<Session>, error: BoxError) -> BoxError {
         let auth_error =
             error.downcast_ref::<AuthError>().map(|error| describe_auth_error(error, &self.access));
-        // A server may reject a plugin's expired certificate during the TLS handshake.
+        // A server may reject an expired certificate from a credential plugin during the TLS handshake.
         if auth_error.is_some() || !session.sends_authorization {
             self.discard(session);
         }
         auth_error.map_or(error, BoxError::from)
     }
 
-    /// Makes the next request create a new session, if its credentials could differ.
+    /// Makes the next request load its credentials again, if they come from a plugin or a token file and
+    /// could have changed.
     fn discard(&self, session: &Arc<Session>) {
         if self.has_plugin || self.has_token_file {
             self.current().take_if(|current| Arc::ptr_eq(current, session));

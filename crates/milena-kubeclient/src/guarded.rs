@@ -17,7 +17,7 @@ use serde_json::value::RawValue;
 #[derive(Clone, Debug)]
 pub struct Guarded<K>(pub Result<K, InvalidObject>);
 
-/// The part of an object that can always be parsed.
+/// The metadata of an object, which can be parsed even if the rest is invalid.
 #[derive(Deserialize)]
 struct Named {
     #[serde(default)]

@@ -34,7 +34,7 @@ pub enum Error {
     /// A file cannot be read.
     #[error("cannot read {}: {error}", path.display())]
     File {
-        /// The file.
+        /// Path of the unreadable file.
         path: PathBuf,
         /// The I/O error.
         error: io::Error,
@@ -42,7 +42,7 @@ pub enum Error {
     /// A file is not a valid kubeconfig.
     #[error("{} is not a valid kubeconfig: {error}", path.display())]
     Syntax {
-        /// The file.
+        /// Path of the invalid kubeconfig.
         path: PathBuf,
         /// The position and cause, without the offending value, which may be a secret.
         error: String,
@@ -53,7 +53,7 @@ pub enum Error {
     /// A credential plugin failed.
     #[error("the kubeconfig's credential plugin {command} {problem}")]
     Plugin {
-        /// The program.
+        /// The credential plugin's command.
         command: String,
         /// The cause of the failure.
         problem: String,

@@ -140,7 +140,8 @@ pub fn effective_user(access: &Access) -> AuthInfo {
 
 /// Adjusts the credentials in the cases that kube handles differently from kubectl.
 fn prepare_credentials(user: &mut AuthInfo) -> Result<(), Error> {
-    // kube does not trim a token file. Such a token is passed inline, and is read again when the API server rejects it.
+    // kube does not trim a token file. A token with surrounding whitespace is passed inline, and is read
+    // again when the API server rejects it.
     if let Some(path) = &user.token_file {
         let token = fs::read_to_string(path).map_err(|error| Error::File { path: path.into(), error })?;
         user.token = (token.trim() != token).then(|| token.into());
@@ -150,11 +151,13 @@ fn prepare_credentials(user: &mut AuthInfo) -> Result<(), Error> {
         // kube panics on a token that is not a valid header value.
         HeaderValue::from_str(token.expose_secret()).map_err(|_| Error::Token)?;
     }
-    // A plugin that does not come from a kubeconfig has no cluster information, which kube treats as an error.
+    // A credential plugin that does not come from a kubeconfig has no cluster information, which kube treats
+    // as an error.
     if let Some(exec) = &mut user.exec {
         exec.provide_cluster_info &= exec.cluster.is_some();
     }
-    // Without a terminal the plugin must not inherit stdin, which may carry the records for `milena produce`.
+    // Without a terminal the credential plugin must not inherit stdin, which may carry the records for
+    // `milena produce`.
     if let Some(exec) = user.exec.as_mut().filter(|_| !io::stdin().is_terminal()) {
         if exec.interactive_mode == Some(ExecInteractiveMode::Always) {
             let problem = "needs a terminal on standard input (interactiveMode: Always)".to_owned();
@@ -166,7 +169,8 @@ fn prepare_credentials(user: &mut AuthInfo) -> Result<(), Error> {
 }
 
 fn tls_config(access: &Access, config: &mut Config) -> Result<rustls::ClientConfig, Error> {
-    // With an empty list kube does not load the system's trust store, which a container may lack.
+    // With an empty list of root certificates, kube does not load the system's trust store, which a container
+    // may lack.
     config.root_cert = (!matches!(access.trust, Trust::System)).then(Vec::new);
     config.accept_invalid_certs = matches!(access.trust, Trust::Anyone);
     if let Trust::File(path) = &access.trust {
@@ -195,7 +199,8 @@ fn describe(error: kube::Error, access: &Access) -> Error {
     }
 }
 
-/// Rewords kube's errors about a plugin, because they quote its environment and output, which may be secrets.
+/// Rewords kube's errors about a credential plugin, because they quote its environment and output, which may
+/// be secrets.
 pub fn describe_auth_error(error: &AuthError, access: &Access) -> Error {
     let exec = effective_user(access).exec.unwrap_or_default();
     let problem = match error {

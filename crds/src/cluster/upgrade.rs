@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// When brokers are upgraded to a new image.
-// `{}` is meaningful here, and server-side apply preserves it only for atomic maps.
+// `{}` differs from an omitted field, and server-side apply preserves it only for atomic maps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
@@ -44,7 +44,7 @@ fn one_cluster() -> u32 {
     1
 }
 
-/// Returns the default timeout, which is long enough to pull an image and catch up afterward.
+/// Returns the default `syncTimeoutSeconds`, which is long enough to pull an image and catch up afterward.
 fn sync_timeout() -> u32 {
     600
 }

@@ -1,4 +1,5 @@
-//! The mirror plan that the controller sends to brokers.
+//! The mirror plan, with which the controller tells brokers what to mirror and which phase a cutover or
+//! failback is in.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -10,13 +11,13 @@ use super::{Claims, PartitionSet, Patterns};
 /// The mirrors of a cluster, by name.
 pub type MirrorPlans = BTreeMap<String, MirrorPlan>;
 
-/// The plan of one mirror, with its Secrets resolved.
+/// The instructions that brokers follow for one mirror, with its Secrets resolved.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct MirrorPlan {
     /// Name of the KafkaMirror.
     pub name: String,
-    /// UID of the KafkaMirror. One that is re-created under the same name is a different mirror.
+    /// UID of the KafkaMirror. A KafkaMirror that is re-created under the same name is a different mirror.
     pub uid: String,
     /// Client configuration for the source.
     pub client: ClientProperties,
@@ -26,17 +27,18 @@ pub struct MirrorPlan {
     pub groups: Patterns,
     /// Mirrored transactional ids.
     pub transactional_ids: Patterns,
-    /// Topics that the mirror may claim although another mirror cut them over.
+    /// Topics that the mirror may take over although another mirror cut them over.
     pub reclaim: Patterns,
-    /// Existing topics that are being claimed.
+    /// Existing topics that the mirror is about to take over, so that they follow the source.
     pub claims: Claims,
     /// Partitions with records that the source no longer has. The list outlives the leaders that noticed the divergence.
     pub diverged: PartitionSet,
-    /// The token with which the user confirmed the deletion of topics that vanished at the source.
+    /// The value of the annotation `milena.dev/confirm-deletions`, with which the user confirmed the deletion
+    /// of topics that vanished at the source.
     pub confirmed_deletions: String,
     /// Progress of the cutover or failback.
     pub phase: Phase,
-    /// Number of the cutover or failback attempt. Readiness reported in earlier rounds does not count.
+    /// Number of the cutover or failback attempt. Readiness reported in earlier attempts does not count.
     pub round: i64,
     /// Whether the cutover is or was made without the source.
     pub without_source: bool,

@@ -6,33 +6,36 @@ use serde::{Deserialize, Serialize};
 
 use super::{Blocker, MirrorPlan, MirrorPlans, MissingRecords};
 
-/// The key of the mirror records in the cluster's credentials Secret. It cannot collide, because user keys
-/// contain no dot.
+/// The key of the mirrors' persisted state in the cluster's credentials Secret. It cannot collide with a
+/// user's entry, because user keys contain no dot.
 pub const MIRRORS_KEY: &str = "mirrors.json";
 
-/// The records of a cluster, by the names of its mirrors. They change together, by compare-and-swap (rule 15).
+/// The persisted state of a cluster's mirrors, by mirror name. All records change together, by
+/// compare-and-swap (rule 15).
 pub type MirrorRecords = BTreeMap<String, MirrorRecord>;
 
 /// The authoritative progress of one mirror. The KafkaMirror's status only reflects it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct MirrorRecord {
-    /// The plan for the brokers.
+    /// The instructions that brokers follow for this mirror.
     pub plan: MirrorPlan,
-    /// Whether the round is committed: it can no longer be aborted, and partitions switch clusters.
+    /// Whether the cutover or failback attempt is committed: it can no longer be aborted, and partitions
+    /// switch clusters.
     pub decided: bool,
-    /// Whether `serving: Source` dates from before the cutover and is therefore no request for failback.
+    /// Whether `serving: Source` dates from before the cutover and is therefore not a request for failback.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_stale_spec: bool,
     /// Records that may be missing after a cutover without the source.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub may_be_missing: Vec<MissingRecords>,
-    /// Reported blockers that last until their topic is deleted.
+    /// Failed checks of a topic's data that brokers have reported. They block a cutover until the topic is
+    /// deleted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub topic_blockers: Vec<Blocker>,
 }
 
-/// Returns the plans in `records`.
+/// Returns the brokers' instructions for each mirror in `records`.
 #[must_use]
 pub fn plans_of(records: &MirrorRecords) -> MirrorPlans {
     records.iter().map(|(name, record)| (name.clone(), record.plan.clone())).collect()

@@ -13,12 +13,12 @@ use super::{Phase, TopicsReport};
 pub struct MirrorReport {
     /// Name of the KafkaMirror.
     pub name: String,
-    /// The phase that all of the broker's tasks have applied, or `None` while some have not seen the newest
-    /// plan.
+    /// The cutover or failback phase that all of the broker's mirror tasks have applied, or `None` while some
+    /// have not seen the newest mirror plan.
     pub phase: Option<Phase>,
-    /// The round of that phase.
+    /// The number of the cutover or failback attempt that `phase` belongs to.
     pub round: i64,
-    /// The merged findings of the broker's tasks.
+    /// The merged findings of the broker's mirror tasks.
     pub found: MirrorFindings,
     /// In a cutover without the source: topic id, partition and high watermark of each partition that the
     /// broker leads.
@@ -29,10 +29,10 @@ pub struct MirrorReport {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct MirrorFindings {
-    /// Partitions that this broker leads and that are ready for the next phase.
+    /// Partitions that this broker leads and that are ready for the next cutover or failback phase.
     pub ready: Vec<ReadyPartition>,
-    /// Descriptions of what the next phase is waiting for. It does not start while any broker lists
-    /// something.
+    /// Descriptions of what the next cutover or failback phase is waiting for. The phase does not start while
+    /// any broker lists something.
     pub waits_for: Vec<String>,
     /// Findings about which cluster owns the topics.
     pub topics: TopicsReport,
@@ -45,7 +45,7 @@ pub struct MirrorFindings {
     pub blockers: Vec<Blocker>,
 }
 
-/// A partition that is ready for the next phase, valid for one leader epoch.
+/// A partition that is ready for the next cutover or failback phase, valid for one leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ReadyPartition(
     /// Topic id.
@@ -77,11 +77,12 @@ pub struct MirrorIssue {
     pub stops_cut: bool,
 }
 
-/// A failed check. Unlike a [`MirrorIssue`], it leaves the mirror Ready, and `spec.skipChecks` overrides it.
+/// A failed check that blocks a cutover or failback. Unlike a [`MirrorIssue`], it leaves the mirror Ready,
+/// and `spec.skipChecks` overrides it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Blocker {
-    /// Type of the condition that lists it, such as `PreflightFailed`.
+    /// Type of the condition that lists the failed check, such as `PreflightFailed`.
     pub reason: String,
     /// Name that `spec.skipChecks` is matched against.
     pub check: String,
@@ -93,7 +94,7 @@ pub struct Blocker {
 }
 
 impl Blocker {
-    /// Creates a blocker that lasts as long as a broker reports it.
+    /// Creates a failed check that blocks a cutover or failback only as long as a broker reports it.
     #[must_use]
     pub fn new(reason: &str, check: &str, message: String) -> Self {
         Self { reason: reason.to_owned(), check: check.to_owned(), message, topic_id: None }

@@ -5,19 +5,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// Existing topics that a mirror is claiming. Brokers block writes to them, and leaders compare their logs with the source's.
+/// Existing topics that a mirror is about to take over, so that they follow the source. Brokers block writes
+/// to them, and leaders compare their logs with the source's.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Claims {
-    /// Number of the attempt. Comparisons from earlier attempts do not count.
+    /// Number of the attempt to take over existing topics. Log comparisons from earlier attempts do not
+    /// count.
     pub round: i64,
-    /// Topic ids. Empty if no claim is in progress.
+    /// Ids of the topics that the mirror is taking over. Empty if no attempt is in progress.
     pub topics: BTreeSet<Uuid>,
-    /// Whether all logs matched, so that the partitions are getting `mirror=`.
+    /// Whether all logs matched the source's, so that the operator is setting `mirror=` in the partitions'
+    /// states.
     pub decided: bool,
 }
 
-/// The partition state that a comparison was made in. The leader epoch would not do: a cutover keeps it.
+/// The partition state in which a leader compared its log with the source's. It is identified by the
+/// partition epoch, because a cutover does not change the leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ComparedPartition(
     /// Topic id.
@@ -28,12 +32,13 @@ pub struct ComparedPartition(
     pub i32,
 );
 
-/// A leader's result for one partition of a topic that is being claimed.
+/// The result of a leader's comparison of its log with the source's, for a topic that a mirror is about to
+/// take over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClaimOutcome {
     /// Writes are blocked, and the log is a prefix of the source's.
     Matches,
-    /// The partition must stay local.
+    /// The log differs from the source's, so the partition must not follow the mirror.
     Differs,
     /// The leader has applied the state with `mirror=`.
     Follows,
@@ -69,15 +74,17 @@ impl PartitionSet {
 pub struct TopicsReport {
     /// Existing topics whose logs looked like prefixes of the source's while writes were still allowed.
     pub candidates: BTreeSet<Uuid>,
-    /// The [`Claims::round`] that `outcomes` belongs to.
+    /// The number of the takeover attempt ([`Claims::round`]) that `outcomes` belongs to.
     pub claim_round: i64,
-    /// Results for the partitions that this broker leads, each valid for one partition state.
+    /// Results of comparing the logs with the source's, for the partitions that this broker leads, each valid
+    /// for one partition state.
     pub outcomes: Vec<(ComparedPartition, ClaimOutcome)>,
-    /// Whether all topics of the mirror were cut over although its plan says that the source serves them.
+    /// Whether all topics of the mirror were cut over although the mirror plan says that the source serves
+    /// them.
     pub all_cut_over: bool,
     /// Partitions with records that the source no longer has.
     pub diverged: PartitionSet,
-    /// Partitions that the plan lists as diverged and that match the source again.
+    /// Partitions that the mirror plan lists as diverged and that match the source again.
     pub recovered: PartitionSet,
 }
 

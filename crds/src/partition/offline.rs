@@ -9,7 +9,8 @@ use super::{
     text::{self, parse_error},
 };
 
-/// Maximum length of the text, in bytes. It is limited because every renewal rewrites the Lease.
+/// Maximum length of the serialized partition list, in bytes. It is limited because every renewal rewrites
+/// the Lease.
 const MAX_TEXT: usize = 32 * 1024;
 
 /// Partitions whose log a broker cannot use, because the log directory is offline or the log cannot be

@@ -16,7 +16,8 @@ use crate::KafkaPartitionsSpec;
 pub enum RemoteData {
     /// The partition has a manifest, and some of its records may exist only in the bucket.
     Present {
-        /// Log end offset when this was recorded. Up to here, replicas may have applied retention independently.
+        /// Log end offset when the partition was recorded as having a manifest. Up to this offset, replicas
+        /// may have applied retention independently.
         since: i64,
     },
     /// Every record of the partition is on the disks.
@@ -28,18 +29,18 @@ pub enum RemoteData {
     },
 }
 
-/// The remote state of a partition.
+/// Whether a partition has records in the bucket, with a version that orders the changes.
 ///
 /// Text form: `version=1 data=present since=120`, `version=2 data=absent` or `version=2 data=discarded leaderEpoch=7`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RemoteState {
-    /// Number of changes so far.
+    /// Number of times that this state has changed.
     pub version: u32,
     /// What the bucket holds.
     pub data: RemoteData,
 }
 
-/// A leader's request to change the remote state of a partition.
+/// A leader's request to change what is recorded about a partition's records in the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RemoteChange {
     /// The partition.

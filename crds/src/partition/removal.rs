@@ -7,8 +7,9 @@
 use super::{Member, PartitionState, TransitionError};
 
 impl PartitionState {
-    /// Returns whether the `dead` members can be removed: the leader is alive, `min_insync_replicas` members
-    /// remain, and the ELR is empty. Otherwise only the leader removes them, and they join the ELR.
+    /// Returns whether the operator may remove the `dead` members from the ISR: the leader is alive,
+    /// `min_insync_replicas` members remain, and the ELR is empty. Otherwise only the leader removes them,
+    /// and they join the ELR.
     #[must_use]
     pub fn can_remove_dead(&self, dead: impl Fn(i32) -> bool, min_insync_replicas: usize) -> bool {
         let stay = self.isr.iter().filter(|member| !dead(member.broker)).count();
@@ -16,8 +17,8 @@ impl PartitionState {
         leader_stays && self.elr.is_empty() && stay < self.isr.len() && stay >= min_insync_replicas
     }
 
-    /// Removes the `dead` members if [`PartitionState::can_remove_dead`] allows it. No epoch changes, because
-    /// this is part of the transition that produced `self`.
+    /// Removes the `dead` members from the ISR if [`PartitionState::can_remove_dead`] allows it. No epoch
+    /// changes, because this is part of the transition that produced `self`.
     #[must_use]
     pub fn without_dead(mut self, dead: impl Fn(i32) -> bool, min_insync_replicas: usize) -> Self {
         if self.can_remove_dead(&dead, min_insync_replicas) {
@@ -26,7 +27,7 @@ impl PartitionState {
         self
     }
 
-    /// Removes the `dead` members without changing the leader.
+    /// Removes the `dead` members from the ISR without changing the leader.
     ///
     /// # Errors
     /// [`TransitionError::Nothing`] if [`PartitionState::can_remove_dead`] is false.
@@ -41,8 +42,8 @@ impl PartitionState {
         self.bump()?.without_dead(dead, min_insync_replicas).checked()
     }
 
-    /// For an election from `old` to `self` that also removed members, returns `self` with those members
-    /// restored.
+    /// For an election from `old` to `self` that also removed dead ISR members, returns `self` with those
+    /// members restored.
     pub(super) fn before_removal(&self, old: &Self) -> Option<Self> {
         let by_election = self.leader_epoch > old.leader_epoch && old.in_isr(self.leader?).is_some();
         let gone = |member: &&Member| self.in_isr(member.broker).or(self.in_elr(member.broker)).is_none();

@@ -5,9 +5,9 @@ use super::Generation;
 /// The extent of a replica's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// Generation of its log.
+    /// Generation of the replica's data directory.
     pub generation: Generation,
-    /// Leader epoch of its last record, -1 for an empty log.
+    /// Leader epoch of the log's last record, or -1 for an empty log.
     pub last_epoch: i32,
     /// Log start offset. All lower offsets were committed.
     pub log_start: i64,

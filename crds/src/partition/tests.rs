@@ -128,8 +128,8 @@ fn election_from_elr_moves_the_old_isr_to_the_elr() {
     let one = three().change_isr(0, members(&[0, 1]), 2).unwrap().change_isr(0, members(&[0]), 2).unwrap();
     let next = one.offline().unwrap().elect(1).unwrap();
     assert_eq!((next.leader, next.isr, next.elr), (Some(1), members(&[1]), members(&[0])));
-    // This holds even if min.insync.replicas was lowered: only a leader removes a replica that may have the
-    // records.
+    // The old ISR moves to the ELR even if min.insync.replicas was lowered, because only a leader removes a
+    // replica that may have the records.
     check_transition(&one.offline().unwrap(), &one.offline().unwrap().elect(1).unwrap(), 1).unwrap();
 }
 

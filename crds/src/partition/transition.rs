@@ -9,7 +9,7 @@ pub enum TransitionError {
     /// Replicas or in-sync replicas are missing, repeated or unknown.
     #[error("the resulting state is invalid: {0}")]
     Invalid(&'static str),
-    /// Only members of ISR or ELR are elected.
+    /// The broker is in neither ISR nor ELR, so it cannot be elected.
     #[error("broker {0} is in neither ISR nor ELR")]
     NotEligible(i32),
     /// The partition has no leader.
@@ -20,10 +20,11 @@ pub enum TransitionError {
     LeaderEpoch {
         /// The state's leader epoch.
         current: i32,
-        /// The leader epoch of the change.
+        /// The leader epoch in which the change was requested.
         claimed: i32,
     },
-    /// The generation for a recovery belongs to another disk or is not newer.
+    /// In a recovery election, the broker's log generation belongs to another disk than its ISR or ELR entry,
+    /// or is not newer.
     #[error("broker {0} has a different disk than its ISR or ELR entry, or needs no recovery")]
     OtherDisk(i32),
     /// An epoch would overflow.
@@ -274,8 +275,9 @@ fn same_leader(old: &PartitionState, new: &PartitionState) -> Result<(), &'stati
     Ok(())
 }
 
-/// Checks an election. One from the ISR keeps the ISR, and one from the ELR makes the leader the only member.
-/// In a recovery, the leader's entry may get a newer generation of the same disk.
+/// Checks the transition of an election. An election from the ISR keeps the ISR, and an election from the ELR
+/// makes the leader the only ISR member. In a recovery election, the leader's entry may get a newer
+/// generation of the same disk.
 fn elected(old: &PartitionState, new: &PartitionState, leader: i32) -> Result<(), &'static str> {
     let Some(now) = new.in_isr(leader) else { return Err("the leader is not in the ISR") };
     let others =

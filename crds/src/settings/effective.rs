@@ -30,20 +30,20 @@ pub enum Source {
 /// The configs from one source.
 #[derive(Clone, Copy, Debug)]
 pub struct Layer<'a> {
-    /// Where they come from.
+    /// Where the configs were set.
     pub source: Source,
-    /// The values.
+    /// The config values, by key.
     pub config: &'a Config,
 }
 
-/// A value, and where it comes from.
+/// A config value, and where it was set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Effective<'a> {
     /// Key of the config that supplies the value: the requested config or one of its synonyms.
     pub name: &'static str,
     /// The value, in the unit of the requested config.
     pub value: Cow<'a, str>,
-    /// Where it comes from.
+    /// Where the value was set.
     pub source: Source,
 }
 

@@ -6,9 +6,9 @@ const INT: i64 = i32::MAX as i64;
 const SHORT: i64 = i16::MAX as i64;
 const LONG: i64 = i64::MAX;
 
-/// In milliseconds.
+/// One minute, in milliseconds.
 pub(super) const MINUTE: i64 = 60 * 1000;
-/// In milliseconds.
+/// One hour, in milliseconds.
 pub(super) const HOUR: i64 = 60 * MINUTE;
 
 /// Allowed values of `compression.type`.
@@ -38,7 +38,7 @@ pub(super) const NO_POOLS: &str =
     "Milena has no such thread pool; connections run as async tasks on all CPUs";
 /// Why the offload config of consumer group assignors is ignored.
 pub(super) const OFFLOADED: &str = "assignors always run in a background thread";
-/// Why it is ignored for assignors that are offloaded depending on their run time.
+/// Why the offload config is ignored for assignors that are offloaded depending on their run time.
 pub(super) const AUTO_OFFLOADED: &str = "the coordinator chooses where an assignor runs";
 /// Why coordinator linger times are ignored.
 pub(super) const NO_LINGER: &str = "coordinators write pending records immediately";

@@ -46,8 +46,9 @@ fn schema_by_key(properties: impl Iterator<Item = (String, Value)>) -> Schema {
     schema
 }
 
-/// Returns the schema of a per-broker or per-group config. CEL rules on that many values would exceed the API
-/// server's cost budget, so the operator checks the bounds of numbers that are written as strings.
+/// Returns the schema of a per-broker or per-group config. CEL rules for every config of every broker or
+/// group would exceed the API server's cost budget, so the operator checks the bounds of numbers that are
+/// written as strings.
 fn override_property(setting: &Setting) -> Value {
     let mut schema = match setting.kind {
         SettingType::Short(range) | SettingType::Int(range) | SettingType::Long(range) => {
@@ -128,8 +129,8 @@ fn booleans(setting: &Setting) -> Vec<Value> {
 /// Returns the schema of an integer, written as a number or a string. A CEL rule checks both forms and gives
 /// a clear message.
 fn integer(setting: &Setting, range: Range) -> Value {
-    // Avoid `string()`: the API server estimates its cost for 3 MB of input and rejects a CRD with this many
-    // calls.
+    // Avoid CEL's `string()`: the API server estimates its cost for 3 MB of input and rejects a CRD that
+    // calls it for every integer config.
     let number = "int(self)";
     let (rule, message) = match (setting.effect, setting.default) {
         (Effect::DefaultOnly(why), Some(default)) => (format!("{number} == {default}"), why.to_owned()),

@@ -2,7 +2,7 @@
 
 use super::Config;
 
-/// Minimum number of brokers for these defaults.
+/// Minimum number of brokers at which a cluster gets the production defaults.
 const MIN_BROKERS: i32 = 3;
 
 /// Returns the default configs of a KafkaCluster with `brokers` brokers.

@@ -9,7 +9,7 @@ use kube::{Resource, ResourceExt as _};
 
 use crate::{KafkaCluster, KafkaTopic, connector, names};
 
-/// Completed requests, by annotation.
+/// One-time requests that have been carried out, by the annotation that made them.
 pub type CompletedRequests = BTreeMap<String, Vec<String>>;
 
 /// Maximum number of requests recorded per annotation. The oldest are dropped first.
@@ -22,9 +22,9 @@ const MAX_TEXT: usize = 4096;
 enum Form {
     /// Comma-separated requests.
     List,
-    /// One request, ignoring its `without=` part.
+    /// The whole value is one request, ignoring its `without=` part.
     Restore,
-    /// One request.
+    /// The whole value is one request.
     Whole,
 }
 
@@ -149,7 +149,8 @@ mod tests {
             ),
             (names::ELECT_LEADERS, "unclean:0#2", &["unclean:0"], Some("unclean:0#2")),
             (names::ELECT_LEADERS, "unclean:0", &["unclean:0", "unclean:0#2"], None),
-            // A client's request runs every time.
+            // An election that a Kafka client requests has a leader epoch, so it is not recorded and runs
+            // every time.
             (names::ELECT_LEADERS, "unclean:0@3", &["unclean:0@3"], Some("unclean:0@3")),
             (names::REPLACE_BROKERS, "1,2", &["1"], Some("2")),
             (names::ELECT_LEADERS, "preferred:0", &["preferred:0"], Some("preferred:0")),

@@ -26,7 +26,8 @@ pub async fn delete_backup_secrets(context: &Context, handle: &Handle) -> Result
     let api: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
     let found = match with_timeout(api.list_metadata(&selector(cluster))).await {
         Ok(found) => found.items,
-        // The operator has access to Secrets as long as backup Secrets exist, so there are none.
+        // The operator keeps its access to Secrets as long as backup Secrets exist. If access is denied, no
+        // backup Secrets are left.
         Err(Error::Refused(_)) => Vec::new(),
         Err(error) => return Err(error),
     };
@@ -34,7 +35,7 @@ pub async fn delete_backup_secrets(context: &Context, handle: &Handle) -> Result
     let first = first.filter(|first| first.metadata.deletion_timestamp.is_none());
     let Some(uid) = first.and_then(|first| first.uid()) else { return Ok(()) };
     let owns_brokers = handle.state().backup.owns_brokers(&uid);
-    // A restore from a backup creates Secrets before the KafkaCluster.
+    // Keep the Secrets, because a restore from a backup creates them before the KafkaCluster.
     if !owns_brokers && !handle.state().backup.had_cluster {
         return Ok(());
     }
@@ -60,7 +61,7 @@ pub async fn delete_backup_secrets(context: &Context, handle: &Handle) -> Result
         let deletes_volumes = owns_brokers && are_volumes_deleted(handle);
         cluster_identity::clean_up_secrets(handle, context, deletes_volumes).await?;
     }
-    // Delete the first Secret last, because it owns the RoleBinding that grants access to Secrets.
+    // Delete the first backup Secret last, because it owns the RoleBinding that grants access to Secrets.
     for secret in found.into_iter().rev() {
         context.may_write()?;
         let parameters = DeleteParams {
@@ -77,8 +78,9 @@ pub async fn delete_backup_secrets(context: &Context, handle: &Handle) -> Result
     Ok(())
 }
 
-/// Returns whether the KafkaCluster was deleted with `--cascade=orphan`. The membership object has no second
-/// owner, so any other deletion removes it. This also works if the operator was down during the deletion.
+/// Returns whether the KafkaCluster was deleted with `--cascade=orphan`. The KafkaCluster is the only owner
+/// of the membership object, so that object survives only such a deletion. This also works if the operator
+/// was down during the deletion.
 async fn was_orphaned(context: &Context, handle: &Handle) -> Result<bool, Error> {
     let api: Api<KafkaPartitions> = Api::namespaced(context.client.clone(), &handle.name.0);
     let found = with_timeout(api.get_metadata_opt(&members::object_name(&handle.name.1))).await?;

@@ -19,7 +19,7 @@ use crate::state::backup_ledger::{Name, Owned, OwnerPolicy};
 
 /// The change to make to an object's owners.
 enum OwnerChange {
-    /// Set this owner, plus the first backup Secret.
+    /// Set this owner, plus the first backup Secret as a second owner.
     SetBoth(OwnerReference),
     /// Set only this owner.
     Adopt(OwnerReference),
@@ -95,11 +95,13 @@ fn pending_owner_changes(
             }
             OwnerPolicy::Members => (!has(&main)).then(|| OwnerChange::Adopt(main.clone())),
             OwnerPolicy::Users if !knows_users => None,
-            // The user reconciler adopts the Secret after it has checked the content.
+            // Leave a Secret that its KafkaUser does not own yet to the user reconciler, which adopts it
+            // after checking the content.
             OwnerPolicy::Users => {
                 match state.users.get(&name.1).and_then(|user| user.controller_owner_ref(&())) {
                     Some(user) => (has(&user) && !has(first)).then_some(OwnerChange::SetBoth(user)),
-                    // Without a second owner, Kubernetes garbage collects it.
+                    // The KafkaUser is gone. Kubernetes garbage collects its Secret unless the backup Secret
+                    // is a second owner.
                     None => has(first).then_some(OwnerChange::Delete),
                 }
             }

@@ -89,8 +89,8 @@ async fn recreate_in_all_clusters(client: &Client, scope: &Scope) -> Result<(), 
     stream::iter(checks).buffer_unordered(CONCURRENT_RECREATIONS).try_collect().await
 }
 
-/// Re-creates a cluster's resources if their CRDs were replaced. `owners` holds the owner UIDs of its
-/// StatefulSets.
+/// Re-creates a cluster's resources if their CRDs were replaced. `owners` holds the owner UIDs of the
+/// cluster's StatefulSets.
 async fn recreate_if_crds_replaced(
     client: &Client,
     (namespace, cluster): &ObjectName,
@@ -163,7 +163,7 @@ async fn recreate_resources(
     Ok(())
 }
 
-/// Creates one resource, unless a user has already re-created it.
+/// Creates one resource from its copy in a backup Secret, unless a user has already re-created it.
 async fn create_from_copy(client: &Client, namespace: &str, copy: String) -> Result<(), Error> {
     let object: DynamicObject = serde_json::from_str(&copy)?;
     let (name, kind) =

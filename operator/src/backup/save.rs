@@ -179,7 +179,8 @@ async fn write_secret(
     Ok(())
 }
 
-/// Reads the existing copies, and queues a write for every resource that differs from its copy.
+/// Reads the copies of resources in the backup Secrets, and queues a write for every resource that differs
+/// from its copy.
 async fn open_ledger(context: &Context, handle: &Handle, api: &Api<Secret>) -> Result<(), Error> {
     let mut there = Vec::new();
     for secret in with_timeout(api.list(&selector(&handle.name.1))).await? {
@@ -187,7 +188,8 @@ async fn open_ledger(context: &Context, handle: &Handle, api: &Api<Secret>) -> R
         let keys = secret.data.iter().flat_map(BTreeMap::keys);
         there.extend(keys.filter_map(|key| Some((number, key.clone(), text(&secret, key)?))));
     }
-    // The ledger tracks changes from now on. Resources that already exist are listed once.
+    // From now on, watch events are tracked as changes to back up. Resources that already exist are listed
+    // once.
     handle.state().backup.open(there);
     let ((namespace, cluster), pages) = (&handle.name, ListParams::default().limit(PAGE_SIZE));
     let topics = Api::<KafkaTopic>::namespaced(context.client.clone(), namespace);

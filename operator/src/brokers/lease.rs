@@ -13,13 +13,13 @@ use milena_internal::{Endpoint, PublicKey, read_operator};
 const DEFAULT_DURATION: Duration = Duration::from_secs(3);
 /// First internal protocol version in which brokers can list the topics in their log directories.
 const DISK_TOPICS_VERSION: u32 = 2;
-/// First version in which brokers keep the logs of soft-deleted topics.
+/// First internal protocol version in which brokers keep the logs of soft-deleted topics.
 const SOFT_DELETE_VERSION: u32 = 3;
-/// First version in which brokers report disk usage and traffic.
+/// First internal protocol version in which brokers report disk usage and traffic.
 const USAGE_VERSION: u32 = 4;
-/// First version in which brokers support KafkaMirrors.
+/// First internal protocol version in which brokers support KafkaMirrors.
 const MIRRORS_VERSION: u32 = 5;
-/// First version in which brokers have a schema registry.
+/// First internal protocol version in which brokers have a schema registry.
 const SCHEMAS_VERSION: u32 = 6;
 
 /// A parsed Lease.
@@ -43,14 +43,14 @@ pub struct ParsedLease {
 pub struct PublishedState {
     pub epoch: i64,
     pub broker: Broker,
-    /// The zone that the operator wrote.
+    /// The zone of the broker's node, as the operator wrote it to the Lease.
     pub zone: Option<String>,
     pub pod_ip: Option<String>,
     /// Internal port and public key. None for brokers of the first release.
     pub internal: Option<Endpoint>,
     /// Whether the broker forwards the operator's requests to its schema registry.
     pub serves_schemas: bool,
-    /// The operator key that the broker trusts.
+    /// The operator's public key that the broker trusts.
     pub operator: Option<PublicKey>,
     /// Milena version.
     pub version: Option<String>,
@@ -78,8 +78,8 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
     let incarnation = spec.lease_transitions?;
     let epoch = i64::from(incarnation);
     let internal = note(names::INTERNAL_ENDPOINT).and_then(|text| Endpoint::read(text, incarnation));
-    // A broker of the first release does not write this annotation, so it would be left over from an earlier
-    // incarnation.
+    // A broker of the first release does not write the protocol version annotation, so in its Lease the
+    // annotation would be left over from an earlier process.
     let protocol_version = note(names::INTERNAL_VERSION).filter(|_| internal.is_some());
     let protocol_version = protocol_version.and_then(|text| text.parse::<u32>().ok()).unwrap_or(1);
     let broker = Broker {

@@ -96,7 +96,8 @@ async fn apply_object(
     let api: Api<DynamicObject> =
         Api::namespaced_with(context.client.clone(), &cluster.namespace, &desired.resource);
     let name = desired.object.name_any();
-    // An object with this name but without the label is not in the cache, and may belong to someone else.
+    // An object with this name but without the cluster label is not in the cache, and may belong to someone
+    // else.
     let present = match live {
         Some(live) => Some(live.clone()),
         None => with_timeout(api.get_opt(&name)).await?,
@@ -179,7 +180,7 @@ async fn prune(
     Ok(())
 }
 
-/// Publishes an Event about an object whose drift was reverted.
+/// Publishes an Event about an object in which the operator reverted another writer's change.
 async fn publish_drift_event(context: &Context, observed: &Observed, object: &DynamicObject, reason: Reason) {
     let kind = object.types.as_ref().map_or("object", |types| types.kind.as_str());
     let what = if reason == Reason::Absent { "deleted" } else { "modified outside the operator" };

@@ -60,8 +60,8 @@ pub struct DesiredObject {
     pub fallback: Option<DynamicObject>,
 }
 
-/// Builds all objects of the cluster, in apply order. `evictable` says which brokers the partitions can
-/// currently do without.
+/// Builds all objects of the cluster, in apply order. `evictable` says which brokers can currently be evicted
+/// without making a partition unavailable.
 ///
 /// # Errors
 /// Fails if an object cannot be serialized.

@@ -69,14 +69,14 @@ pub fn reverted_drift(
     }
 }
 
-/// Returns the hash of a desired object. Most objects have no annotations.
+/// Returns the hash of a desired object, including its annotations if it has any.
 pub fn hash(desired: &DynamicObject) -> u64 {
     let annotations = desired.annotations();
     let noted = if annotations.is_empty() { 0 } else { fnv1a(json!(annotations).to_string().as_bytes()) };
     hash_content(desired, |_| true) ^ noted
 }
 
-/// Formats a hash for the annotation.
+/// Formats a hash for the annotation `milena.dev/applied`.
 pub fn format_hash(hash: u64) -> String {
     format!("{hash:016x}")
 }

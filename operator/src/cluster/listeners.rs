@@ -238,8 +238,8 @@ pub async fn publish(
     token_reviews::bind(context, cluster, &mut saved.reviews).await
 }
 
-/// Removes the listener config but keeps its Secret. Brokers can then tell this from an accidentally deleted
-/// Secret, which must not make them open a plaintext port.
+/// Removes the listener config but keeps its Secret. Brokers can then distinguish removed listeners from an
+/// accidentally deleted Secret, which must not make them open a plaintext port.
 async fn clear_config(secrets: &Secrets<'_>, cluster: &ResolvedCluster, name: &str) -> Result<(), Error> {
     let found = secrets.get(name).await?;
     if found.as_ref().is_none_or(|found| text(found, LISTENERS_KEY).is_none()) {

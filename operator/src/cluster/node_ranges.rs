@@ -31,7 +31,8 @@ use nodes::{Nodes, ZonedNode};
 const FORBIDDEN_RETRY_DELAY: Duration = Duration::from_secs(300);
 /// Delay after an API server error.
 const NODES_RETRY_DELAY: Duration = Duration::from_secs(5);
-/// Minimum interval between writes. Every broker receives each write, and Nodes often join in batches.
+/// Minimum interval between writes of the zones' address ranges. Every broker receives each write, and Nodes
+/// often join in batches.
 const RANGES_WRITE_INTERVAL: Duration = Duration::from_secs(2);
 /// Polling interval if no event arrives.
 const RANGES_PERIOD: Duration = Duration::from_secs(30);
@@ -96,7 +97,8 @@ async fn follow_nodes(api: Api<Node>, known: &Sender<Option<Nodes>>) -> Result<(
     Ok(())
 }
 
-/// Keeps the annotation of one cluster up to date until the cluster is gone or the operator stops.
+/// Keeps the `milena.dev/node-ranges` annotation of one cluster up to date until the cluster is gone or the
+/// operator stops.
 pub async fn publish_node_ranges(handle: Arc<Handle>, context: Context, mut nodes: Receiver<Option<Nodes>>) {
     let mut uses_pod_cidrs = true;
     while context.wait_until_active().await && !handle.is_closed() {

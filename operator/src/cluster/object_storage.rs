@@ -21,7 +21,7 @@ const READY: &str = "Ready";
 /// Maximum number of characters of a broker's message in the condition.
 const MAX_MESSAGE: usize = 2000;
 
-/// Performs the checks that the CRD schema cannot.
+/// Validates the parts of the object storage configuration that the CRD schema cannot.
 ///
 /// # Errors
 /// A message with the invalid field and how to fix it.
@@ -95,7 +95,8 @@ pub fn add_workload_identity(
     }
 }
 
-/// Builds the condition from the status in each broker's Lease, which is `Ready` or `Reason: message`.
+/// Builds the `ObjectStorage` condition from the status in each broker's Lease, which is `Ready` or `Reason:
+/// message`.
 pub fn condition(cluster: &KafkaCluster, reported: &BTreeMap<i32, String>) -> Option<Condition> {
     // Without spec.objectStorage there is a condition only while a broker reports that it needs a bucket.
     let url = || cluster.spec.object_storage.as_ref().map(|storage| &storage.url);

@@ -20,7 +20,7 @@ pub struct PodFailure {
     pub message: String,
 }
 
-/// Returns the obstacle of the first broker for which Kubernetes reports one. `pods` are the existing pods.
+/// Returns the first reason that Kubernetes gives for a broker pod not running. `pods` are the existing pods.
 pub async fn find(
     context: &Context,
     cluster: &ResolvedCluster,
@@ -63,7 +63,7 @@ fn is_scheduled(pod: &Pod) -> bool {
     pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_some())
 }
 
-/// Returns the reason from the pod's status.
+/// Returns why a pod is not running, according to its status.
 fn why_not_running(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref().filter(|_| !stateful_sets::is_ready(pod))?;
     let unscheduled =

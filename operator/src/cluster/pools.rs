@@ -31,7 +31,7 @@ pub struct Pool {
     pub resources: Option<ResourceRequirements>,
     /// Scheduling options and additions for the pods.
     pub pod: PodOptions,
-    /// The revision of the pod template.
+    /// The revision of the pod template, and the config entries whose change restarts the pods.
     pub basis: TemplateInputs,
 }
 

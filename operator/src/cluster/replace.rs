@@ -25,7 +25,7 @@ use crate::state::Handle;
 /// Condition type for broker replacements. Only present while the annotation lists brokers or a node is lost.
 pub const REPLACED: &str = "BrokersReplaced";
 
-/// The state of a replacement, for the status.
+/// The state of the replacement of a broker's volumes, for the status.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Replacement {
     /// The replacement in progress.
@@ -35,7 +35,8 @@ pub struct Replacement {
 }
 
 impl Replacement {
-    /// Returns the state stored in the status, for a reconcile that could not advance it because of `why`.
+    /// Returns the replacement state stored in the status, for a reconcile that could not advance the
+    /// replacement because of `why`.
     pub fn before(cluster: &KafkaCluster, why: &str) -> Self {
         let is_lost = stored_replacement(cluster).is_some_and(|known| known.lost_node.is_some());
         let asked = is_lost || cluster.annotations().contains_key(names::REPLACE_BROKERS);
@@ -65,8 +66,8 @@ fn stored_replacement(cluster: &KafkaCluster) -> Option<Replacing> {
     cluster.status.as_ref().and_then(|status| status.replacing.clone())
 }
 
-/// Advances the replacement by one step. `lost` has the brokers whose volumes were on a lost node, with that
-/// node.
+/// Advances the replacement of a broker's volumes by one step. `lost` has the brokers whose volumes were on a
+/// lost node, with that node.
 pub async fn step(
     handle: &Handle,
     context: &Context,
@@ -187,7 +188,8 @@ pub(super) fn ignore_already_deleted<T>(response: Result<T, Error>) -> Result<()
     }
 }
 
-/// Removes a broker from the annotation, provided that the annotation still equals `text`.
+/// Removes a broker from the `milena.dev/replace-brokers` annotation, provided that the annotation still
+/// equals `text`.
 async fn remove_from_annotation(
     handle: &Handle,
     context: &Context,

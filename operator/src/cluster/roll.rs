@@ -121,8 +121,8 @@ pub async fn step(
     }
 }
 
-/// Returns whether a pod that was evicted before the rolling restart closed the disruption budget still
-/// exists.
+/// Returns whether a pod that was evicted before the rolling restart set the PodDisruptionBudget to allow no
+/// evictions still exists.
 fn is_evicting(handle: &Handle, resolved: &ResolvedCluster) -> bool {
     let budget = ("poddisruptionbudgets".to_owned(), resolved.name.clone());
     let state = handle.state();

@@ -13,7 +13,7 @@ use super::template_revisions::{self, Templates};
 use super::upgrade::Images;
 use super::validate::ResolvedCluster;
 
-/// Name of the annotation.
+/// Name of the ConfigMap annotation that records what the pods were created with.
 pub const RECORD: &str = "milena.dev/pods";
 
 /// The image, config and templates of a cluster's pods.
@@ -32,8 +32,9 @@ pub struct Record {
 }
 
 impl Record {
-    /// Reads the record from the ConfigMap. If an earlier release left no record, derives it from the
-    /// existing objects. If there are none, returns the record of a new cluster.
+    /// Reads the record of the pods' image, config and templates from the ConfigMap. If an earlier release
+    /// left no record, derives it from the existing objects. If there are none, returns the record of a new
+    /// cluster.
     ///
     /// # Errors
     /// Fails if a template cannot be serialized.

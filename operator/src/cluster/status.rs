@@ -351,8 +351,8 @@ fn restored_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condi
     Some(condition(cluster, RESTORED, "False", reason, message))
 }
 
-/// Returns the `Members` condition, which tells brokers to stop trusting Leases for membership. Once set it
-/// stays, because a starting broker is briefly unregistered.
+/// Returns the `Members` condition, which tells brokers to stop trusting Leases for the keys and addresses of
+/// other members. Once set, the condition stays, because a starting broker is briefly unregistered.
 fn members_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
     (summary.has_all_members || members::are_known(cluster)).then(|| {
         let object = members::object_name(&cluster.name_any());
@@ -393,7 +393,8 @@ fn now() -> Time {
 /// Returns the `Balanced` condition.
 fn balanced_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
     let standing = summary.balance.as_ref()?;
-    // A new leader keeps the previous condition until it has its own measurements.
+    // An operator replica that has just become the leader keeps the previous condition until it has its own
+    // measurements.
     if let Some(before) = previous_condition(cluster, BALANCED).filter(|_| standing.is_passing()) {
         return Some(condition(cluster, BALANCED, &before.status, &before.reason, before.message.clone()));
     }

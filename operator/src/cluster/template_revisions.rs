@@ -60,8 +60,8 @@ pub struct Template {
 /// Templates by StatefulSet name.
 pub type Templates = BTreeMap<String, Template>;
 
-/// Gives each pool the revision that leaves its pods unchanged, or else the newest revision, and updates the
-/// rollout record.
+/// Gives each pool the pod template revision that leaves its pods unchanged, or else the newest revision, and
+/// updates the rollout record.
 ///
 /// # Errors
 /// Fails if a template cannot be serialized.
@@ -71,7 +71,8 @@ pub fn choose(
     live: &StatefulSets,
 ) -> Result<(), serde_json::Error> {
     let settings = build::properties(&cluster.spec.config);
-    // Compare both by the current rules, because the keys that require a restart differ between releases.
+    // Compare the old and the new config by this release's rules, because the keys that require a restart
+    // differ between releases.
     let have_same_settings = build::restart_settings(&before.settings) == build::restart_settings(&settings);
     let mut templates = Templates::new();
     let mut pools = std::mem::take(&mut cluster.pools.wanted);
@@ -97,8 +98,8 @@ pub fn choose(
     Ok(())
 }
 
-/// Returns whether a StatefulSet has no pods. On OpenShift they were then rejected for their fixed user, and
-/// a new template restarts nothing.
+/// Returns whether a StatefulSet has no pods. On OpenShift this means that the pods were rejected because of
+/// their fixed user id, so a new template restarts nothing.
 fn has_no_pods(set: &DynamicObject) -> bool {
     stateful_sets::is_observed(set) && stateful_sets::number(set, "/status/replicas") == 0
 }
@@ -136,7 +137,7 @@ pub fn derive_templates(
         .collect()
 }
 
-/// Infers the revision of a StatefulSet from the fields that each revision added.
+/// Infers the pod template revision of a StatefulSet from the fields that each revision added.
 pub fn template_inputs_of(set: &DynamicObject) -> Option<TemplateInputs> {
     let template = set.data.pointer("/spec/template")?;
     let annotations = template.pointer("/metadata/annotations")?;

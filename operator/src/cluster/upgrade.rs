@@ -1,5 +1,5 @@
-//! Upgrades the broker image. An upgrade waits for a maintenance window and a free upgrade slot, starts with
-//! one broker, and rolls back if that broker does not get in sync.
+//! Upgrades the broker image. An upgrade waits for a maintenance window and until few enough other clusters
+//! are upgrading. It starts with one broker, and rolls back if that broker does not get in sync.
 
 mod decide;
 mod windows;
@@ -109,7 +109,7 @@ fn count_brokers(cluster: &ResolvedCluster, pods: &[Pod], image: &str) -> Broker
         cluster.pools.wanted.iter().flat_map(|pool| pool.ids.clone().map(|id| names::pod(&pool.set, id)))
     {
         let pod = pods.iter().find(|pod| pod.name_any() == name);
-        // A missing pod will get the image, unless admission rejects it.
+        // A missing pod will get the new image, unless admission rejects it.
         let has_it =
             pod.is_none_or(|pod| pod.annotations().get(build::IMAGE).is_some_and(|has| has == image));
         brokers.wanted += 1;

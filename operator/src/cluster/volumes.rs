@@ -44,7 +44,7 @@ pub struct ClaimCache(Option<(Option<i64>, Instant, Vec<PersistentVolumeClaim>)>
 pub struct Outcome {
     /// Why the volumes cannot be expanded.
     pub refused: Option<Invalid>,
-    /// Conditions.
+    /// The conditions that report unapplied or unfinished storage changes.
     pub notes: Vec<FalseCondition>,
     /// Brokers that must restart for their file systems to grow, and since when they have been waiting.
     pub to_restart: BTreeMap<i32, Timestamp>,
@@ -76,7 +76,7 @@ pub async fn step(
         let survey = PoolClaims::of(pool, template.as_ref(), &found, Timestamp::now());
         let refused = resize(context, &api, pool, &survey).await?;
         if let Some((live, template)) = live.zip(template) {
-            // The size can be lowered again as long as the volumes have not reached it.
+            // The requested volume size can be lowered again as long as the volumes have not reached it.
             let is_reached = survey.have_template_size || !stateful_sets::is_observed(live);
             let is_smaller = quantity::bytes(&pool.storage.size.0) < template.bytes();
             if is_smaller && is_reached {

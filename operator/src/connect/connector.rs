@@ -27,7 +27,8 @@ use crate::requests::{self, HandledRequest};
 
 /// Delay before repeating a request that a worker rejected, or a state change that it has not shown yet.
 const REQUEST_RETRY_DELAY: Duration = Duration::from_secs(20);
-/// The same delay for offset requests, which are rejected briefly while a sink's consumers leave their group.
+/// Delay before repeating a rejected request to change offsets. Workers reject them briefly while a sink's
+/// consumers leave their group.
 const OFFSET_REQUEST_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Time allowed for Secrets to reach a worker that cannot confirm that it has them.
 const SECRET_PROPAGATION_DELAY: Duration = Duration::from_secs(10);
@@ -51,10 +52,10 @@ impl<T: PartialEq> Rejection<T> {
 /// Reconciles one connector. Once its resource is gone, the reconciler of its KafkaConnect deletes it.
 pub struct ConnectorReconciler {
     shared: Arc<Shared>,
-    /// The newest version known to the running reconcile.
+    /// The newest version of the KafkaConnector that the running reconcile knows.
     object: Arc<KafkaConnector>,
     context: Context,
-    /// Keeps the namespace claimed.
+    /// Keeps this operator installation's Lease on the namespace while the reconciler exists.
     _claim: Arc<()>,
     restarts: Restarts,
     /// The spec generation that `restarts` belongs to.
@@ -307,8 +308,8 @@ impl ConnectorReconciler {
         Ok(Ok(()))
     }
 
-    /// Marks a request as handled. The connector stays stopped until this is written, so running a request
-    /// twice loses nothing.
+    /// Marks the request in an annotation as handled. The connector stays stopped until this is written, so
+    /// running an offset request twice loses nothing.
     async fn finish(&mut self, request: &Request) -> Result<(), Error> {
         let (connector, Request { annotation, text, .. }) = (Arc::clone(&self.object), request);
         let done = HandledRequest {

@@ -112,8 +112,9 @@ impl Worker<'_> {
 /// Returns whether a worker has these Secret values, or None if it cannot validate configs of this class. A
 /// worker that lacks a value would pass the raw placeholder to the connector.
 ///
-/// Each marker file contains `0`, so the markers followed by `1` only validate as a number once the worker
-/// has all of them.
+/// The check validates a `tasks.max` that consists of one placeholder per value, followed by `1`. Each
+/// placeholder refers to a marker file that contains `0` and is mounted together with the value. The result
+/// is only a valid number once the worker has all marker files.
 pub async fn has_secrets(worker: SocketAddr, class: &str, found: &[&SecretValue]) -> Option<bool> {
     const SETTING: &str = "tasks.max";
     let markers: String = found.iter().map(|found| placeholder(&found.marker())).collect();

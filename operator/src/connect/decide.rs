@@ -112,7 +112,7 @@ pub struct Request {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     ResetOffsets,
-    /// Holds the request body.
+    /// Changes the connector's offsets. Holds the REST request body.
     AlterOffsets(Value),
     Restart,
     RestartTask(u32),

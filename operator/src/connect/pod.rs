@@ -31,7 +31,7 @@ pub struct TemplateInputs<'a> {
     pub assigns_users: bool,
 }
 
-/// The lists of a pod that is being built.
+/// The volumes, mounts and init containers of a worker pod that is being built.
 #[derive(Default)]
 struct Parts {
     volumes: Vec<Value>,

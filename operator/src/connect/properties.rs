@@ -54,8 +54,8 @@ pub struct Storage {
 }
 
 impl Storage {
-    /// Resolves the names. Spec fields take precedence over `spec.config`, where Strimzi users traditionally
-    /// set them.
+    /// Resolves the workers' group id and internal topic names. Spec fields take precedence over
+    /// `spec.config`, where Strimzi users traditionally set them.
     pub fn of(connect: &KafkaConnect) -> Self {
         let spec = &connect.spec;
         let given = |field: &Option<String>, name: &str| {
@@ -81,7 +81,7 @@ impl Storage {
 }
 
 /// Returns whether the workers have their own config provider named `secrets`. If so, the operator does not
-/// resolve references.
+/// resolve `${secrets:NAME:KEY}` references.
 pub fn has_own_secrets(connect: &KafkaConnect) -> bool {
     connect.spec.config.contains_key("config.providers.secrets.class")
 }

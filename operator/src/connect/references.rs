@@ -9,10 +9,10 @@ use crate::hash::fnv1a;
 
 /// A Kafka Connect config.
 pub type Settings = BTreeMap<String, String>;
-/// The value of each reference, or the reason why it is unavailable.
+/// The value of each `${secrets:NAME:KEY}` reference, or the reason why it is unavailable.
 pub type Values = BTreeMap<Reference, Result<SecretValue, String>>;
 
-/// Mount path of the collected Secret, and name of the config provider that reads it.
+/// Mount path of the Secret that collects all referenced keys, and name of the config provider that reads it.
 pub const FOLDER: &str = "/mnt/milena/secrets";
 pub const PROVIDER: &str = "milena";
 const PREFIX: &str = "${secrets:";
@@ -27,7 +27,8 @@ pub struct Reference {
 }
 
 impl Reference {
-    /// Returns the key in the collected Secret. It is unambiguous, because Secret names cannot contain `_`.
+    /// Returns this reference's key in the Secret that workers mount. It is unambiguous, because Secret names
+    /// cannot contain `_`.
     pub fn file(&self) -> String {
         format!("{}_{}", self.secret, self.key)
     }
@@ -50,19 +51,20 @@ impl SecretValue {
         Self { version: fnv1a(&[uid.as_bytes(), &value].concat()), value }
     }
 
-    /// Returns a key that the collected Secret only has together with this value. A worker that sees the key
-    /// also has the value.
+    /// Returns the name of a marker key that the workers' Secret contains only together with this value. A
+    /// worker that sees the marker also has the value.
     pub fn marker(&self) -> String {
         format!("_{:016x}", self.version)
     }
 }
 
-/// Returns the config provider placeholder for a file of the collected Secret.
+/// Returns the config provider placeholder for a file of the Secret that workers mount.
 pub fn placeholder(file: &str) -> String {
     format!("${{{PROVIDER}:{FOLDER}:{file}}}")
 }
 
-/// Replaces all references with placeholders, and returns the references.
+/// Replaces all `${secrets:NAME:KEY}` references with config provider placeholders, and returns the
+/// references.
 ///
 /// # Errors
 /// Fails if a reference is malformed or points to another namespace.
@@ -103,7 +105,7 @@ fn parse<'a>(text: &'a str, namespace: &str) -> Result<(Reference, &'a str), Str
     if is_legal && !secret.starts_with('.') { Ok((reference, rest)) } else { Err(form()) }
 }
 
-/// Returns the values of all references.
+/// Returns the values of all `${secrets:NAME:KEY}` references.
 ///
 /// # Errors
 /// Fails if a value is missing or has not been read yet.

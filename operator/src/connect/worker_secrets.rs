@@ -1,5 +1,5 @@
-//! Maintains the Secret that collects all referenced keys. It is updated in place, so workers do not restart
-//! when a connector's password changes.
+//! Maintains the Secret that collects all Secret keys that worker and connector configs refer to. It is
+//! updated in place, so workers do not restart when a connector's password changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,8 +23,8 @@ use crate::secrets::{Component, Secrets, rbac};
 /// changes, and otherwise only after a minute or two.
 const SECRETS_VERSION: &str = "milena.dev/secrets-version";
 
-/// Reads the collected Secret. In a namespace without a KafkaCluster, the operator first grants itself access
-/// to Secrets.
+/// Reads the Secret that workers mount. In a namespace without a KafkaCluster, the operator first grants
+/// itself access to Secrets.
 pub async fn read_collected(context: &Context, connect: &KafkaConnect) -> Result<Option<Secret>, Error> {
     let (namespace, name) = (connect.namespace().unwrap_or_default(), secret_name(connect));
     let secrets = Secrets::new(context, &namespace);
@@ -38,7 +38,7 @@ pub async fn read_collected(context: &Context, connect: &KafkaConnect) -> Result
     }
 }
 
-/// Reads the referenced values, with one request per Secret.
+/// Reads the values of the `${secrets:NAME:KEY}` references, with one request per Secret.
 pub async fn read_values(
     context: &Context,
     namespace: &str,
@@ -71,8 +71,8 @@ pub fn value_of(secret: Option<&Secret>, reference: &Reference) -> Result<Secret
     Ok(SecretValue::new(&secret.uid().unwrap_or_default(), &value.0))
 }
 
-/// Returns the content of the collected Secret. An old file is kept while it `is_used`, because anything that
-/// still has the old config reads it on every restart.
+/// Returns the content of the Secret that workers mount. An old file is kept while it `is_used`, because
+/// anything that still has the old config reads it on every restart.
 pub fn content(
     values: &Values,
     before: Option<&Secret>,

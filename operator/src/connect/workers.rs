@@ -47,19 +47,19 @@ struct Plan {
 /// Reconciles one KafkaConnect. Once it is gone, Kubernetes deletes the objects that it owns.
 pub struct ConnectReconciler {
     shared: Arc<Shared>,
-    /// The newest version known to the running reconcile.
+    /// The newest version of the KafkaConnect that the running reconcile knows.
     object: Arc<KafkaConnect>,
     context: Context,
-    /// Keeps the namespace claimed.
+    /// Keeps this operator installation's Lease on the namespace while the reconciler exists.
     _claim: Arc<()>,
     applier: Applier,
-    /// The values in the collected Secret.
+    /// The referenced values in the Secret that workers mount.
     secrets: Values,
     /// Whether the platform assigns user ids to pods.
     assigns_users: Option<bool>,
     /// Whether the last reconcile found all workers ready and up to date.
     is_settled: bool,
-    /// Whether this reconcile changed the collected Secret.
+    /// Whether this reconcile changed the Secret that workers mount.
     has_new_secrets: bool,
     /// Reconcile counter. Each reconcile queries a different worker, in case one hangs.
     turn: usize,
@@ -268,7 +268,7 @@ impl ConnectReconciler {
         }
         let before = worker_secrets::read_collected(&context, &connect).await?;
         let values = worker_secrets::read_values(&context, &namespace, &named).await?;
-        // The keys in use are only known once the workers run the current spec.
+        // The Secret keys in use are only known once the workers run the current spec.
         let is_current = connect
             .status
             .as_ref()
@@ -369,7 +369,7 @@ pub fn readiness(connect: &KafkaConnect, set: &DynamicObject, pods: &[Pod], has_
     let artifacts = connect.spec.plugins.iter().flat_map(|plugin| &plugin.artifacts);
     let volumes = set.data.pointer("/spec/template/spec/volumes").and_then(Value::as_array);
     let mounted = volumes.into_iter().flatten().filter(|volume| volume.get("image").is_some()).count();
-    // An API server without the feature silently drops the field.
+    // An API server without support for image volumes silently drops the volume's `image` field.
     if mounted < artifacts.filter(|artifact| artifact.kind == ArtifactType::Image).count() {
         let message = "this Kubernetes cluster does not support image volumes: set `type: copy` and a path for the \
              artifacts in spec.plugins";

@@ -1,4 +1,5 @@
-//! Caches originals and delegates per cluster, from the KafkaTopic and KafkaUser watches.
+//! Caches, per cluster, the KafkaTopics and KafkaUsers of other namespaces (originals) and their delegates.
+//! Watches fill the caches.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,10 +11,10 @@ use tokio::sync::Notify;
 use super::{Delegate, Kind};
 use crate::watch::{Change, ObjectName, name_of, trim};
 
-/// The originals and delegates of one kind.
+/// The KafkaTopics or KafkaUsers of other namespaces (originals), and their delegates.
 #[derive(Clone, Debug)]
 pub struct KindCache<K> {
-    /// Originals by namespace and name.
+    /// The objects in other namespaces, by namespace and name.
     pub originals: BTreeMap<ObjectName, Arc<K>>,
     /// Delegates by name.
     pub delegates: BTreeMap<String, Arc<Delegate<K>>>,
@@ -33,7 +34,8 @@ impl<K: Kind> KindCache<K> {
         self.originals.is_empty() && self.delegates.is_empty()
     }
 
-    /// Stores an original, unless a write response has already stored a newer version.
+    /// Stores a KafkaTopic or KafkaUser of another namespace, unless a write response has already stored a
+    /// newer version.
     pub fn put_original(&mut self, original: K) {
         let name = name_of(&original);
         if self.originals.get(&name).is_none_or(|known| !is_newer(&**known, &original)) {
@@ -67,11 +69,11 @@ pub struct KindCaches {
     pub users: KindCache<KafkaUser>,
 }
 
-/// The originals and delegates of one cluster.
+/// One cluster's KafkaTopics and KafkaUsers in other namespaces (originals), and their delegates.
 pub struct DelegateCache {
     /// Namespace and name of the KafkaCluster.
     pub cluster: ObjectName,
-    /// Wakes the task that reconciles them.
+    /// Wakes the task that reconciles the cluster's delegates.
     pub wake: Notify,
     caches: Mutex<KindCaches>,
 }
@@ -107,8 +109,8 @@ pub struct DelegateRegistry {
 }
 
 impl DelegateRegistry {
-    /// Records a change. Returns it unless it concerns an original, so changes of delegates and ordinary
-    /// objects pass through.
+    /// Records a change of a KafkaTopic or KafkaUser. Returns the change for further handling, unless the
+    /// object is in another namespace than its cluster.
     pub fn record_change<K: Kind>(&self, change: Change<K>) -> Option<Change<K>> {
         let (name, cluster) = match &change {
             Change::Applied(object) | Change::Found(object) | Change::Deleted(object) => {

@@ -1,6 +1,6 @@
-//! Detects operators of version 0.1.0, which do not claim namespaces. Like every operator, they immediately
-//! remove unknown conditions from a KafkaCluster's status. Testing for that needs no permissions outside the
-//! namespace and does not disturb brokers.
+//! Detects operators of version 0.1.0, which do not hold a Lease on each namespace that they manage. Like
+//! every operator, they immediately remove unknown conditions from a KafkaCluster's status. Testing for that
+//! needs no permissions outside the namespace and does not disturb brokers.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
 
-/// Type of the probe condition.
+/// Type of the condition that is added to a KafkaCluster's status to see whether another operator removes it.
 const PROBE_CONDITION: &str = "OtherOperator";
 /// Interval between checks whether the condition still exists.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -43,7 +43,8 @@ const CONTESTED_REMOVALS: u32 = 3;
 /// Interval for repeating the Event, because Events expire after an hour.
 const EVENT_REPEAT_INTERVAL: Duration = Duration::from_secs(600);
 
-/// The namespaces that this operator tries to claim. Clones share the same state.
+/// The namespaces in which this operator installation tries to hold the Lease that lets it manage them.
+/// Clones share the same state.
 #[derive(Clone)]
 pub struct NamespaceClaims {
     context: Context,
@@ -54,13 +55,13 @@ struct NamespaceEntry {
     /// Whether this replica is active in the namespace.
     is_active: watch::Receiver<bool>,
     clusters: Vec<Weak<Handle>>,
-    /// Each task that belongs to no cluster holds a clone.
+    /// Keeps the namespace's Lease in use. Each task that belongs to no cluster holds a clone.
     claim: Arc<()>,
     wake: Arc<Notify>,
 }
 
 impl NamespaceClaims {
-    /// Starts claiming the namespaces in `--watch-namespaces` immediately.
+    /// Starts acquiring the Leases of the namespaces in `--watch-namespaces` immediately.
     pub fn claim(context: &Context) -> Self {
         let namespaces = Self { context: context.clone(), wanted: Arc::default() };
         if let Scope::Only(names) = &context.scope {
@@ -72,8 +73,8 @@ impl NamespaceClaims {
         namespaces
     }
 
-    /// Returns the context for a cluster's tasks, which only allows writes while this operator has claimed
-    /// the namespace.
+    /// Returns the context for a cluster's tasks, which only allows writes while this operator holds the
+    /// namespace's Lease.
     pub fn context_for(&self, handle: &Arc<Handle>) -> Context {
         let (mut all, name) = (self.wanted(), &handle.name.0);
         let wanted = all.entry(name.clone()).or_insert_with(|| self.begin(name));
@@ -82,8 +83,8 @@ impl NamespaceClaims {
         Context { leader: wanted.is_active.clone(), ..self.context.clone() }
     }
 
-    /// Returns such a context for a task that belongs to no cluster. The namespace stays claimed while the
-    /// returned `Arc` is kept.
+    /// Returns a context that only allows writes while this operator holds the namespace's Lease, for a task
+    /// that belongs to no cluster. The operator keeps the Lease as long as the returned `Arc` exists.
     pub fn context_in(&self, name: &str) -> (Context, Arc<()>) {
         let mut all = self.wanted();
         let wanted = all.entry(name.to_owned()).or_insert_with(|| self.begin(name));
@@ -113,12 +114,12 @@ impl NamespaceClaims {
         all.get(name).into_iter().flat_map(|wanted| &wanted.clusters).filter_map(Weak::upgrade).collect()
     }
 
-    /// Stops claiming a namespace that has nothing left to manage. Returns whether it did.
+    /// Stops renewing the Lease of a namespace that has nothing left to manage. Returns whether it did.
     fn forget_if_idle(&self, name: &str, is_ours: bool) -> bool {
         let mut all = self.wanted();
         let Some(wanted) = all.get_mut(name) else { return true };
         wanted.clusters.retain(|handle| handle.strong_count() > 0);
-        // The tasks of a deleted cluster still clean up, if this operator has the namespace.
+        // The tasks of a deleted cluster still clean up, if this operator manages the namespace.
         let has_work =
             wanted.clusters.iter().filter_map(Weak::upgrade).any(|one| is_ours || !one.is_closed());
         let has_work = has_work || Arc::strong_count(&wanted.claim) > 1;
@@ -139,7 +140,7 @@ enum OtherOperator {
     Legacy,
 }
 
-/// Claims one namespace.
+/// Acquires and renews the Lease that lets this installation manage one namespace.
 struct Claimant {
     api: Api<Lease>,
     namespaces: NamespaceClaims,
@@ -150,7 +151,7 @@ struct Claimant {
     seen: Option<ObservedLease>,
     /// The operator that this installation yields to.
     other: Option<OtherOperator>,
-    /// When the last Event about that was published, by KafkaCluster UID.
+    /// When the last Event about yielding to another operator was published, by KafkaCluster UID.
     last_events: HashMap<String, Instant>,
 }
 
@@ -169,7 +170,7 @@ impl Claimant {
         loop {
             let leads = *leader.borrow_and_update();
             let wait = match self.claim(leads).await {
-                // Probe less often, because each probe causes two status writes.
+                // Probe for the 0.1.0 operator less often, because each probe causes two status writes.
                 Ok(()) if self.other == Some(OtherOperator::Legacy) => DURATION / 2,
                 Ok(()) | Err(Error::NotFound) => PERIOD,
                 // A quota or a terminating namespace must not leave brokers without elections.
@@ -223,7 +224,7 @@ impl Claimant {
         }
         if (is_beginning || is_contested) && self.detects_legacy_operator().await? {
             self.yield_to(OtherOperator::Legacy).await;
-            // Clear the Lease, so that the next leader also probes first.
+            // Clear the Lease, so that the next leader also probes for a 0.1.0 operator first.
             let Some(lease) = lease.filter(|_| !is_new) else { return Ok(()) };
             return self.write(Lease { spec: None, ..lease }).await;
         }
@@ -245,7 +246,7 @@ impl Claimant {
         }
     }
 
-    /// Returns whether an operator without a claim seems to be writing statuses too.
+    /// Returns whether an operator without the namespace's Lease seems to be writing statuses too.
     fn is_contested(&self, leads: bool) -> bool {
         let is_active = leads && *self.ours.borrow();
         let mut is_contested = false;

@@ -1,6 +1,6 @@
-//! Marks a dead broker with one annotation on its Lease, so that all leaders remove it from their ISRs (rule
-//! 7). The mark is only a hint, because leaders change the ISR by compare-and-swap. Like every write by the
-//! operator to a Lease, it removes the renewal label so that brokers see the change.
+//! Marks a dead broker with one annotation on its Lease, so that all partition leaders remove it from their
+//! ISRs (rule 7). The annotation is only a hint, because leaders change the ISR by compare-and-swap. Like
+//! every write by the operator to a Lease, it removes the renewal label so that brokers see the change.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::Api;
@@ -14,8 +14,8 @@ use crate::brokers::UnmarkedDeadBroker;
 use crate::error::Error;
 
 impl Liveness {
-    /// Marks the Leases of all brokers that are considered dead. Returns false if a write failed and must be
-    /// retried.
+    /// Adds the `believed-dead` annotation to the Leases of all brokers that are considered dead. Returns
+    /// false if a write failed and must be retried.
     pub async fn mark_dead_brokers(&self) -> bool {
         let unmarked = self.handle.state().brokers.unmarked(self.clock.now());
         let all = unmarked.iter().map(|unmarked| self.mark_broker_dead(unmarked));
@@ -39,8 +39,8 @@ impl Liveness {
         }
     }
 
-    /// Patches the Lease only if it is unchanged since the decision, because a renewal means that the broker
-    /// is alive.
+    /// Patches the Lease only if it is unchanged since the broker was judged dead, because a renewal means
+    /// that the broker is alive.
     async fn annotate(&self, unmarked: &UnmarkedDeadBroker) -> Result<Lease, Error> {
         self.context.may_write()?;
         let (namespace, cluster) = &self.handle.name;

@@ -82,8 +82,8 @@ async fn probe_broker(handle: &Handle, identity: &Identity, clock: Clock, broker
 }
 
 /// Checks that a process responds. Connecting is not enough, because the kernel accepts connections for a
-/// frozen process. A TLS handshake works even if the broker does not know this operator's key, which a new
-/// leader cannot publish while writes hang.
+/// frozen process. A TLS handshake works even if the broker does not know this operator's key, which a newly
+/// elected operator replica cannot publish while writes hang.
 async fn check_responds(identity: &Identity, process: &Process) -> io::Result<()> {
     let mut stream = TcpStream::connect(process.address().ok_or(io::ErrorKind::AddrNotAvailable)?).await?;
     let Some(endpoint) = process.internal else {

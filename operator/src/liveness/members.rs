@@ -94,7 +94,8 @@ async fn write_members(
     object.write(&Patch::Merge(json!({ "metadata": { "annotations": annotations } })), false).await
 }
 
-/// Connects to a broker's pod and returns its registration, or None if the process cannot be identified yet.
+/// Connects to a broker's pod and returns its entry for the membership object, or None if the process cannot
+/// be identified yet.
 async fn verify(context: &Context, unverified: &UnverifiedBroker) -> Option<(i32, Registration)> {
     let UnverifiedBroker { broker, epoch, address, port } = *unverified;
     let at = SocketAddr::new(address, port.unwrap_or(names::INTERNAL_PORT));

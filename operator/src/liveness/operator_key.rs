@@ -1,5 +1,5 @@
-//! Publishes the leader's public key in an annotation of each broker's Lease, which renewals preserve. This
-//! runs in the background, and elections never wait for it.
+//! Publishes the active operator replica's public key in an annotation of each broker's Lease, which renewals
+//! preserve. This runs in the background, and elections never wait for it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,7 +27,7 @@ const CONCURRENT_KEY_WRITES: usize = 8;
 /// Delay after a failed write.
 const KEY_WRITE_RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// Whether the key is being written to Leases.
+/// Whether the operator's public key is being written to Leases.
 #[derive(Clone, Default)]
 pub struct KeyWriteInProgress(Arc<AtomicBool>);
 
@@ -66,7 +66,7 @@ impl Liveness {
     }
 }
 
-/// Writes the key to one broker's Lease. Returns false if the write must be retried.
+/// Writes the operator's public key to one broker's Lease. Returns false if the write must be retried.
 async fn write_key(
     handle: &Handle,
     context: &Context,
@@ -100,8 +100,8 @@ async fn annotate(
     context.may_write()?;
     let (namespace, cluster) = &handle.name;
     let api: Api<Lease> = Api::namespaced(context.client.clone(), namespace);
-    // Remove the renewal label. A broker of an earlier release would keep its predecessor's label and stay
-    // invisible.
+    // Remove the renewal label, because other brokers watch only Leases without it. A broker of an earlier
+    // release would keep the label from its predecessor and stay invisible to them.
     let patch = json!({ "metadata": {
         "labels": { names::RENEWAL: null },
         "annotations": { names::OPERATOR_KEY: operator_annotation(key, epoch) },

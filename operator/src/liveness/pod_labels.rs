@@ -16,7 +16,7 @@ use crate::brokers::MislabeledPod;
 use crate::error::Error;
 
 impl Liveness {
-    /// Corrects the pods' labels. Failures are retried in the next reconcile.
+    /// Corrects the pods' `reachable` labels. Failures are retried in the next reconcile.
     pub async fn label_pods(&self) {
         if self.context.may_write().is_err() {
             return;

@@ -1,5 +1,5 @@
-//! Stores the records of a cluster's mirrors under one key of its credentials Secret, which brokers already
-//! watch.
+//! Stores the persisted state (records) of a cluster's mirrors under one key of its credentials Secret, which
+//! brokers already watch.
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
@@ -14,7 +14,7 @@ use crate::ownership::Owner;
 use crate::secrets::Secrets;
 use crate::state::Handle;
 
-/// The records as they were last read or written.
+/// The mirrors' persisted state as it was last read or written.
 #[derive(Default)]
 pub struct Records {
     current: MirrorRecords,
@@ -26,7 +26,7 @@ pub struct Records {
 }
 
 impl Records {
-    /// Returns the current records.
+    /// Returns the current persisted state of the mirrors.
     pub fn current(&self) -> &MirrorRecords {
         &self.current
     }
@@ -37,7 +37,8 @@ impl Records {
         self.is_read = false;
     }
 
-    /// Reads the records if the Secret has changed. For a cluster without mirrors, it is only read once.
+    /// Reads the mirrors' persisted state if the credentials Secret has changed. For a cluster without
+    /// mirrors, the Secret is only read once.
     pub async fn refresh(
         &mut self,
         context: &Context,
@@ -65,8 +66,9 @@ impl Records {
         (self.version, self.is_read) = (found.and_then(Secret::resource_version), true);
     }
 
-    /// Replaces the records. If they are unchanged and `confirm` is set because partitions are about to
-    /// switch sides, verifies that they are still the latest version (rule 15).
+    /// Replaces the mirrors' persisted records. If they are unchanged and `confirm` is set because partitions
+    /// are about to switch between mirrored and local, verifies that they are still the latest version (rule
+    /// 15).
     ///
     /// # Errors
     /// [`Error::Conflict`] if the Secret has changed since it was read.
@@ -91,8 +93,8 @@ impl Records {
             let newest = secrets.get(&name).await?.and_then(|found| found.resource_version());
             return if newest.as_ref() == Some(version) { Ok(()) } else { Err(Error::Conflict) };
         }
-        // Keep the key after the last mirror is gone. Brokers treat a Secret without it as accidentally
-        // re-created.
+        // Keep the `mirrors.json` key after the last mirror is gone. Brokers treat a Secret without it as
+        // accidentally re-created.
         let text = ByteString(serde_json::to_vec(records)?);
         let change = json!({ "metadata": { "resourceVersion": version }, "data": { MIRRORS_KEY: text } });
         *version = secrets.patch(&name, change).await?;

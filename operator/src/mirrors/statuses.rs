@@ -71,8 +71,8 @@ async fn write(
         .map(crate::watch::trim)
 }
 
-/// Logs notes and publishes them as Events in the background. Events of a deleted mirror are attached to its
-/// cluster.
+/// Logs the mirrors' Events and publishes them in the background. Events of a deleted mirror are attached to
+/// its cluster.
 pub fn publish_events(context: &Context, handle: &Handle, notes: Vec<MirrorNote>) {
     for MirrorNote { mirror, warning, reason, message } in notes {
         let (namespace, name) = &handle.name;

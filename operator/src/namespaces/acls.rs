@@ -6,10 +6,10 @@ use milena_crds::namespaces::NamespaceRights;
 use milena_crds::user::{AclPatternType, AclPermission, AclResource, AclResourceType, AclRule};
 use milena_crds::{KafkaClusterSpec, KafkaUserSpec};
 
-/// Maximum number of rules listed in a message.
+/// Maximum number of dropped ACL rules listed in a message.
 const MAX_NAMED: usize = 5;
-/// Maximum size of a delegate's rules. A rule that matches many topics expands to one rule per topic, and a
-/// delegate that is too large to write would keep its old ACLs.
+/// Maximum size of a delegate's ACL rules, in bytes. A rule that matches many topics expands to one rule per
+/// topic, and a delegate that is too large to write would keep its old ACLs.
 const MAX_BYTES: usize = 400_000;
 
 /// Restricts a user's ACLs to the namespace's own resources. `topics` has the Kafka names of its topics.

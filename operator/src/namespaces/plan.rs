@@ -1,4 +1,5 @@
-//! Building blocks for the topic and user plans. Does no I/O.
+//! Building blocks for planning the writes for topics and users in other namespaces (originals) and their
+//! delegates. Does no I/O.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ pub const SPEC_APPLIED: &str = "SpecApplied";
 /// Condition reason for a name that is already in use.
 pub const NAME_TAKEN: &str = "NameTaken";
 
-/// Why an original is rejected, fully or in part.
+/// Why a KafkaTopic or KafkaUser of another namespace is rejected, fully or in part.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejection {
     /// Condition reason.
@@ -43,7 +44,7 @@ impl Rejection {
 pub struct PlanInputs<'a> {
     /// The cluster's namespace policy.
     pub policy: &'a Policy,
-    /// The namespaces.
+    /// The UIDs and labels of all namespaces.
     pub namespaces: &'a Namespaces,
     /// The current time, for conditions.
     pub now: Time,
@@ -54,19 +55,21 @@ pub struct PlanInputs<'a> {
 /// One write to the API server.
 #[derive(Debug)]
 pub enum Write {
-    /// Creates a delegate, and binds it to its original with this record.
+    /// Creates a delegate, and then writes this record to its annotation, which binds it to the object that
+    /// it represents.
     Create(Value, Box<DelegateRecord>),
     /// Applies a merge patch to the named delegate.
     PatchDelegate(String, Value),
     /// Deletes the named delegate if it has this UID and resourceVersion.
     Delete(String, Option<String>, Option<String>),
-    /// Deletes a topic whose original seems to be deleted, if the API server confirms that.
+    /// Deletes a topic's delegate if the API server confirms that the KafkaTopic that it represents was
+    /// deleted.
     Dispose(Arc<Delegate<KafkaTopic>>),
-    /// Applies a merge patch to the original.
+    /// Applies a merge patch to the original, the object in the application's namespace.
     PatchOriginal(Value),
-    /// Removes an annotation with this value from the original.
+    /// Removes an annotation with this value from the object in the application's namespace.
     RemoveAnnotation(&'static str, String),
-    /// Applies a merge patch to the original's status.
+    /// Applies a merge patch to the status of the object in the application's namespace.
     Status(Value),
     /// Writes a user's Secret to its namespace.
     UserSecret(Box<SecretRequest>),
@@ -75,17 +78,18 @@ pub enum Write {
 /// Writes that run in order until one fails.
 #[derive(Debug)]
 pub struct Job<K> {
-    /// The original that the writes are for, if any.
+    /// The object in the application's namespace that the writes are for, if any.
     pub original: Option<Arc<K>>,
-    /// The writes.
+    /// The writes, in execution order.
     pub writes: Vec<Write>,
 }
 
-/// An original with its delegate.
+/// A KafkaTopic or KafkaUser of another namespace, with its delegate if it has one.
 pub type Pair<'a, K> = (&'a Arc<K>, Option<&'a Arc<Delegate<K>>>);
 
-/// Pairs each original with its delegate, and also returns the delegates without an original. Originals are
-/// sorted by their priority for a free name: previous holders first, then by age.
+/// Pairs each object of another namespace (original) with its delegate, and also returns the delegates
+/// without an original. Originals are sorted by their priority for a free name: previous holders first, then
+/// by age.
 pub fn pair<K: Kind>(
     cache: &KindCache<K>,
     had_it: fn(&K) -> bool,
@@ -114,12 +118,13 @@ impl PlanInputs<'_> {
         self.policy.permit(namespace, self.namespaces)
     }
 
-    /// Returns the name for an original's new delegate.
+    /// Returns the name of the new delegate for an object of another namespace.
     pub fn delegate_name<K: Kind>(&self, original: &K) -> String {
         delegate_name(&self.policy.name.1, &name_of(original), &original.kafka_name())
     }
 
-    /// Returns the write that creates an original's delegate, with `more` as additional annotations.
+    /// Returns the write that creates the delegate for an object of another namespace, with `more` as
+    /// additional annotations.
     pub fn create<K: Kind>(
         &self,
         original: &K,
@@ -169,8 +174,9 @@ pub fn adopt(delegate: String, (namespace, name): &ObjectName) -> Write {
     Write::PatchDelegate(delegate, json!({ "metadata": { "annotations": annotations } }))
 }
 
-/// Returns the write that updates a delegate's record, annotations and spec, provided that it is unchanged
-/// since it was read. `spec` is a merge patch. Returns None if nothing would change.
+/// Returns the write that updates what a delegate records about its original, its other annotations and its
+/// spec, provided that it is unchanged since it was read. `spec` is a merge patch. Returns None if nothing
+/// would change.
 pub fn change<K: Kind>(
     delegate: &Delegate<K>,
     record: &DelegateRecord,

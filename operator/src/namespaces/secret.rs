@@ -1,5 +1,5 @@
-//! Maintains a user's Secret in the original's namespace, with the delegate's credentials and the connection
-//! settings.
+//! Maintains a user's Secret in the application's namespace, with the delegate's credentials and the
+//! connection settings.
 //!
 //! That namespace owns the password. If the user provides a password or edits the Secret, it is copied to the
 //! delegate's Secret.
@@ -33,7 +33,7 @@ use crate::secrets::{rbac, text};
 use crate::users::jaas_config;
 use crate::watch::{Change, ObjectName, Watch, deliver, name_of};
 
-/// Component label of these Secrets.
+/// Component label of the users' Secrets in application namespaces.
 pub const COMPONENT: &str = "connection";
 const PASSWORD: &str = "password";
 const JAAS: &str = "sasl.jaas.config";
@@ -66,10 +66,10 @@ pub struct SecretResult {
     pub outcome: Result<(), Rejection>,
 }
 
-/// A cached result, valid until the Secret changes or a refresh is due.
+/// The cached result of writing a user's Secret, valid until the Secret changes or a refresh is due.
 #[derive(Default)]
 struct Entry {
-    /// None while the write is in progress, and after it failed.
+    /// The result of the write. None while the write is in progress, and after it failed.
     given: Option<SecretResult>,
     /// The Secret's resourceVersion.
     version: Option<String>,
@@ -99,7 +99,7 @@ impl UserSecrets {
         Self { delegate_cache, entries: Entries::default(), watches: HashMap::new() }
     }
 
-    /// Returns the cached results.
+    /// Returns the cached result of writing each user's Secret.
     pub fn given(&self) -> HashMap<ObjectName, SecretResult> {
         lock(&self.entries)
             .iter()
@@ -112,7 +112,8 @@ impl UserSecrets {
         lock(&self.entries).values().any(Entry::is_due)
     }
 
-    /// Drops results that are due or no longer wanted, and watches the namespaces of the rest.
+    /// Drops the cached results of Secrets that are due for a refresh or no longer wanted, and watches the
+    /// namespaces of the remaining Secrets.
     pub fn refresh<'a>(&mut self, context: &Context, wanted: impl Iterator<Item = &'a ObjectName>) {
         let wanted: HashSet<&ObjectName> = wanted.collect();
         let namespaces: HashSet<&String> = wanted.iter().map(|name| &name.0).collect();
@@ -279,8 +280,8 @@ async fn obtain_secret_access(executor: &Executor<'_>, namespace: &str) -> Resul
     rbac::obtain(executor.context, &owner).await
 }
 
-/// Returns the user's password. `api` is for the original's namespace, so Secrets of other namespaces cannot
-/// be referenced.
+/// Returns the user's password. `api` is for the application's namespace, so Secrets of other namespaces
+/// cannot be referenced.
 async fn choose_password(
     context: &Context,
     api: &Api<Secret>,

@@ -1,4 +1,4 @@
-//! Tests of the plans, without an API server.
+//! Tests of the writes that are planned for topics and users in other namespaces, without an API server.
 
 mod topics;
 mod users;
@@ -36,7 +36,8 @@ fn object<K: DeserializeOwned + Kind>(at: &str, rest: &str) -> K {
     serde_json::from_value(object).unwrap()
 }
 
-/// Returns the delegate `kafka/NAMESPACE.NAME` of an original. It is bound unless `edit` changes that.
+/// Returns the delegate `kafka/NAMESPACE.NAME` for the object `of`. It is bound to that object unless `edit`
+/// changes that.
 fn delegate<K: Kind>(of: &str, rest: &str, edit: impl FnOnce(&mut DelegateRecord)) -> Arc<Delegate<K>> {
     let mut object: K = object(&format!("kafka/{}", of.replace('/', ".")), rest);
     let (namespace, name) = of.split_once('/').unwrap();

@@ -1,4 +1,4 @@
-//! Plans the writes for topics. Does no I/O.
+//! Plans the writes for KafkaTopics in other namespaces (originals) and their delegates. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -91,14 +91,14 @@ fn named_id(topic: &KafkaTopic) -> Option<Uuid> {
     topic.annotations().get(names::TOPIC_ID).and_then(|text| text.parse().ok())
 }
 
-/// Returns the write for a delegate whose original is missing.
+/// Returns the write for a delegate whose KafkaTopic in the application's namespace is missing.
 fn plan_orphan(inputs: &PlanInputs<'_>, delegate: &Arc<Delegate<KafkaTopic>>) -> Option<Write> {
     let is_open = matches!(inputs.permit(&delegate.of.0), Permit::Unknown(_));
     (delegate.is_bound() && !is_open).then(|| Write::Dispose(Arc::clone(delegate)))
 }
 
-/// Decides again for such a delegate, based on uncached reads. `found` is the object that now has the
-/// original's name.
+/// Decides again, based on uncached reads, what to do with a delegate whose original seems to be deleted.
+/// `found` is the KafkaTopic that now has the original's name.
 pub fn dispose(
     delegate: &Delegate<KafkaTopic>,
     found: Option<&KafkaTopic>,
@@ -117,7 +117,7 @@ pub fn dispose(
     }
 }
 
-/// Creates the delegate of an original if its topic name is free.
+/// Creates the delegate for a KafkaTopic of another namespace if its topic name is free.
 fn claim(
     inputs: &PlanInputs<'_>,
     original: &KafkaTopic,
@@ -170,8 +170,8 @@ enum ExistingData {
     Undecided,
 }
 
-/// Returns the data to take over. A topic id is only passed on if it belonged to this original, because
-/// anyone who can write the object can put any id in its annotation.
+/// Returns the existing data that a new delegate takes over. A topic id is only passed on if it belonged to
+/// the same KafkaTopic before, because anyone who can write the object can put any id in its annotation.
 fn existing_data(
     inputs: &PlanInputs<'_>,
     original: &KafkaTopic,
@@ -213,7 +213,7 @@ fn for_delegate(inputs: &PlanInputs<'_>, original: &KafkaTopic, spec: KafkaTopic
     KafkaTopicSpec { cluster: inputs.policy.name.1.clone(), topic_name: Some(original.kafka_name()), ..spec }
 }
 
-/// Keeps an original and its delegate in sync.
+/// Keeps a KafkaTopic of another namespace and its delegate in sync.
 fn sync_delegate(
     inputs: &PlanInputs<'_>,
     original: &KafkaTopic,
@@ -257,8 +257,8 @@ fn sync_delegate(
     writes
 }
 
-/// Merges the changes that Kafka clients made to the delegate since `agreed` into the original's spec. If
-/// both changed a field, the original wins.
+/// Merges the changes that Kafka clients made to the delegate since `agreed` into the spec of the KafkaTopic
+/// that it represents (the original). If both changed a field, the original wins.
 fn merge(agreed: &KafkaTopicSpec, original: &KafkaTopicSpec, delegate: &KafkaTopicSpec) -> KafkaTopicSpec {
     fn newer<T: PartialEq>(agreed: T, original: T, delegate: T) -> T {
         if original == agreed { delegate } else { original }
@@ -275,8 +275,8 @@ fn merge(agreed: &KafkaTopicSpec, original: &KafkaTopicSpec, delegate: &KafkaTop
     }
 }
 
-/// Returns the requests in an object's annotations, except those that its status or the delegate's lists as
-/// handled.
+/// Returns the one-time requests in an object's annotations, except those that its status or the delegate's
+/// lists as handled.
 fn open_requests(object: &KafkaTopic, delegate: Option<&KafkaTopic>) -> Vec<(&'static str, String)> {
     let asked = |name: &&str| Some(((*name).to_owned(), object.annotations().get(*name)?.clone()));
     let mut open: BTreeMap<String, String> = REQUESTS.iter().filter_map(asked).collect();
@@ -286,8 +286,8 @@ fn open_requests(object: &KafkaTopic, delegate: Option<&KafkaTopic>) -> Vec<(&'s
     REQUESTS.into_iter().filter_map(|name| Some((name, open.remove(name)?))).collect()
 }
 
-/// Returns the writes that remove requests from the original, and the requests to add to the delegate. A
-/// request waits while the delegate has a different request of the same kind.
+/// Returns the writes that remove one-time requests from the application's KafkaTopic, and the requests to
+/// add to the delegate. A request waits while the delegate has a different request of the same kind.
 fn movable_requests(
     original: &KafkaTopic,
     delegate: &KafkaTopic,
@@ -307,7 +307,8 @@ fn movable_requests(
     (moved, new)
 }
 
-/// Copies the delegate's status to the original, once it reflects the delegate's current generation.
+/// Copies the delegate's status to the application's KafkaTopic, once the status reflects the delegate's
+/// current generation.
 fn copy_status(inputs: &PlanInputs<'_>, original: &KafkaTopic, delegate: &KafkaTopic) -> Option<Write> {
     let (ready, mut there) = (delegate.ready()?, delegate.status.clone()?);
     // A re-created delegate does not know which requests were handled earlier.
@@ -338,8 +339,8 @@ fn copy_status(inputs: &PlanInputs<'_>, original: &KafkaTopic, delegate: &KafkaT
     plan::status(&original.status, status)
 }
 
-/// Reports why the original is rejected. The status keeps its topic details, because the original stays tied
-/// to that topic.
+/// Reports why a KafkaTopic of another namespace is rejected. The status keeps its topic details, because the
+/// KafkaTopic stays tied to that topic.
 fn report_rejection(inputs: &PlanInputs<'_>, original: &KafkaTopic, rejection: Rejection) -> Option<Write> {
     let has_lost_it = rejection.reason == NAME_TAKEN;
     let known = original.status.clone().filter(|_| has_partitions(original) && !has_lost_it);

@@ -31,9 +31,9 @@ pub fn gets_certificate(user: &KafkaUser) -> bool {
 enum Holder<'a> {
     /// A KafkaUser in the cluster's namespace that is not a delegate.
     Own(&'a KafkaUser),
-    /// A delegate, and whether its original exists.
+    /// A delegate, and whether the KafkaUser that it represents exists.
     Delegate(&'a Delegate<KafkaUser>, bool),
-    /// An original whose delegate is about to be created.
+    /// A KafkaUser of another namespace whose delegate is about to be created.
     New(ObjectName),
 }
 
@@ -71,7 +71,7 @@ impl<'a> Names<'a> {
         names
     }
 
-    /// Adds a delegate's names.
+    /// Registers the user names that a delegate holds.
     pub fn add_delegate(&mut self, delegate: &'a Delegate<KafkaUser>, has_original: bool) {
         self.add(
             &delegate.object,
@@ -80,7 +80,7 @@ impl<'a> Names<'a> {
         );
     }
 
-    /// Adds the names of an original whose delegate is being created.
+    /// Registers the user names of a KafkaUser of another namespace whose delegate is being created.
     pub fn add_original(&mut self, original: &KafkaUser) {
         self.add(original, gets_certificate(original), &Holder::New(name_of(original)));
     }
@@ -149,7 +149,8 @@ impl<'a> Names<'a> {
 }
 
 impl Holder<'_> {
-    /// Returns the holder's name if it has priority over a user in `namespace` with this delegate.
+    /// Returns the namespace and name of the user name's current holder, if that holder has priority over a
+    /// user in `namespace` with this delegate.
     fn has_priority(&self, namespace: &str, delegate: Option<&Delegate<KafkaUser>>) -> Option<ObjectName> {
         let age = |one: &Delegate<KafkaUser>| (one.object.creation_timestamp(), one.object.name_any());
         match self {

@@ -1,4 +1,4 @@
-//! Plans the writes for users. Does no I/O.
+//! Plans the writes for KafkaUsers in other namespaces (originals) and their delegates. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -16,9 +16,10 @@ use crate::delegates::{Delegate, DelegateRecord, Kind as _, original_of};
 use crate::hash::fnv1a;
 use crate::watch::{ObjectName, name_of};
 
-/// The inputs of the plan other than the users' originals and delegates.
+/// The inputs for planning the writes for users, other than the KafkaUsers in other namespaces and their
+/// delegates.
 pub struct UserInputs<'a> {
-    /// The originals and delegates of topics.
+    /// The KafkaTopics in other namespaces, and their delegates.
     pub topics: &'a KindCache<KafkaTopic>,
     /// Every KafkaUser in the cluster's namespace.
     pub all: &'a [Arc<KafkaUser>],
@@ -26,7 +27,7 @@ pub struct UserInputs<'a> {
     pub passwords: &'a HashSet<String>,
     /// Versions of the Secrets in the cluster's namespace, by name.
     pub secrets: &'a BTreeMap<String, String>,
-    /// The result of writing each original's Secret.
+    /// The result of writing each user's Secret in its own namespace.
     pub given: &'a HashMap<ObjectName, SecretResult>,
 }
 
@@ -68,7 +69,7 @@ pub fn plan(
     jobs
 }
 
-/// Plans for a cluster that exists.
+/// Plans the writes for the users of a cluster that exists.
 struct Planner<'a> {
     inputs: &'a PlanInputs<'a>,
     known: &'a UserInputs<'a>,
@@ -78,7 +79,7 @@ struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// Returns the write for a delegate whose original is missing.
+    /// Returns the write for a delegate whose KafkaUser in the application's namespace is missing.
     fn plan_orphan(&self, delegate: &Delegate<KafkaUser>) -> Option<Write> {
         let namespace = &delegate.of.0;
         if delegate.is_bound() {
@@ -108,7 +109,8 @@ impl Planner<'_> {
         let mut spec = user.spec.clone();
         spec.cluster.clone_from(&self.inputs.policy.name.1);
         spec.user_name = Some(user.user_name());
-        // The delegate would look up that Secret in the cluster's namespace.
+        // Drop the reference to a password Secret, because the delegate would look it up in the cluster's
+        // namespace.
         spec.authentication.iter_mut().for_each(|how| how.password = None);
         let none = BTreeSet::new();
         let topics = self.topics.get(namespace).unwrap_or(&none);
@@ -116,7 +118,7 @@ impl Planner<'_> {
         (spec, withheld)
     }
 
-    /// Syncs the delegate with an original in an allowed namespace.
+    /// Syncs a delegate with the KafkaUser that it represents, in a namespace that the cluster accepts.
     fn sync_delegate(
         &mut self,
         original: &Arc<KafkaUser>,
@@ -157,7 +159,8 @@ impl Planner<'_> {
         self.publish_secret(original, &delegate.object, withheld).into_iter().collect()
     }
 
-    /// Writes the Secret to the original's namespace once the delegate is ready, and then updates the status.
+    /// Writes the user's Secret to the application's namespace once the delegate is ready, and then updates
+    /// the status.
     fn publish_secret(
         &self,
         original: &Arc<KafkaUser>,
@@ -195,8 +198,8 @@ impl Planner<'_> {
     }
 }
 
-/// Removes the user of a deleted original. The name stays reserved for the namespace if a certificate was
-/// issued for it, or if the cluster's namespace grants it additional ACLs.
+/// Removes the Kafka user whose KafkaUser in another namespace was deleted. The name stays reserved for the
+/// namespace if a certificate was issued for it, or if the cluster's namespace grants it additional ACLs.
 fn remove_user(delegate: &Delegate<KafkaUser>, is_shared: bool) -> Option<Write> {
     if delegate.record.has_certificate || is_shared { strip(delegate) } else { Some(plan::delete(delegate)) }
 }
@@ -225,7 +228,7 @@ fn revoke_access(
     delegate.and_then(strip).into_iter().chain(status).collect()
 }
 
-/// Returns the write for an original's status.
+/// Returns the write for the status of a KafkaUser in another namespace.
 fn status_write(
     inputs: &PlanInputs<'_>,
     original: &KafkaUser,

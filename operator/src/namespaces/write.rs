@@ -1,4 +1,4 @@
-//! Executes plans against the API server.
+//! Executes the planned writes for topics and users in other namespaces.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -29,14 +29,14 @@ const CONCURRENT_JOBS: usize = 16;
 /// Delay before retrying a write that was rejected, for example by an admission policy or a quota.
 const REFUSED_DELAY: Duration = Duration::from_secs(15);
 
-/// The result of a plan, ordered from best to worst.
+/// The result of executing the planned writes, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outcome {
     /// Every write succeeded or was rejected.
     Done,
     /// A write must be retried.
     Failed,
-    /// A delegate could not be updated, so it may still grant too much.
+    /// A delegate could not be updated, so it may still grant ACLs that its user must no longer have.
     DelegateBehind,
 }
 
@@ -46,14 +46,14 @@ pub struct Executor<'a> {
     pub context: &'a Context,
     /// The cache that receives the responses.
     pub delegate_cache: &'a DelegateCache,
-    /// The inputs of the plan.
+    /// The inputs from which the writes were planned.
     pub inputs: &'a PlanInputs<'a>,
 }
 
-/// The UID and generation of an original.
+/// The UID and generation of a KafkaTopic or KafkaUser in another namespace.
 type Version = (Option<String>, Option<i64>);
 
-/// Executes the plans of one cluster.
+/// Executes the planned writes for one cluster's topics and users in other namespaces.
 #[derive(Default)]
 pub struct Writer {
     /// When to retry each original whose writes were rejected. The key None stands for delegates without an
@@ -230,7 +230,7 @@ impl Executor<'_> {
             Err(Error::Conflict) => {
                 let other = with_timeout(api.get(&name)).await?;
                 if original_of(&other) == original_of(&object) || other.kafka_name() == object.kafka_name() {
-                    // The watch will deliver it shortly.
+                    // The watch will deliver the delegate shortly.
                     return Err(Error::Conflict);
                 }
                 let namespace = &self.delegate_cache.cluster.0;
@@ -240,7 +240,8 @@ impl Executor<'_> {
             }
             made => made?,
         };
-        // Bind the delegate immediately, because the original may be deleted before the next reconcile.
+        // Bind the delegate to its original immediately, because the original may be deleted before the next
+        // reconcile.
         let record = DelegateRecord { delegate_uid: made.uid(), ..record.clone() };
         let patch = json!({ "metadata": { "uid": made.uid(), "annotations": { ORIGINAL: record.text() } } });
         self.delegate_cache.apply_response(made);
@@ -251,8 +252,9 @@ impl Executor<'_> {
         Ok(())
     }
 
-    /// Reads the original and its namespace again before deleting a topic. Watches are not ordered relative
-    /// to each other, so the namespace may have lost a label before the original was deleted.
+    /// Reads the application's KafkaTopic and its namespace again before deleting a topic. Watches are not
+    /// ordered relative to each other, so the namespace may have lost a label before the KafkaTopic was
+    /// deleted.
     async fn dispose(&self, delegate: &Delegate<KafkaTopic>) -> Result<(), Error> {
         let ((namespace, name), client) = (&delegate.of, &self.context.client);
         let mut permit = self.inputs.permit(namespace);

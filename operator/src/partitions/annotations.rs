@@ -1,4 +1,4 @@
-//! Removes the annotations of handled requests, provided that their values are unchanged.
+//! Removes the annotations of handled one-time requests, provided that their values are unchanged.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const CONCURRENT_ANNOTATION_WRITES: usize = 16;
 /// Delay after a failed removal.
 const ANNOTATION_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Removes the annotation of a request that the plan has handled.
+/// Removes the annotation of a one-time request that the controller has handled.
 pub async fn remove_handled_request(
     context: &Context,
     handle: &Handle,
@@ -59,7 +59,8 @@ pub async fn remove_handled_request(
     }
 }
 
-/// Records on a KafkaTopic which partitions its request has placed, before the request is removed.
+/// Pins the partitions that a KafkaTopic's assignment or reassignment annotation has placed, before that
+/// annotation is removed.
 async fn pin(context: &Context, done: &HandledRequest<'_>, placed: &BTreeSet<i32>) -> Result<(), Error> {
     if placed.is_empty() {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Publishes the notes of a plan as Kubernetes Events.
+//! Publishes the controller's notes about topics and partitions as Kubernetes Events.
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Resource as _;
@@ -11,10 +11,10 @@ use crate::context::Context;
 use crate::hash::fnv1a;
 use crate::state::Handle;
 
-/// Capacity of the queue.
+/// Maximum number of Events that wait to be written.
 const QUEUE_CAPACITY: usize = 1024;
 
-/// A queue of Events that are written one at a time, so that no plan waits for them.
+/// A queue of Events that are written one at a time, so that no election waits for them.
 pub struct Events(mpsc::Sender<(ObjectReference, Note)>);
 
 impl Events {
@@ -24,7 +24,7 @@ impl Events {
         (Self(queue), write(context, notes))
     }
 
-    /// Logs and queues the notes of a plan. If the queue is full, they are only logged.
+    /// Logs and queues the Events in the controller's plan. If the queue is full, they are only logged.
     pub fn put(&self, handle: &Handle, cluster: Option<&KafkaCluster>, plan: &Plan) {
         let (namespace, name) = &handle.name;
         for note in &plan.notes {

@@ -27,7 +27,8 @@ const CONCURRENT_STATUS_WRITES: usize = 16;
 /// Maximum number of concurrent minor writes, which only report out-of-sync replicas. A failure causes
 /// thousands of them, and they must not delay the partition changes that end the failure.
 const CONCURRENT_MINOR_WRITES: usize = 2;
-/// Delay of a minor write. A broker restart causes thousands of them, and they become obsolete moments later.
+/// Delay of a status write that only reports out-of-sync replicas. A broker restart causes thousands of such
+/// writes, and they become obsolete moments later.
 const MINOR_WAIT: Duration = Duration::from_secs(5);
 /// Delay after a failed write.
 const STATUS_WRITE_RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -46,11 +47,13 @@ pub struct Statuses {
 struct Queues {
     /// Writes that are due.
     due: VecDeque<StatusWrite>,
-    /// Minor writes that are due, and run with low concurrency.
+    /// Due writes that only report out-of-sync replicas (minor writes). They run with low concurrency.
     due_minor: VecDeque<StatusWrite>,
-    /// Topics with a delayed minor write, ordered by when to evaluate them again.
+    /// Topics with a delayed write that only reports out-of-sync replicas, ordered by when to evaluate them
+    /// again.
     minor: VecDeque<(Instant, String)>,
-    /// Topics whose delay has passed. Until the given time, their next minor write is not delayed again.
+    /// Topics whose minor status write has already been delayed. Until the given time, their next minor write
+    /// is not delayed again.
     waited: HashMap<String, Instant>,
 }
 
@@ -73,7 +76,7 @@ impl Queues {
         }
     }
 
-    /// Returns the topics whose delay has passed.
+    /// Returns the topics whose delayed status write is now due.
     fn take_elapsed(&mut self, now: Instant) -> Vec<String> {
         let count = self.minor.partition_point(|(until, _)| *until <= now);
         let names: Vec<String> = self.minor.drain(..count).map(|(_, name)| name).collect();
@@ -134,7 +137,7 @@ async fn until(time: Option<Instant>) {
     }
 }
 
-/// Has the controller issue new writes for the statuses that still differ.
+/// Makes the controller evaluate these topics again, and issue new writes for the statuses that still differ.
 fn reevaluate(handle: &Handle, names: &[String]) {
     if !names.is_empty() {
         let mut state = handle.state();
@@ -223,7 +226,7 @@ mod tests {
         // The next write is delayed again.
         queues.put(write("behind", true), begun + MINOR_WAIT);
         assert_eq!((queues.due.len(), queues.due_minor.len()), (1, 1));
-        // So is a write for a topic that had nothing to write when its delay passed.
+        // A write is also delayed again if the topic had nothing to write when its last delay passed.
         assert_eq!(queues.take_elapsed(begun + 2 * MINOR_WAIT), ["passing", "behind"]);
         queues.put(write("passing", true), begun + 3 * MINOR_WAIT);
         assert_eq!((queues.due_minor.len(), queues.minor.len()), (1, 1));

@@ -25,7 +25,8 @@ pub struct PublishedSummary {
 
 impl PublishedSummary {
     /// Updates the metrics and wakes the cluster reconciler if the summary changed. While replicas fall
-    /// behind and catch up, every partition changes it, so those updates are limited to one per second.
+    /// behind and catch up, every partition changes the summary, so those updates are limited to one per
+    /// second.
     pub fn publish(
         &mut self,
         context: &Context,

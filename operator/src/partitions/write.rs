@@ -27,8 +27,9 @@ const PARTITIONS_READ_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Maximum number of independent objects written concurrently.
 const CONCURRENT_WRITES: usize = 4;
 
-/// Writes the objects of a plan, each on the version that the plan was based on. Objects that share the new partitions of
-/// a topic (`runs`) are written in order, so that a conflict or a crash leaves no gap in the topic.
+/// Writes the KafkaPartitions objects of a plan, each on the version that the plan was based on. Objects that
+/// share the new partitions of a topic (`runs`) are written in order, so that a conflict or a crash leaves no
+/// gap in the topic.
 pub async fn write_all(
     context: &Context,
     handle: &Handle,
@@ -51,7 +52,7 @@ pub async fn write_all(
     stream::select(concurrent, sequential).collect().await
 }
 
-/// Writes one object and passes its resulting state to the controller.
+/// Writes one KafkaPartitions object and passes its resulting state to the controller.
 ///
 /// # Errors
 /// Same as [`write`]. The controller then gets the object's current state.
@@ -84,7 +85,7 @@ async fn write_and_apply(
     }
 }
 
-/// Writes an object, provided that it still has the version that the plan was based on.
+/// Writes a KafkaPartitions object, provided that it still has the version that the plan was based on.
 ///
 /// # Errors
 /// [`Error::Conflict`] if the version has changed, and [`Error::NotFound`] if the object was deleted.
@@ -115,7 +116,7 @@ async fn write(
     Ok(KafkaPartitions { metadata: response.metadata, ..object })
 }
 
-/// Reads an object, bypassing the cache.
+/// Reads a KafkaPartitions object, bypassing the cache.
 ///
 /// # Errors
 /// Fails if the request to the API server fails.
@@ -131,8 +132,9 @@ fn api(context: &Context, cluster: &KafkaCluster) -> Api<KafkaPartitions> {
     Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default())
 }
 
-/// Returns the object's metadata. The KafkaCluster only owns it if the volumes are also deleted with the
-/// cluster. Retained data is unusable without its partition state, because epochs must never decrease.
+/// Returns the metadata of a KafkaPartitions object. The KafkaCluster only owns the object if the volumes are
+/// also deleted with the cluster. Retained data is unusable without its partition state, because epochs must
+/// never decrease.
 fn metadata(cluster: &KafkaCluster, name: String, version: Option<String>) -> ObjectMeta {
     let labels = [
         (names::CLUSTER, cluster.name_any()),

@@ -75,11 +75,11 @@ impl<'a> Route<'a> {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Query {
     pub group: GroupName,
-    /// None selects the only cluster in the namespace.
+    /// Name of the KafkaCluster. None selects the only cluster in the namespace.
     pub cluster: Option<String>,
-    /// None selects the namespace of the request.
+    /// Namespace of the KafkaCluster. None selects the namespace of the request.
     pub cluster_namespace: Option<String>,
-    /// None selects all topics that the group consumes.
+    /// The topic to measure. None selects all topics that the group consumes.
     pub topic: Option<String>,
     /// Whether all records of a partition without a committed offset count as lag, instead of none.
     pub counts_uncommitted: bool,

@@ -19,7 +19,8 @@ use crate::api::with_timeout;
 use crate::context::Context;
 use crate::liveness::{ProbeOutcome, probe};
 
-/// Timeout of a relayed request. It exceeds the leader's two rounds of requests to brokers.
+/// Timeout of a relayed request. It exceeds the time that the leader may need to ask the group's coordinator
+/// and then the partition leaders.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum size of a relayed response body in bytes.
 const MAX_RELAYED_BYTES: usize = 1 << 20;

@@ -1,5 +1,5 @@
-//! Detects cycles of references to the latest version. In such a cycle, each new version would trigger
-//! another forever.
+//! Detects cycles of KafkaSchemas that refer to each other's latest version. In such a cycle, each new
+//! version would trigger another forever.
 
 use std::collections::{HashMap, HashSet};
 

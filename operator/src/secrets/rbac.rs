@@ -84,9 +84,9 @@ async fn delete_if_of_another_installation(
     }
 }
 
-/// Adds the backup Secret as a second owner of the binding, because the operator must read and delete the
-/// backup Secrets after the KafkaCluster is gone. Each cluster has its own binding, so deleting one cluster
-/// does not affect another.
+/// Adds the backup Secret as a second owner of the RoleBinding that gives the operator access to Secrets,
+/// because the operator must read and delete the backup Secrets after the KafkaCluster is gone. Each cluster
+/// has its own binding, so deleting one cluster does not affect another.
 pub async fn add_backup_owner(context: &Context, copies: &Owner) -> Result<(), Error> {
     if matches!(context.scope, Scope::Only(_)) {
         return Ok(());
@@ -103,7 +103,7 @@ pub async fn add_backup_owner(context: &Context, copies: &Owner) -> Result<(), E
     }
 }
 
-/// Waits until the operator has access, regardless of which replica obtained it.
+/// Waits until the operator has access to the namespace's Secrets, regardless of which replica obtained it.
 pub async fn wait_until_granted(client: &Client, namespace: &str) {
     let mut waits = ACCESS_BACKOFF.build();
     while !matches!(has_access(client, namespace).await, Ok(true)) {

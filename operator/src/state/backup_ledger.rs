@@ -12,10 +12,11 @@ use crate::hash::fnv1a;
 use crate::ownership::{is_optional_part, is_set_by_operator};
 use crate::secrets::Component;
 
-/// Size in bytes above which a Secret gets no new entries, because every change rewrites the whole Secret.
+/// Size in bytes above which a backup Secret gets no new entries, because every change rewrites the whole
+/// Secret.
 const MAX_SECRET_BYTES: usize = 128 * 1024;
 
-/// Pending changes by key: the new content, or None to remove the entry.
+/// Pending changes to the backup Secrets, by key: the new content, or None to remove the entry.
 pub type Changes = BTreeMap<String, Option<String>>;
 
 /// The plural resource name and the name of an object.
@@ -24,12 +25,12 @@ pub type Name = (String, String);
 /// The state of one cluster's backup Secrets.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    /// Whether this replica writes the Secrets. Changes are not tracked otherwise.
+    /// Whether this replica writes the backup Secrets. Changes are not tracked otherwise.
     is_open: bool,
     stored: BTreeMap<String, StoredEntry>,
     due: Changes,
     /// Keys that a watch delivered between [`Ledger::open`] and [`Ledger::record_listed`]. The list may be
-    /// older.
+    /// older than these changes, and must not override them.
     watched: Option<BTreeSet<String>>,
     owned: BTreeMap<Name, Owned>,
     /// Whether there may be work to do.
@@ -40,7 +41,7 @@ pub struct Ledger {
 
 #[derive(Clone, Copy, Debug)]
 struct StoredEntry {
-    /// Number of the Secret.
+    /// Number of the backup Secret that has the entry.
     secret: u32,
     /// Hash of the stored content. None while a write is in flight or after it failed.
     hash: Option<u64>,
@@ -50,9 +51,9 @@ struct StoredEntry {
 /// An object that was created for the cluster or one of its users.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owned {
-    /// Which owners it should have.
+    /// Which owners the object should have.
     pub part: OwnerPolicy,
-    /// The UIDs of its owners.
+    /// The UIDs of the object's current owners.
     pub owners: Vec<String>,
 }
 
@@ -61,8 +62,8 @@ pub struct Owned {
 pub enum OwnerPolicy {
     /// The KafkaCluster and the first backup Secret.
     Ordinary,
-    /// For the CA and credentials: the same owners if the volumes are deleted with the cluster, and otherwise
-    /// none.
+    /// For the CA and credentials: the KafkaCluster and the first backup Secret if the volumes are deleted
+    /// with the cluster, and otherwise none.
     WithVolumes,
     /// For the membership object: only the KafkaCluster.
     Members,
@@ -92,7 +93,8 @@ impl Owned {
 }
 
 impl Ledger {
-    /// Starts tracking changes. `there` has the Secret number, key and content of each existing entry.
+    /// Starts tracking changes to back up. `there` has the Secret number, key and content of each existing
+    /// entry.
     pub fn open(&mut self, there: impl IntoIterator<Item = (u32, String, String)>) {
         let stored = |(secret, key, text): (u32, String, String)| {
             (key, StoredEntry { secret, hash: Some(fnv1a(text.as_bytes())), bytes: text.len() })
@@ -102,13 +104,13 @@ impl Ledger {
         self.watched = Some(BTreeSet::new());
     }
 
-    /// Stops tracking changes, because another replica is the leader or the Secrets are gone.
+    /// Stops tracking changes, because another replica is the leader or the backup Secrets are gone.
     pub fn close(&mut self) {
         (self.is_open, self.stored, self.due) = (false, BTreeMap::new(), Changes::new());
         self.watched = None;
     }
 
-    /// Returns whether this replica writes the Secrets.
+    /// Returns whether this replica writes the backup Secrets.
     pub fn is_open(&self) -> bool {
         self.is_open
     }
@@ -142,13 +144,13 @@ impl Ledger {
         }
     }
 
-    /// Returns whether any write is pending.
+    /// Returns whether any write to a backup Secret is pending.
     pub fn has_due(&self) -> bool {
         !self.due.is_empty()
     }
 
-    /// Takes the pending changes, grouped by Secret. An existing entry stays in its Secret, and a new entry
-    /// goes to the first Secret with free space.
+    /// Takes the pending changes, grouped by backup Secret. An existing entry stays in its Secret, and a new
+    /// entry goes to the first Secret with free space.
     pub fn take(&mut self) -> BTreeMap<u32, Changes> {
         let mut bytes: BTreeMap<u32, usize> = BTreeMap::new();
         for stored in self.stored.values() {
@@ -171,7 +173,7 @@ impl Ledger {
         writes
     }
 
-    /// Records a successful write.
+    /// Records a successful write to a backup Secret.
     pub fn wrote(&mut self, secret: u32, changes: Changes) {
         for (key, text) in changes {
             if self.due.get(&key) == Some(&text) {
@@ -215,28 +217,28 @@ impl Ledger {
         sets.any(|(_, set)| set.owners.iter().any(|owner| owner == uid))
     }
 
-    /// Iterates over the tracked objects.
+    /// Iterates over the objects whose owners are tracked.
     pub fn owned(&self) -> impl Iterator<Item = (&Name, &Owned)> {
         self.owned.iter()
     }
 }
 
 impl State {
-    /// Records a KafkaTopic or its deletion.
+    /// Queues a KafkaTopic, or its deletion, for the backup Secrets.
     pub fn back_up_topic(&mut self, name: &str, topic: Option<&KafkaTopic>) {
         if self.backup.is_open() {
             self.backup.record(backup_format::key("kafkatopics", name), topic.map(backup_format::of_topic));
         }
     }
 
-    /// Records a KafkaUser or its deletion.
+    /// Queues a KafkaUser, or its deletion, for the backup Secrets.
     pub fn back_up_user(&mut self, name: &str, user: Option<&KafkaUser>) {
         if self.backup.is_open() {
             self.backup.record(backup_format::key("kafkausers", name), user.map(backup_format::of_user));
         }
     }
 
-    /// Records the KafkaCluster.
+    /// Queues the KafkaCluster for the backup Secrets.
     pub fn back_up_cluster(&mut self, cluster: &KafkaCluster) {
         self.backup.had_cluster = true;
         if self.backup.is_open() {

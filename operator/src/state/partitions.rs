@@ -24,19 +24,20 @@ struct ChunkMetadata {
     /// UID of the owning KafkaCluster.
     owner: Option<String>,
     uid: Option<String>,
-    /// The UID that the object records as its own. A mismatch identifies a restored copy.
+    /// The UID that the object records as its own. A mismatch identifies an object that was restored from a
+    /// backup.
     recorded_uid: Option<String>,
     is_copy: bool,
     cluster_id: Option<String>,
 }
 
 impl ChunkIndex {
-    /// Returns the number of objects.
+    /// Returns the number of KafkaPartitions objects.
     pub fn len(&self) -> usize {
         self.known.len()
     }
 
-    /// Returns the last seen resourceVersion of an object.
+    /// Returns the last seen resourceVersion of a KafkaPartitions object.
     pub fn version(&self, chunk: u32) -> Option<String> {
         self.known.get(&chunk).map(|known| known.version.clone())
     }
@@ -46,9 +47,9 @@ impl ChunkIndex {
 pub type Versions = Vec<Option<String>>;
 
 impl State {
-    /// Returns the next plan and the object versions that it is based on. They are captured together, because
-    /// a watch may deliver a newer version before the write, which an old decision must not overwrite (rule
-    /// 1).
+    /// Returns the controller's next writes and the KafkaPartitions versions that they are based on. They are
+    /// captured together, because a watch may deliver a newer version before the write, which an old decision
+    /// must not overwrite (rule 1).
     pub fn plan(&mut self, now: Timestamp) -> (Plan, Versions) {
         let mut plan = self.controller.plan(now);
         for chunk in self.chunks_with_old_metadata() {
@@ -70,8 +71,8 @@ impl State {
         named_cluster_id(cluster.annotations()).or_else(left).or_else(|| cluster.cluster_id())
     }
 
-    /// Returns the objects whose metadata must be updated: new objects, restored copies, and objects with a
-    /// wrong owner or cluster id.
+    /// Returns the KafkaPartitions objects whose metadata must be updated: new objects, restored copies, and
+    /// objects with a wrong owner or cluster id.
     fn chunks_with_old_metadata(&self) -> Vec<u32> {
         let Some(cluster) = &self.cluster else { return Vec::new() };
         let (owner, id) =
@@ -82,7 +83,7 @@ impl State {
         self.objects.known.iter().filter(|(_, known)| is_old(known)).map(|(chunk, _)| *chunk).collect()
     }
 
-    /// Returns the annotations for an object that is being written.
+    /// Returns the annotations for a KafkaPartitions object that is being written.
     pub fn annotations_of(&self, write: &ChunkWrite) -> BTreeMap<String, String> {
         let known = self.objects.known.get(&write.chunk).filter(|_| !write.create);
         let all = [
@@ -151,8 +152,8 @@ impl State {
         self.controller.apply_cluster(self.cluster.as_deref().map(Cluster::from));
     }
 
-    /// Returns whether an object belongs to an earlier cluster of the same name, and is about to be garbage
-    /// collected.
+    /// Returns whether a KafkaPartitions object belongs to an earlier cluster of the same name, and is about
+    /// to be garbage collected.
     fn is_foreign(&self, known: &ChunkMetadata) -> bool {
         let uid = self.cluster.as_ref().and_then(|cluster| cluster.uid());
         !known.is_copy && known.owner.is_some() && uid.is_some() && known.owner != uid

@@ -18,7 +18,7 @@ pub struct Summary {
     pub offline: i32,
     /// Partitions with an out-of-sync replica.
     pub under_replicated: i32,
-    /// Topics that were found missing.
+    /// Topics that have data but no KafkaTopic.
     pub missing: Vec<MissingTopic>,
     /// Brokers that hold a replica.
     pub brokers_in_use: BTreeSet<i32>,
@@ -26,9 +26,9 @@ pub struct Summary {
     pub with_offline_partitions: BTreeMap<i32, Option<usize>>,
     /// Partitions that are on hold after an etcd restore.
     pub held: i32,
-    /// Brokers that those partitions wait for.
+    /// Brokers that must report their last known states before the partitions on hold can be recovered.
     pub awaited: BTreeSet<i32>,
-    /// Whether the annotation declares an etcd restore.
+    /// Whether the KafkaCluster's `milena.dev/restored` annotation declares an etcd restore.
     pub declared: bool,
     /// Partitions that are being reassigned.
     pub moving: i32,

@@ -38,8 +38,8 @@ impl Deletions {
         }
     }
 
-    /// Returns whether the object was deleted after `version`. An object that only lost its label still
-    /// exists at the version at which it left the watch.
+    /// Returns whether the object was deleted after `version`. An object that only lost its cluster label
+    /// still exists at the version at which it left the watch.
     fn has_since(&self, uid: &str, version: &str) -> bool {
         self.0
             .iter()

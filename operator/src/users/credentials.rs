@@ -17,7 +17,7 @@ use crate::error::Error;
 use crate::ownership::Owner;
 use crate::secrets::Secrets;
 
-/// The source of each entry, without its content.
+/// Where each user's entry in the credentials Secret came from, without its content.
 #[derive(Debug, Default)]
 pub struct Entries {
     version: String,
@@ -25,7 +25,7 @@ pub struct Entries {
     made_from: HashMap<String, Option<String>>,
 }
 
-/// Reads the entries, and creates the Secret if it does not exist.
+/// Reads the users' entries in the credentials Secret, and creates the Secret if it does not exist.
 pub async fn load(context: &Context, cluster: &Owner) -> Result<Entries, Error> {
     let secrets = Secrets::new(context, &cluster.namespace);
     let name = names::credentials_secret(&cluster.cluster);

@@ -24,8 +24,8 @@ pub struct NewPassword {
     pub entry: (String, String),
 }
 
-/// Creates the Secret, or applies the password in it. Returns None if the entry `is_current` and the Secret
-/// is unchanged.
+/// Creates the user's Secret, or applies the password in it. Returns None if the user's entry in the
+/// credentials Secret `is_current` and the Secret is unchanged.
 pub async fn sync_password(
     secrets: &Secrets<'_>,
     owner: &Owner,

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::operator::{Operator, until};
 
-/// Name of the Lease that claims a namespace.
+/// Name of the Lease that says which operator installation manages a namespace.
 const CLAIM: &str = "milena.operator";
 
 struct Fixture(ControlPlane);

@@ -103,8 +103,8 @@ pub async fn passwords_and_certificates(plane: &ControlPlane) {
     let shown = milena_certificates::parse_ca_bundle(&text(&secret, "user.crt").unwrap()).unwrap();
     assert!(authority.has_signed(&shown[0]) && shown[0].subject == "CN=carol");
 
-    // A ServiceAccount user, as kafka-acls.sh creates it, gets no Secret. A foreign Secret is not
-    // overwritten.
+    // A ServiceAccount user, as kafka-acls.sh creates it, gets no Secret. A Secret that the operator did not
+    // create is not overwritten.
     let account = json!({ "cluster": "demo", "userName": "system:serviceaccount:shop:orders" });
     apply(client, "KafkaUser", "orders", account).await;
     fixture.wait_for_reason("orders", "Ready").await;

@@ -26,7 +26,7 @@ pub struct BalanceStatus {
     about: Option<(Resource, i32)>,
 }
 
-/// The reason why nothing is measured or moved, with the brokers that cause it.
+/// The reason why load balancing neither measures nor moves anything, with the brokers that cause it.
 pub(super) enum Blocker {
     Off,
     Paused,

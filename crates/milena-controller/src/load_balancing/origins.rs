@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use milena_crds::partition::PartitionKey;
 use milena_internal::usage::{Origin, Response};
 
-/// Number of samples without a report after which a partition is forgotten. Shorter gaps count as producer
-/// pauses.
+/// Number of broker polls without a report after which a partition's producer zone is forgotten. Shorter gaps
+/// count as producer pauses.
 const MAX_SILENT_SAMPLES: u8 = 10;
 
 /// The dominant producer zone of each partition, as reported by its leader.
@@ -18,16 +18,16 @@ pub(super) struct Origins(BTreeMap<PartitionKey, TrackedOrigin>);
 struct TrackedOrigin {
     leader: i32,
     origin: Origin,
-    /// Number of consecutive samples with this zone and this leader.
+    /// Number of consecutive broker polls that reported this producer zone and this leader.
     sample_count: i64,
     silent_samples: u8,
 }
 
 impl Origins {
-    /// Adds one sample.
+    /// Adds the producer zones from one poll of the brokers.
     pub(super) fn add(&mut self, answers: &BTreeMap<i32, Response>) {
         for answer in answers.values() {
-            // Count down for partitions that have traffic but no dominant zone.
+            // Lower the count of partitions that have traffic but no dominant producer zone.
             let named = |key: PartitionKey| answer.origins.iter().any(|origin| origin.key() == key);
             for busy in answer.partitions.iter().filter(|one| one.traffic > 0 && !named(one.key())) {
                 if let Some(seen) = self.0.get_mut(&busy.key()) {
@@ -61,8 +61,8 @@ impl Origins {
         self.0.get(&key).map(|seen| seen.origin.zone.as_str())
     }
 
-    /// Returns the leader and origin of each partition that would have benefited from a leader in another
-    /// zone for more than `needed` samples. Sorted by saving, largest first.
+    /// Returns the leader and producer zone of each partition that would have benefited from a leader in
+    /// another zone for more than `needed` polls. Sorted by the cross-zone traffic saved, largest first.
     pub(super) fn due(&self, needed: i64) -> Vec<(i32, Origin)> {
         // Require 25% more traffic, so that leaders do not flap between zones with similar produce rates.
         let is_worth_it = |origin: &Origin| origin.from_zone / 5 > origin.from_here / 4;

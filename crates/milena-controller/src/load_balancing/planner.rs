@@ -16,10 +16,11 @@ use crate::broker::{Brokers, FailureDomain, Location};
 pub(super) const PERCENT: u64 = 10_000;
 /// Maximum disk usage that a move may cause, in percent. Partitions grow, and the kubelet evicts pods at 90%.
 pub(super) const MAX_DISK_PERCENT: u64 = 85;
-/// A partition is not worth moving if its load is less than the gap divided by this number.
+/// A partition is not worth moving if its load is less than the load gap between the two brokers divided by
+/// this number.
 const MIN_GAP_DIVISOR: u64 = 1000;
 
-/// A resource by which brokers are compared.
+/// The kind of load by which brokers are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Resource {
     /// The used fraction of the broker's disks.
@@ -62,7 +63,7 @@ pub(super) struct Candidate {
     pub(super) zone: Option<String>,
 }
 
-/// An imbalance between two brokers, each given as broker id and load.
+/// An imbalance between two brokers, each given as its id and load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Imbalance {
     pub(super) resource: Resource,
@@ -70,7 +71,7 @@ pub(super) struct Imbalance {
     pub(super) low: (i32, u64),
 }
 
-/// A selected move.
+/// A leader or replica move that was selected to relieve a broker.
 #[derive(Clone, Debug)]
 pub(super) struct SelectedMove {
     pub(super) key: PartitionKey,
@@ -196,8 +197,8 @@ impl<'a> MovePlanner<'a> {
         self.hosts.iter().filter(|(_, host)| !host.is_full).map(move |(id, host)| (*id, host.level(resource)))
     }
 
-    /// Selects moves off the brokers in `due`, up to the concurrency limit, and applies their effect to
-    /// `self`.
+    /// Selects moves off the overloaded brokers in `due`, up to the concurrency limit, and applies their
+    /// effect to the simulated load.
     pub(super) fn choose(
         &mut self,
         due: &[(Resource, i32)],
@@ -207,8 +208,8 @@ impl<'a> MovePlanner<'a> {
         let most = usize::try_from(self.balance.moves_at_a_time).unwrap_or(1);
         let mut choices: Vec<SelectedMove> = Vec::new();
         for way in [MoveKind::Replica, MoveKind::Leader, MoveKind::LeaderOnNewReplica] {
-            // Copy logs for the sake of traffic only after measurements show that the other moves were not
-            // enough.
+            // Copy logs for the sake of traffic only after measurements show that leader changes and moves
+            // for disk usage were not enough.
             if way == MoveKind::LeaderOnNewReplica && !choices.is_empty() {
                 break;
             }
@@ -251,7 +252,7 @@ impl<'a> MovePlanner<'a> {
     }
 
     /// Returns how much moving a partition reduces an imbalance, or `None` if the partition is too heavy or
-    /// too light for the gap.
+    /// too light for the load gap between the two brokers.
     fn gain(&self, Imbalance { resource, high, low }: Imbalance, weight: ReplicaLoad) -> Option<u128> {
         let step = |id: i32| self.hosts.get(&id).map(|host| u128::from(host.step(resource, weight)));
         let (fall, rise, gap) = (step(high.0)?, step(low.0)?, u128::from(high.1.saturating_sub(low.1)));
@@ -297,8 +298,8 @@ impl<'a> MovePlanner<'a> {
         Some(SelectedMove { key: *key, weight: *weight, from, gone, target, leads, why })
     }
 
-    /// Selects a move that puts a partition's leader in its producers' zone, and applies its effect to
-    /// `self`. The leader is an existing replica or, if `may_copy` is set, a new replica.
+    /// Selects a move that puts a partition's leader in its producers' zone, and applies its effect to the
+    /// simulated load. The leader is an existing replica or, if `may_copy` is set, a new replica.
     pub(super) fn choose_in_zone(
         &mut self,
         candidate: &Candidate,
@@ -339,7 +340,8 @@ impl<'a> MovePlanner<'a> {
     fn apply_move(&mut self, choice: &SelectedMove) {
         let size = if choice.gone.is_some() { choice.weight.size } else { 0 };
         let traffic = if choice.leads { choice.weight.traffic } else { 0 };
-        // The source gains no free space yet, because its log is deleted only after the move.
+        // The broker that loses the replica gains no free space yet, because its log is deleted only after
+        // the move.
         if let Some(host) = choice.gone.and_then(|id| self.hosts.get_mut(&id)) {
             (host.used, host.logs) = (host.used.saturating_sub(size), host.logs.saturating_sub(size));
         }
@@ -358,7 +360,8 @@ fn is_in(zone: &str, broker: i32, brokers: &Brokers) -> bool {
     brokers.get(&broker).is_some_and(|broker| broker.rack.as_deref() == Some(zone))
 }
 
-/// Returns whether `to` shares a rack or node with no more of the other replicas than `gone` does.
+/// Returns whether replacing the replica on broker `gone` with one on broker `to` keeps the partition spread
+/// at least as well over racks and nodes.
 fn keeps_spread(replicas: &[i32], gone: i32, to: i32, brokers: &Brokers) -> bool {
     let sharing = |id: i32, least: FailureDomain| {
         let site = Location::of(brokers, id);

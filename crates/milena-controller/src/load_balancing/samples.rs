@@ -1,5 +1,5 @@
-//! Aggregates usage samples: each broker's latest usage, its average traffic, and how long it has been
-//! overloaded.
+//! Aggregates usage samples, one per poll of the brokers: each broker's latest usage, its average traffic,
+//! and how long it has been overloaded.
 
 use std::collections::BTreeMap;
 
@@ -29,12 +29,12 @@ pub(super) struct Samples {
     overloaded_samples: BTreeMap<(Resource, i32), i64>,
     /// Number of samples that an overload must exceed before partitions move.
     needed: i64,
-    /// Number of samples in the averages.
+    /// Number of samples in the traffic averages.
     sample_count: u64,
     /// Whether the next sample covers a period with leader changes, and must be skipped.
     is_interrupted: bool,
     last_move: Option<Timestamp>,
-    /// The producers' zones.
+    /// The dominant producer zone of each partition.
     pub(super) origins: Origins,
 }
 
@@ -66,7 +66,8 @@ impl Samples {
         self.last_move = Some(now);
     }
 
-    /// Adds one sample. An imbalance becomes due once it has appeared in more than `needed` samples.
+    /// Adds the usage from one poll of the brokers. An imbalance calls for moves once it has appeared in more
+    /// than `needed` samples.
     pub(super) fn add(
         &mut self,
         answers: BTreeMap<i32, Response>,
@@ -110,12 +111,12 @@ impl Samples {
             .collect()
     }
 
-    /// Returns whether enough samples were taken since the last move.
+    /// Returns whether enough samples were taken since the last partition move to show its effect.
     pub(super) fn are_settled(&self) -> bool {
         self.sample_count >= SAMPLES_BETWEEN_MOVES
     }
 
-    /// Resets the count of each due imbalance that is within the tolerance again.
+    /// Resets the count of overloaded samples for each overloaded broker that is within the tolerance again.
     pub(super) fn end_tolerated(&mut self, planner: &MovePlanner<'_>) {
         let needed = self.needed;
         self.overloaded_samples.retain(|(resource, id), overloaded_samples| {

@@ -1,4 +1,4 @@
-//! Validates a KafkaMirror and copies its spec into the plan that brokers receive.
+//! Validates a KafkaMirror and copies its spec into the mirror plan that brokers receive.
 
 use milena_crds::mirror::{MirrorPlan, MirrorRecord, MirrorRecords, Patterns, Phase};
 use milena_crds::names;
@@ -6,8 +6,8 @@ use milena_crds::names;
 use super::snapshot::MirrorSnapshot;
 use super::{Obstacle, WantedMirror, name_of};
 
-/// Returns the mirror's record updated from its spec, and the reason if the spec is rejected. A running
-/// mirror with a rejected spec keeps its previous record.
+/// Returns the mirror's persisted record updated from its spec, and the reason if the spec is rejected. A
+/// running mirror with a rejected spec keeps its previous record.
 pub(super) fn admit(
     mirror: &WantedMirror,
     snapshot: &MirrorSnapshot<'_>,
@@ -48,7 +48,8 @@ pub(super) fn admit(
     }
     let mut record = known.cloned().unwrap_or_else(|| first_record(mirror, snapshot));
     let uid = mirror.object.metadata.uid.clone().unwrap_or_default();
-    // A re-created KafkaMirror inherits the record, which may be past the decision to cut over.
+    // A re-created KafkaMirror inherits its predecessor's record. If the cutover was already decided, the new
+    // spec's `serving: Source` must not count as a failback request.
     record.has_stale_spec |= record.plan.uid != uid && (record.decided || record.plan.phase == Phase::Here);
     let annotations = mirror.object.metadata.annotations.as_ref();
     let annotation = |key: &str| annotations.and_then(|all| all.get(key)).map_or("", |value| value.trim());
@@ -69,15 +70,15 @@ pub(super) fn admit(
     (Some(record), None)
 }
 
-/// Creates a mirror's record. The previous record may have been lost or the KafkaMirror re-created, and that
-/// must not make topics that were cut over follow the source again.
+/// Creates a mirror's persisted record. The previous record may have been lost or the KafkaMirror re-created,
+/// and that must not make topics that were cut over follow the source again.
 fn first_record(mirror: &WantedMirror, snapshot: &MirrorSnapshot<'_>) -> MirrorRecord {
     let status = mirror.object.status.as_ref();
     let was_cut = match snapshot.partitions.is_empty() {
         true => status.is_some_and(|status| status.phase == Phase::Here),
         false => snapshot.following().next().is_none(),
     };
-    // Start above any round that brokers may still be in.
+    // Start with a higher round number than any cutover or failback attempt that brokers may still be in.
     let round = snapshot.reports().map(|report| report.round.saturating_add(1)).max().unwrap_or_default();
     let may_be_missing =
         status.filter(|_| was_cut).map(|status| status.may_be_missing.clone()).unwrap_or_default();

@@ -7,13 +7,14 @@ use milena_crds::mirror::{Blocker, MirrorRecord, Patterns, Phase};
 use super::Obstacle;
 use super::snapshot::MirrorSnapshot;
 
-/// Maximum number of blockers stored in a mirror's record.
+/// Maximum number of failed checks stored in a mirror's persisted record.
 const MAX_STORED: usize = 200;
-/// Length in bytes after which a message lists no further blockers, so that the advice still fits in a condition.
+/// Length in bytes after which a message lists no further failed checks, so that the advice still fits in a
+/// condition.
 const MAX_LISTED: usize = 1_500;
 
-/// Stores the blockers that concern a topic's data, because the broker that reported one forgets it when it restarts. A stored
-/// blocker is removed when its topic is deleted or cut over.
+/// Stores the failed checks that concern a topic's data in the mirror's record, because the reporting broker
+/// forgets them when it restarts. A stored check is removed when its topic is deleted or cut over.
 pub(super) fn store_topic_blockers(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
     let MirrorRecord { plan, topic_blockers: stored, .. } = record;
     for blocker in snapshot.blockers(plan).filter(|blocker| blocker.topic_id.is_some()) {
@@ -29,7 +30,7 @@ pub(super) fn store_topic_blockers(record: &mut MirrorRecord, snapshot: &MirrorS
     }
 }
 
-/// Returns one obstacle per reason. Each lists the failed checks that `skipped` does not match.
+/// Groups the failed checks that `skipped` does not match by reason, and returns one obstacle per reason.
 pub(super) fn obstacles(
     record: &MirrorRecord,
     snapshot: &MirrorSnapshot<'_>,

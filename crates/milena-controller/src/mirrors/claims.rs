@@ -1,4 +1,5 @@
-//! Lets a mirror claim topics that already exist in this cluster (rule 15).
+//! Lets a mirror claim topics that already exist in this cluster, so that they start following the source
+//! (rule 15).
 //!
 //! 1. The plan lists the topics, and brokers block writes to them.
 //! 2. Each leader compares its log with the source's.
@@ -15,28 +16,32 @@ use uuid::Uuid;
 use super::Switch;
 use super::snapshot::{MirrorSnapshot, Partition};
 
-/// Maximum number of topics per attempt. It bounds the size of the plan and the time for which writes are blocked.
+/// Maximum number of existing topics that a mirror claims in one attempt. It bounds the size of the mirror
+/// plan and the time for which writes are blocked.
 const MAX_TOPICS: usize = 200;
-/// Time after which topics with an unfinished comparison are unblocked.
+/// Time after which writes to a topic are unblocked if its logs have not all been compared with the source's.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Delay after an attempt in which a topic failed.
+/// Delay after an attempt in which a topic could not be claimed for the mirror.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
-/// Bounds of the interval between reports during an attempt.
+/// Minimum and maximum interval between broker polls while a mirror is claiming topics.
 const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
 
-/// The partitions of each topic in a claim, with their leaders' results.
+/// The partitions of each topic that the mirror is claiming, with the results of their leaders' comparisons
+/// with the source.
 type Outcomes<'a> = BTreeMap<Uuid, Vec<(&'a Partition<'a>, Option<ClaimOutcome>)>>;
 
-/// Drives the claims of one mirror. It holds only timers, so a new operator can start without it.
+/// Drives one mirror's takeover of existing topics. It holds only timers, so a new operator can start without
+/// it.
 #[derive(Debug, Default)]
 pub(super) struct Claimer {
-    /// The current attempt, and when this operator first saw it.
+    /// The number of the current claim attempt, and when this operator first saw it.
     attempt: Option<(i64, Duration)>,
     retry_at: Duration,
 }
 
 impl Claimer {
-    /// Advances the claims in the plan, and returns the partitions that should get `mirror=`.
+    /// Advances the mirror's takeover of existing topics, and returns the partitions that should get
+    /// `mirror=`.
     pub(super) fn advance(
         &mut self,
         plan: &mut MirrorPlan,
@@ -68,7 +73,7 @@ impl Claimer {
             .collect()
     }
 
-    /// Returns the delay until the next broker poll, or `None` if no claim is in progress.
+    /// Returns the delay until the next broker poll, or `None` if the mirror is not claiming any topic.
     pub(super) fn next_look(&mut self, claims: &Claims, now: Duration) -> Option<Duration> {
         let is_active = !claims.topics.is_empty();
         is_active.then(|| (self.age(claims, now) / 10).clamp(POLL_INTERVAL.0, POLL_INTERVAL.1))
@@ -89,7 +94,8 @@ impl Claimer {
         let candidates = reports().flat_map(|report| &report.candidates).filter(|id| !claimed.contains(*id));
         let topics: BTreeSet<Uuid> = candidates.take(MAX_TOPICS).copied().collect();
         if !topics.is_empty() {
-            // A re-created or restored record may be behind the brokers.
+            // Number the attempt above any that brokers report, because a re-created or restored mirror
+            // record may have a lower number.
             let last = reports().map(|report| report.claim_round).fold(claims.round, i64::max);
             *claims = Claims { round: last.saturating_add(1), topics, decided: false };
         }
@@ -132,8 +138,9 @@ fn differs(partitions: &[(&Partition<'_>, Option<ClaimOutcome>)]) -> bool {
     partitions.iter().any(|(_, outcome)| *outcome == Some(ClaimOutcome::Differs))
 }
 
-/// Plans and partition states reach a broker separately. If a topic left the plan before its leaders saw `mirror=`, they
-/// would accept writes in between.
+/// Returns whether a claimed topic may leave the mirror plan: a log differs from the source's, or all leaders
+/// have seen `mirror=`. Mirror plans and partition states reach a broker separately, so leaders would accept
+/// writes in between if the topic left earlier.
 fn is_finished(partitions: &[(&Partition<'_>, Option<ClaimOutcome>)]) -> bool {
     differs(partitions) || partitions.iter().all(|(_, outcome)| *outcome == Some(ClaimOutcome::Follows))
 }

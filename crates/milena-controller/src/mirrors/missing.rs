@@ -12,7 +12,8 @@ use super::status::furthest_behind;
 /// Maximum total size of the offset lists, in bytes. They are stored in a Secret and in the status.
 const MAX_OFFSETS_TEXT: usize = 64 * 1024;
 
-/// Returns the topics with the highest lag, with the end offsets that their leaders reported in this round.
+/// Returns the topics with the highest lag, with the end offsets that their leaders reported in this cutover
+/// attempt.
 pub(super) fn list(snapshot: &MirrorSnapshot<'_>, round: i64, now: Timestamp) -> Vec<MissingRecords> {
     let reported = snapshot.reports().filter(|report| report.round == round).flat_map(|report| &report.ends);
     let ends: HashMap<_, _> = reported.map(|(id, partition, end)| ((*id, *partition), *end)).collect();
@@ -43,7 +44,7 @@ pub(super) fn list(snapshot: &MirrorSnapshot<'_>, round: i64, now: Timestamp) ->
     all
 }
 
-/// Summarizes the missing records in one message.
+/// Summarizes in one message the records that a forced cutover may leave behind.
 pub(super) fn summary(all: &[MissingRecords]) -> String {
     let known = all.iter().fold(0_i64, |sum, topic| sum.saturating_add(topic.records));
     let since = all.iter().map(|topic| topic.since.as_ref().map(|time| time.0)).min().flatten();

@@ -1,5 +1,5 @@
-//! Corrects a mirror's record from the states of its partitions. After an etcd restore, the partition states
-//! are newer than the record (rule 13), so they determine which cluster serves (rule 15).
+//! Corrects a mirror's persisted record from the states of its partitions. After an etcd restore, the
+//! partition states are newer than the record (rule 13), so they determine which cluster serves (rule 15).
 
 use milena_crds::KafkaMirrorSpec;
 use milena_crds::mirror::{MirrorRecord, PartitionSet, Phase, Serving};
@@ -7,10 +7,12 @@ use milena_crds::mirror::{MirrorRecord, PartitionSet, Phase, Serving};
 use super::MirrorNote;
 use super::snapshot::MirrorSnapshot;
 
-/// Maximum number of topics with diverged partitions in a plan. The plans of a cluster share one Secret.
+/// Maximum number of topics with diverged partitions in a mirror plan. All mirror plans of a cluster share
+/// one Secret.
 const MAX_DIVERGED_TOPICS: usize = 5_000;
 
-/// Updates the record before the next step of a round, and returns a note if the mirror turned out to be cut over.
+/// Corrects the mirror's record from its partition states before the next cutover or failback step. Returns
+/// an Event if the mirror turns out to be cut over already.
 pub(super) fn reconcile(
     record: &mut MirrorRecord,
     spec: &KafkaMirrorSpec,
@@ -24,7 +26,8 @@ pub(super) fn reconcile(
     note
 }
 
-/// A broker has to confirm the cutover, because this operator's partition states may be older than a failback.
+/// Records a cutover if all partitions are local although the mirror's record says that the source serves. A
+/// broker has to confirm the cutover, because this operator's partition states may be older than a failback.
 fn detect_cutover(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) -> Option<MirrorNote> {
     let plan = &mut record.plan;
     let is_before_cutover = !matches!(plan.phase, Phase::Here | Phase::Returning) && !record.decided;
@@ -53,12 +56,13 @@ fn resume_failback(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
     }
 }
 
-/// Records diverged partitions in the plan. Once the source has expired the offsets that differ, no
-/// comparison shows the divergence. Without this list, a new leader would mistake it for retention and empty
-/// the log.
+/// Lists in the mirror plan the partitions whose logs have diverged from the source. Once the source has
+/// expired the offsets that differ, no comparison shows the divergence. Without this list, a new leader would
+/// mistake the divergence for retention and empty the log.
 fn track_diverged(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
     let plan = &mut record.plan;
-    // A change of the plan would restart the brokers' work on a round.
+    // Do not change the mirror plan during a cutover or failback, because brokers would restart their work on
+    // it.
     if !matches!(plan.phase, Phase::Following | Phase::Here) {
         return;
     }

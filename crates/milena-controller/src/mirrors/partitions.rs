@@ -1,4 +1,5 @@
-//! Sets and clears the `mirror=` mark in partition states, and decides which new partitions get it.
+//! Sets and clears the `mirror=` field in partition states, which makes a partition follow a mirror's source.
+//! Also decides which new partitions get the field.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ pub struct Switch {
     /// The partition.
     pub key: PartitionKey,
     /// The partition epoch that the decision is based on. A later state is left unchanged, because another
-    /// operator may have moved on (rule 15).
+    /// operator may have made a newer decision (rule 15).
     pub partition_epoch: i32,
     /// The mirror that the partition should follow, or `None` for a cutover.
     pub mirror: Option<Arc<str>>,
@@ -28,7 +29,8 @@ pub struct Switch {
 /// The mirror state that [`Controller::plan`] needs.
 #[derive(Debug, Default)]
 pub(crate) struct Mirrored {
-    /// By mirror name: whether the source cluster serves. `None` until the records have been read.
+    /// By mirror name: whether the source cluster serves. `None` until the mirrors' persisted records have
+    /// been read.
     source_serves: Option<BTreeMap<String, bool>>,
     switches: Vec<Switch>,
 }
@@ -40,8 +42,8 @@ impl Mirrored {
 }
 
 impl Controller {
-    /// Applies the mirrors' records and the names of all KafkaMirrors. The names are needed because brokers
-    /// may see a mirror's first plan before the operator gets the response to its write.
+    /// Applies the mirrors' persisted records and the names of all KafkaMirrors. The names are needed because
+    /// brokers may see a mirror's first mirror plan before the operator gets the response to its write.
     pub fn apply_mirrors<'a>(&mut self, records: &MirrorRecords, objects: impl Iterator<Item = &'a str>) {
         let mut all: BTreeMap<String, bool> = objects.map(|name| (name.to_owned(), true)).collect();
         for (name, record) in records {
@@ -61,13 +63,13 @@ impl Controller {
         self.mirrored.source_serves = Some(all);
     }
 
-    /// Sets the partitions that the next plan switches.
+    /// Sets the partitions that the next [`Controller::plan`] switches between mirrored and local.
     pub fn permit_switches(&mut self, switches: Vec<Switch>) {
         self.mirrored.switches = switches;
     }
 
-    /// Writes the permitted switches. Skips partitions that an election has changed in this plan; the
-    /// mirror's next step requests them again.
+    /// Switches the permitted partitions between mirrored and local. Skips partitions that an election has
+    /// changed in this plan; the mirror's next step requests them again.
     pub(crate) fn switch_partitions(&mut self, chunks: &Chunks, writes: &mut Writes<'_>) {
         for Switch { key, partition_epoch, mirror } in std::mem::take(&mut self.mirrored.switches) {
             let Some((chunk, state)) = chunks.find(key) else { continue };
@@ -91,7 +93,8 @@ impl Controller {
             return followed(found).cloned();
         }
         let name = object.mirror()?;
-        // If in doubt, mark the partition. It then rejects writes, which can be corrected later.
+        // If in doubt, make the partition follow the mirror. It then rejects writes, which can be corrected
+        // later.
         let source_serves =
             self.mirrored.source_serves.as_ref().is_none_or(|all| all.get(name) == Some(&true));
         source_serves.then(|| name.into()).filter(|_| !name.contains([' ', '=']))

@@ -18,16 +18,18 @@ use super::{IDLE_POLL_INTERVAL, MirrorNote, Now, Obstacle, Switch, blockers, mis
 /// Shortest poll interval while clients are waiting. In a longer phase, the interval is a tenth of the
 /// phase's age.
 pub(super) const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Poll interval while a round is waiting to start, and the longest interval during a round.
+/// Interval between broker polls while a cutover or failback is waiting to start, and the longest interval
+/// once it runs.
 const WAITING_POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Time after the start of a round during which statuses are not written.
+/// Time after the start of a cutover or failback attempt during which statuses are not written.
 const STATUS_DELAY: Duration = Duration::from_secs(1);
-/// Timeout of a phase in the first round. It grows by the same amount with each further round.
+/// Timeout of a phase in the first cutover or failback attempt. It grows by the same amount with each further
+/// attempt.
 const PHASE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum timeout of a phase. Clients time out after 30 s, and a broker may hold a request for a whole
-/// phase.
+/// Maximum timeout of a cutover or failback phase. Clients time out after 30 s, and a broker may hold a
+/// request for a whole phase.
 const MAX_PHASE_TIMEOUT: Duration = Duration::from_secs(25);
-/// Backoff after the first aborted round. It doubles up to [`MAX_BACKOFF`].
+/// Backoff after the first aborted cutover or failback attempt. It doubles up to [`MAX_BACKOFF`].
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// Time that a forced cutover waits for the brokers' reports.
@@ -45,9 +47,10 @@ pub(super) struct Progress {
     seen: Option<(Phase, i64, Serving)>,
     since: Duration,
     round_begun: Duration,
-    /// Number of rounds aborted since `spec.serving` last changed.
+    /// Number of cutover or failback attempts aborted since `spec.serving` last changed.
     failures: u32,
-    /// The reason why the last round was aborted, and the earliest start of the next round.
+    /// The reason why the last cutover or failback attempt was aborted, and the earliest start of the next
+    /// attempt.
     given_up: Option<(Obstacle, Duration)>,
 }
 
@@ -76,7 +79,7 @@ pub(super) fn is_caught_up(lag: Lag) -> bool {
 }
 
 impl Round<'_> {
-    /// Advances the record to the next phase if that phase is due.
+    /// Advances the mirror's record to the next cutover or failback phase if that phase is due.
     pub(super) fn advance(mut self) -> Outcome {
         self.update_timers();
         let obstacle = match (self.record.plan.phase, self.record.decided, self.object.spec.serving) {
@@ -108,7 +111,7 @@ impl Round<'_> {
         !matches!(self.record.plan.phase, Phase::Following | Phase::Here)
     }
 
-    /// Restarts the timers if the phase, the round or `spec.serving` has changed.
+    /// Restarts the timers if the phase, the attempt number or `spec.serving` has changed.
     fn update_timers(&mut self) {
         let (plan, serving, now) = (&self.record.plan, self.object.spec.serving, self.now.monotonic);
         let before = self.progress.seen.replace((plan.phase, plan.round, serving));
@@ -127,7 +130,8 @@ impl Round<'_> {
         self.now.monotonic.saturating_sub(self.progress.since)
     }
 
-    /// Returns the switches for the partitions whose `mirror=` mark does not match the record.
+    /// Returns the partitions to switch between mirrored and local, because their `mirror=` field does not
+    /// match the mirror's record.
     fn switches(&self) -> Vec<Switch> {
         let (plan, snapshot) = (&self.record.plan, self.snapshot);
         let name = Arc::from(plan.name.as_str());
@@ -135,9 +139,10 @@ impl Round<'_> {
             (Phase::Holding, true) | (Phase::Here, _) => {
                 snapshot.following().map(|one| one.switch(None)).collect()
             }
-            // A broker from an older release could not parse the state.
+            // A broker from an older release could not parse a partition state with `mirror=`.
             _ if !snapshot.too_old.is_empty() => Vec::new(),
-            // A leader that was elected after the decision may have accepted records before it saw the plan.
+            // Switch only the partitions that their current leader reports ready. A leader that was elected
+            // after the failback was decided may have accepted records before it saw the mirror plan.
             (Phase::Returning, true) => {
                 let ready = snapshot.ready(plan);
                 snapshot
@@ -146,7 +151,7 @@ impl Round<'_> {
                     .map(|one| one.switch(Some(&name)))
                     .collect()
             }
-            // Otherwise only a claim sets the mark.
+            // Outside a failback, `mirror=` is only set when the mirror claims an existing topic.
             _ => Vec::new(),
         }
     }
@@ -159,7 +164,7 @@ impl Round<'_> {
             .or_else(|| snapshot.offline_partition(false))
     }
 
-    /// Returns the reason why a round cannot succeed now and would only block clients.
+    /// Returns the reason why a cutover or failback attempt cannot succeed now and would only block clients.
     fn start_blocker(&self, with_coordinators: bool) -> Option<Obstacle> {
         let pause = self.progress.given_up.as_ref().filter(|(_, until)| self.now.monotonic < *until);
         let awaited = || {
@@ -187,8 +192,8 @@ impl Round<'_> {
         all.into_iter().next().filter(|_| !is_forced)
     }
 
-    /// Starts a cutover. A normal round is tried first if it can succeed, so that a leftover annotation for a
-    /// forced cutover loses no records.
+    /// Starts a cutover. A normal cutover is tried first if it can succeed, so that a leftover annotation for
+    /// a forced cutover loses no records.
     fn begin_cutover(&mut self) -> Option<Obstacle> {
         let Some(obstacle) = self.start_blocker(true) else {
             return self.blocker().or_else(|| self.begin_round(Phase::Draining));

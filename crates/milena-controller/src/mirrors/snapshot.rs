@@ -17,7 +17,7 @@ use crate::controller::Controller;
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
-/// The parts of a partition's state that a round needs.
+/// The parts of a partition's state that a cutover or failback needs.
 #[derive(Clone, Copy)]
 pub(super) struct Partition<'a> {
     pub(super) key: PartitionKey,
@@ -26,7 +26,7 @@ pub(super) struct Partition<'a> {
     leader: Option<i32>,
     leader_epoch: i32,
     partition_epoch: i32,
-    /// Whether the partition's state has this mirror's mark.
+    /// Whether the `mirror=` field of the partition's state names this mirror.
     pub(super) follows: bool,
 }
 
@@ -35,7 +35,8 @@ impl Partition<'_> {
         Switch { key: self.key, partition_epoch: self.partition_epoch, mirror: mirror.cloned() }
     }
 
-    /// Returns the leader, and the key under which it reports a comparison of the current state.
+    /// Returns the leader, and the key under which it reports the result of comparing its log with the
+    /// source's in the current partition epoch.
     pub(super) fn leadership(&self) -> Option<(i32, ComparedPartition)> {
         Some((self.leader?, ComparedPartition(self.key.topic_id, self.key.partition, self.partition_epoch)))
     }
@@ -49,7 +50,7 @@ impl Partition<'_> {
 pub(super) struct MirrorSnapshot<'a> {
     /// Partitions of the mirror's topics.
     pub(super) partitions: Vec<Partition<'a>>,
-    /// Partitions of the topics that the mirror is claiming.
+    /// Partitions of the existing topics that the mirror is about to take over.
     pub(super) claimed: Vec<Partition<'a>>,
     /// Topics with a partition that does not follow the mirror.
     local_topics: BTreeSet<Uuid>,
@@ -62,11 +63,13 @@ pub(super) struct MirrorSnapshot<'a> {
     pub(super) has_cluster: bool,
 }
 
-/// The partitions that are reported ready in one phase of one round, each with the reporting broker.
+/// The partitions that are reported ready in one phase of one cutover or failback attempt, each with the
+/// reporting broker.
 pub(super) struct Ready(BTreeSet<(i32, ReadyPartition)>);
 
 impl Ready {
-    /// Returns whether the partition's leader reports it ready in the current leader epoch.
+    /// Returns whether the partition's leader reports it ready for the next phase, in the current leader
+    /// epoch.
     pub(super) fn has(&self, partition: &Partition<'_>) -> bool {
         let ready = ReadyPartition(partition.key.topic_id, partition.key.partition, partition.leader_epoch);
         partition.leader.is_some_and(|leader| self.0.contains(&(leader, ready)))
@@ -82,7 +85,8 @@ impl<'a> MirrorSnapshot<'a> {
     ) -> Self {
         let live = controller.brokers.iter().filter(|(_, broker)| broker.liveness != Liveness::Dead);
         let report = |id: &i32| reports.get(id)?.iter().find(|report| report.name == name);
-        // A desired broker that is down still counts, because it will return with the same release.
+        // A desired broker that is down still counts as too old for mirrors, because it will return with the
+        // same release.
         let counts =
             |id: i32| controller.is_alive(id) || controller.cluster.iter().any(|cluster| cluster.wants(id));
         let too_old =
@@ -100,9 +104,9 @@ impl<'a> MirrorSnapshot<'a> {
         snapshot
     }
 
-    /// Collects the mirror's partitions. A partition belongs to the mirror if its state has the mark, or if
-    /// its KafkaTopic names the mirror and no other mirror has the partition. A KafkaTopic that loses its
-    /// annotation is therefore still included in the cutover.
+    /// Collects the mirror's partitions. A partition belongs to the mirror if its state's `mirror=` field
+    /// names the mirror, or if its KafkaTopic names the mirror and no other mirror has the partition. A
+    /// KafkaTopic that loses its annotation is therefore still included in the cutover.
     fn find_partitions(&mut self, controller: &'a Controller, name: &str, records: &MirrorRecords) {
         let flag = format!(" mirror={name}");
         let claims = records.get(name).map(|record| &record.plan.claims.topics);
@@ -144,7 +148,7 @@ impl<'a> MirrorSnapshot<'a> {
         self.partitions.iter().filter(|partition| partition.follows)
     }
 
-    /// Returns the mirror's partitions that are local.
+    /// Returns the mirror's partitions that do not follow the source.
     pub(super) fn not_following(&self) -> impl Iterator<Item = &Partition<'a>> {
         self.partitions.iter().filter(|partition| !partition.follows)
     }
@@ -166,7 +170,8 @@ impl<'a> MirrorSnapshot<'a> {
         self.brokers.values().flatten().copied()
     }
 
-    /// Returns whether every broker has received this round's plan, even if its tasks are stuck.
+    /// Returns whether every broker has received the mirror plan of this cutover or failback attempt, even if
+    /// its tasks are stuck.
     pub(super) fn have_all_seen(&self, plan: &MirrorPlan) -> bool {
         self.brokers.values().all(|report| report.is_some_and(|report| report.round == plan.round))
     }
@@ -183,14 +188,14 @@ impl<'a> MirrorSnapshot<'a> {
         self.reports().filter(counts).flat_map(|report| &report.found.blockers)
     }
 
-    /// Returns the first problem that would make a round lose or corrupt data.
+    /// Returns the first problem that would make a cutover or failback lose or corrupt data.
     pub(super) fn blocking_problem(&self, plan: &MirrorPlan) -> Option<Obstacle> {
         let trouble = self.troubles(plan).find(|trouble| trouble.stops_cut)?;
         Some(Obstacle::new(&trouble.reason, trouble.message.as_str()))
     }
 
-    /// Returns an obstacle if a broker has not applied this plan yet. Every broker counts, because any broker
-    /// may become a leader (rule 15).
+    /// Returns an obstacle if a broker has not applied this mirror plan yet. Every broker counts, because any
+    /// broker may become a leader (rule 15).
     pub(super) fn unreported_broker(&self, plan: &MirrorPlan) -> Option<Obstacle> {
         let mut brokers = self.brokers.iter();
         let message = match brokers.find(|(_, report)| !report.is_some_and(|report| is_current(report, plan)))
@@ -202,7 +207,7 @@ impl<'a> MirrorSnapshot<'a> {
         Some(Obstacle::new("WaitingForBrokers", message))
     }
 
-    /// Returns what the next phase has to wait for, according to the brokers.
+    /// Returns what the next cutover or failback phase has to wait for, according to the brokers.
     pub(super) fn awaited(&self) -> Option<&'a str> {
         let claims = (!self.claimed.is_empty()).then_some("existing topics are being claimed");
         self.reports().find_map(|report| report.found.waits_for.first()).map(String::as_str).or(claims)
@@ -238,7 +243,7 @@ impl<'a> MirrorSnapshot<'a> {
             return Some(awaited.to_owned());
         }
         let ready = self.ready(plan);
-        // A cutover does not wait for partitions that an earlier one made local.
+        // A cutover does not wait for partitions that an earlier cutover made local.
         let mirrored = self.partitions.iter().filter(|partition| match plan.phase {
             Phase::Draining => false,
             Phase::Holding => partition.follows,

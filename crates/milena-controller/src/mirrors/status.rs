@@ -148,7 +148,7 @@ fn condition(
 }
 
 /// Returns Events for the problems that are new in a status. Skips transient reasons, and reasons for which
-/// rounds publish their own Events.
+/// cutovers and failbacks publish their own Events.
 #[must_use]
 pub fn new_troubles(
     mirror: &str,

@@ -8,7 +8,7 @@ use super::Outcome;
 
 const READY: &str = "Ready";
 const WAITING: &str = "WaitingForRegistry";
-/// Reasons that reflect the registry's decision on a spec. They remain valid while the registry is
+/// Condition reasons that reflect the registry's decision on a spec. They remain valid while the registry is
 /// unavailable.
 const VERDICTS: [&str; 3] = [READY, "Incompatible", "InvalidSchema"];
 /// Maximum length of a message, in characters. The registry may quote whole schemas.

@@ -66,7 +66,7 @@ fn remember(world: &mut World, state: Option<&PartitionState>) {
     world.settle();
 }
 
-/// Returns a state from the previous cluster in which all `replicas` were in sync.
+/// Returns a partition state from the previous cluster in which all `replicas` were in sync.
 fn state(world: &World, replicas: &[i32]) -> PartitionState {
     let member = |id: &i32| format!("{id}.{}", world.brokers[id].generation);
     let (ids, isr): (Vec<String>, Vec<String>) =

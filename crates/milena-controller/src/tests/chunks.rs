@@ -6,8 +6,8 @@ use proptest::prelude::*;
 use crate::chunks::{ChunkAllocator, Chunks};
 
 proptest! {
-    /// However topics are created and grown, every partition is assigned exactly once and no object exceeds
-    /// its limit.
+    /// However topics are created and grown, every partition is assigned exactly once and no KafkaPartitions
+    /// object exceeds its partition limit.
     #[test]
     fn objects_stay_in_their_bounds(steps in prop::collection::vec((0..8usize, 1..150i32), 1..60)) {
         let mut room = ChunkAllocator::new(&Chunks::default());

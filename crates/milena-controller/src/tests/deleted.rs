@@ -123,7 +123,7 @@ fn restored_large_topic_keeps_its_replicas_and_objects() {
     let (before, objects) = (world.states("large"), world.objects_of("large"));
     let id = delete(&mut world, "large");
     assert!(records(&world).iter().all(|record| record.count == 2 || record.count == 300));
-    // Other topics do not take its space in the objects.
+    // Other topics do not take the soft-deleted topic's space in the KafkaPartitions objects.
     world.create("other", 300);
     world.settle();
     world.create_with("large", World::spec(300), Some(id));

@@ -140,7 +140,7 @@ fn unclean_election_needs_request_and_reports_loss() {
 fn unclean_election_skips_replica_with_offline_log() {
     let mut world = world(1);
     let (leader, _) = lost(&mut world);
-    // Its machine lost power. It still has its disk but is no longer eligible for a clean election.
+    // The leader's machine lost power. It still has its disk but is no longer eligible for a clean election.
     let broker = world.brokers[&leader].clone();
     let mut generation = broker.generation;
     generation.unclean_starts += 1;

@@ -146,7 +146,7 @@ fn decided_cutover_always_completes() {
         let mut fixture = Fixture::new();
         fixture.set_serving(Serving::Here, false);
         fixture.steps(2, &[]);
-        // The operator stops after the decision is stored but before the partitions are switched.
+        // The operator stops after the decision to cut over is stored but before the partitions are switched.
         let reports = fixture.reports(&[]);
         let step = Mirrors::default().step(
             &fixture.world.controller,

@@ -126,7 +126,7 @@ fn reported_newer_state_is_verified_first() {
     report(&mut world, 2, true);
     let wanted = world.controller.wanted_known_states();
     assert!(wanted.len() == 1 && !wanted[&2][0].1.refuse, "the request fences no epoch: {wanted:?}");
-    // No election happens until the report is resolved.
+    // No election happens until the broker's report of an outdated state is resolved.
     world.kill(0);
     world.settle();
     assert_eq!(world.states("a")[0], stored);
@@ -274,7 +274,8 @@ fn topic_soft_deleted_in_old_backup_is_restored_with_latest_state() {
     let id = soft_delete(&mut world);
     restore_old_backup(&mut world);
     assert_eq!(world.controller.summary().deleted, 1);
-    // The hold survives repeated soft deletions and restorations before the brokers respond.
+    // The partition stays on hold through repeated soft deletions and restorations before the brokers
+    // respond.
     for _ in 0..3 {
         undelete(&mut world, id);
         assert_eq!(world.reason("a"), "Restoring");

@@ -338,7 +338,7 @@ fn deleted_partitions_object_is_recreated() {
     assert_eq!(plan.chunks[0].spec.partitions.values().next().unwrap(), &state[0].to_string());
     world.controller.chunk_failed(&plan.chunks[0]);
     assert_eq!(world.controller.plan(world.now).chunks, plan.chunks);
-    // The response was lost, but the object was created.
+    // The response was lost, but the KafkaPartitions object was created.
     world.controller.apply_chunk(0, plan.chunks[0].spec.clone());
     world.controller.chunk_failed(&plan.chunks[0]);
     assert_eq!(world.controller.plan(world.now).chunks, []);
@@ -373,7 +373,7 @@ fn conflict_on_one_object_leaves_no_gap_in_a_new_or_growing_topic() {
             } else {
                 world.create("a", 530);
             }
-            // A new topic's first run of 64 does not fit into object 0.
+            // A new topic's first 64 partitions do not fit into KafkaPartitions object 0.
             world.step_with_conflict(failing + u32::from(initial == 0));
             if restarts {
                 world.restart_controller();

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use crate::{Broker, ChunkWrite, Cluster, Controller, Liveness, Note, Plan, Removal};
 
-/// Maximum number of plans until the controller must be idle.
+/// Maximum number of calls to `Controller::plan` after which the controller must be idle.
 const ROUNDS: usize = 8;
 
 pub(crate) struct World {
@@ -164,7 +164,7 @@ impl World {
         panic!("the controller does not stop writing");
     }
 
-    /// Executes one plan. Returns true if there was nothing to do.
+    /// Executes the controller's next planned writes. Returns true if there was nothing to do.
     pub fn step(&mut self) -> bool {
         let plan = self.controller.plan(self.now);
         let idle = plan.chunks.is_empty()
@@ -177,8 +177,8 @@ impl World {
         !self.write_cluster_status() && idle
     }
 
-    /// Saves the brokers that have received their share, as the KafkaCluster's status does. Returns true if
-    /// they changed.
+    /// Saves the brokers that have received their share of partitions, as the KafkaCluster's status does.
+    /// Returns true if they changed.
     fn write_cluster_status(&mut self) -> bool {
         let settled = Some(self.controller.summary().settled);
         let Some(cluster) = self.cluster.clone().filter(|cluster| cluster.settled != settled) else {
@@ -188,7 +188,8 @@ impl World {
         true
     }
 
-    /// Writes the objects of one plan as the operator does, except that the write of object `failing` conflicts.
+    /// Writes the KafkaPartitions objects of one plan as the operator does, except that the write of object
+    /// `failing` conflicts.
     pub fn step_with_conflict(&mut self, failing: u32) {
         let plan = self.controller.plan(self.now);
         assert!(plan.chunks.iter().any(|write| write.chunk == failing));
@@ -239,7 +240,8 @@ impl World {
         }
     }
 
-    /// Stores an object as the API server would, and asserts that every state transition in it is legal.
+    /// Stores a KafkaPartitions object as the API server would, and asserts that every state transition in it
+    /// is legal.
     pub fn store(&mut self, write: &ChunkWrite) {
         let old = self.chunks.get(&write.chunk).cloned();
         assert!(old.is_some() || write.create, "update of an object that does not exist");
@@ -295,7 +297,8 @@ impl World {
         self.condition(name).reason
     }
 
-    /// Returns the index of the object for each run of up to [`RUN`] partitions of a topic.
+    /// Returns the index of the KafkaPartitions object for each group of up to [`RUN`] consecutive partitions
+    /// of a topic.
     pub fn objects_of(&self, name: &str) -> Vec<u32> {
         let prefix = self.id(name).to_string();
         let has =

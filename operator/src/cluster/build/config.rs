@@ -38,8 +38,8 @@ pub fn ca_config_map(cluster: &ResolvedCluster, certificates: &str) -> ConfigMap
     }
 }
 
-/// Returns the lines of [`properties`] that require a restart. Only a change to these lines rolls the
-/// brokers.
+/// Returns the lines of [`properties`] that require a restart. Only a change to these lines causes a rolling
+/// restart.
 pub fn restart_settings(properties: &str) -> String {
     let lines = properties.split_inclusive('\n');
     lines.filter(|line| line.split_once('=').is_some_and(|(name, _)| needs_restart(name))).collect()

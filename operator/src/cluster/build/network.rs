@@ -65,7 +65,7 @@ pub fn broker_service(cluster: &ResolvedCluster, broker: i32, pod: &str) -> Serv
 }
 
 /// Builds the Service for legacy tools that need ZooKeeper. It routes only to the first broker, because the
-/// nodes that clients create live in one broker's memory.
+/// ZooKeeper nodes that clients create live in one broker's memory.
 pub fn zookeeper_service(cluster: &ResolvedCluster, asked: &ZooKeeper) -> Service {
     let first = cluster.pools.pods.values().next().cloned().unwrap_or_else(|| names::pod(&cluster.name, 0));
     Service {

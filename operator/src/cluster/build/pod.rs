@@ -31,7 +31,7 @@ const DATA: &str = "data";
 const DATA_DIR: &str = "/var/lib/milena";
 pub const CONFIG: &str = "config";
 const CONFIG_DIR: &str = "/etc/milena";
-/// User id of the broker, chosen not to collide with other users.
+/// Unix user id of the broker process, chosen not to collide with other users.
 const USER: i64 = 65532;
 /// Termination grace period in seconds, for handing over leadership and syncing the logs.
 const TERMINATION_GRACE_SECONDS: i64 = 120;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::pod::{CONFIG, is_log_volume};
 use crate::brokers::CONTAINER;
 
-/// Variables that identify a broker and locate its data. Users may override all other variables.
+/// Environment variables that identify a broker and locate its data. Users may override all other variables.
 const RESERVED_VARIABLES: [&str; 8] = [
     "MILENA_CLUSTER",
     "MILENA_NAMESPACE",
@@ -18,7 +18,7 @@ const RESERVED_VARIABLES: [&str; 8] = [
     "MILENA_HTTP_LISTEN",
 ];
 
-/// Checks that no addition uses a name that the operator relies on.
+/// Checks that nothing that the user adds in `spec.pod` uses a name that the operator relies on.
 ///
 /// # Errors
 /// A message with the field and the name.
@@ -46,7 +46,7 @@ pub fn check_additions(options: &PodOptions) -> Result<(), String> {
     Ok(())
 }
 
-/// Merges the additions into the operator's pod template.
+/// Merges the user's additions from `spec.pod` into the operator's pod template.
 pub fn add(template: &mut Value, options: &PodOptions) {
     const BROKER: &str = "/spec/containers/0";
     if let Some(Value::Array(own)) = template.pointer_mut("/spec/containers/0/env") {

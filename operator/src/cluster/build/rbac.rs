@@ -20,8 +20,9 @@ pub fn service_account(cluster: &ResolvedCluster) -> ServiceAccount {
 ///
 /// Brokers always read their cluster's resources, and write topics and configs for Kafka clients, partition
 /// state and their own Lease. With authentication or authorization, they also read the listeners Secret,
-/// write users for Kafka's tools, and create access reviews. Mirrors need the same permissions for their
-/// plans and the source's ACLs, and must patch KafkaMirrors for a cutover requested through Kafka's tools.
+/// write users for Kafka's tools, and create access reviews. With mirrors, brokers need the same permissions
+/// to read the mirror plans and to copy the source's ACLs. They also must patch KafkaMirrors for a cutover
+/// requested through Kafka's tools.
 pub fn role(cluster: &ResolvedCluster) -> Role {
     let mut role = role_without_users(cluster);
     if cluster.has_mirrors {
@@ -45,7 +46,7 @@ pub fn role(cluster: &ResolvedCluster) -> Role {
 }
 
 /// Builds the Role for a cluster with only anonymous clients. It is also the fallback for an operator that
-/// lacks the other permissions and therefore cannot grant them.
+/// lacks the permissions for authentication and authorization and therefore cannot grant them.
 pub fn role_without_users(cluster: &ResolvedCluster) -> Role {
     let own_leases = cluster.brokers().map(|broker| names::lease(&cluster.name, broker)).collect();
     let leases = "coordination.k8s.io";

@@ -65,7 +65,7 @@ pub struct ListenerProblem {
 struct CertificateChain {
     certificate: String,
     key: String,
-    /// The CA certificates that clients need to verify it, if known.
+    /// The CA certificates that clients need to verify the server certificate, if known.
     authorities: Option<String>,
 }
 

@@ -16,7 +16,7 @@ use crate::cluster::validate::ResolvedCluster;
 const NOW: i64 = 1_798_000_000;
 const DAY: i64 = 24 * 3600;
 
-/// A cluster and the inputs that change between plans.
+/// A cluster and the inputs that change between computations of its listener config.
 struct Fixture {
     cluster: ResolvedCluster,
     authority: Authority,
@@ -38,7 +38,7 @@ impl Fixture {
         }
     }
 
-    /// Computes the next plan and treats it as being served.
+    /// Computes the next listener config and treats it as being served.
     fn plan(&mut self) -> Plan {
         let plan = plan(
             &self.cluster,

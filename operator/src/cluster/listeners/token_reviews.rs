@@ -20,7 +20,7 @@ const ROLE: &str = "system:auth-delegator";
 /// Name prefix of the ClusterRoleBindings.
 const PREFIX: &str = "milena:";
 
-/// The state of the binding, as far as this process knows.
+/// The state of the ClusterRoleBinding that lets brokers create TokenReviews, as far as this process knows.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub enum BindingState {
     /// Not checked yet.
@@ -37,7 +37,7 @@ fn name_of(namespace: &str, cluster: &str) -> String {
     format!("{PREFIX}{namespace}:{cluster}")
 }
 
-/// Grants the permission if the brokers need it, and revokes it otherwise.
+/// Grants the brokers permission to create TokenReviews if they need it, and revokes it otherwise.
 pub async fn bind(
     context: &Context,
     cluster: &ResolvedCluster,
@@ -95,7 +95,7 @@ fn binding(cluster: &ResolvedCluster) -> ClusterRoleBinding {
     }
 }
 
-/// Revokes the permission. Failures are retried in the next reconcile.
+/// Revokes the brokers' permission to create TokenReviews. Failures are retried in the next reconcile.
 pub async fn unbind(context: &Context, namespace: &str, cluster: &str, saved: &mut BindingState) {
     if *saved == BindingState::Absent || context.may_write().is_err() {
         return;

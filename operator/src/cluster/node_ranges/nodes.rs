@@ -53,8 +53,8 @@ pub fn pods_use_node_cidrs(nodes: &Nodes, pods: &[(String, IpAddr)]) -> Option<b
     verdicts.min()
 }
 
-/// Returns the annotation value, which is empty unless the nodes span several zones. Ranges beyond the size
-/// limit are omitted.
+/// Returns the value of the `milena.dev/node-ranges` annotation, which is empty unless the nodes span several
+/// zones. Ranges beyond the size limit are omitted.
 pub fn annotation(nodes: &Nodes, with_pod_ranges: bool) -> String {
     let zoned = || nodes.values().filter(|node| !node.zone.is_empty());
     if zoned().map(|node| &node.zone).collect::<BTreeSet<_>>().len() < 2 {

@@ -19,7 +19,7 @@ pub struct Images {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct FailedUpgrade {
     image: String,
-    /// The value of the annotation `milena.dev/retry-upgrade` at the time.
+    /// The value of the annotation `milena.dev/retry-upgrade` when the upgrade failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     retry: Option<String>,
 }
@@ -94,8 +94,8 @@ pub fn decide(
         return (before.clone(), Progress::RolledBack);
     }
     let is_current = before.current == target.image;
-    // Nothing is at risk if no broker has ever been ready or none should run. A rollback is allowed at any
-    // time.
+    // Nothing is at risk if no broker has ever been ready or no broker should run. A rollback is allowed at
+    // any time.
     let Some(good) = before.good.as_deref().filter(|_| brokers.wanted > 0) else {
         return (Images::running(target.image, is_current && target.has_served), Progress::Done);
     };

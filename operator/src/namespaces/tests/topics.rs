@@ -1,4 +1,4 @@
-//! Tests of the topic plan.
+//! Tests of the writes that are planned for topics in other namespaces.
 
 use milena_controller::TopicIdUse;
 use milena_crds::names;
@@ -32,7 +32,8 @@ fn only_one_original_gets_a_topic_name() {
     assert_eq!(words(&jobs), ["create", "NameTaken"]);
     assert_eq!(written(&jobs)["metadata"]["annotations"][DELEGATE_OF], "shop/a");
 
-    // A client deleted the topic. The previous holder keeps the name, even though another original is older.
+    // A client deleted the topic. The previous holder keeps the name, even though another namespace's
+    // KafkaTopic is older.
     let mut had_it: KafkaTopic = object("shop/a", &at("02"));
     had_it.status = serde_yaml::from_str("{cluster: kafka/demo, topicName: a, partitions: 1}").unwrap();
     let jobs = decide(vec![object("billing/a", &at("01")), had_it], Vec::new());

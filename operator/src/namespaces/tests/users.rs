@@ -1,4 +1,4 @@
-//! Tests of the user plan.
+//! Tests of the writes that are planned for users in other namespaces.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

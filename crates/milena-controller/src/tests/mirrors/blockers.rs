@@ -1,4 +1,4 @@
-//! Failed checks block a cutover or a failback without starting a round.
+//! Failed checks block a cutover or a failback before any attempt starts.
 
 use milena_crds::mirror::{Blocker, Patterns};
 
@@ -8,7 +8,8 @@ fn blocker(check: &str) -> Blocker {
     Blocker::new("PreflightFailed", check, format!("raise {check}"))
 }
 
-/// Takes steps in which both brokers report the blockers, and returns the last phase.
+/// Advances the mirror by `steps` steps in which both brokers report the blockers, and returns the last
+/// phase.
 fn step_blocked(fixture: &mut Fixture, steps: usize, blockers: &[Blocker]) -> milena_crds::mirror::Phase {
     for _ in 0..steps {
         let mut reports = fixture.reports(&[]);

@@ -1,4 +1,4 @@
-//! A test cluster with the mirror `old`, its records, and scripted broker reports.
+//! A test cluster with the mirror `old`, its persisted state, and scripted broker reports.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -109,8 +109,8 @@ impl Fixture {
         self.world.states(topic).iter().map(|state| state.mirror.is_some()).collect()
     }
 
-    /// Returns reports in which every broker has applied the latest plan, and all partitions are ready except
-    /// those of the `late` topics.
+    /// Returns reports in which every broker has applied the latest mirror plan, and all partitions are ready
+    /// except those of the `late` topics.
     pub fn reports(&self, late: &[&str]) -> Reports {
         let report = |broker: i32| {
             let mut found = MirrorFindings::default();
@@ -128,7 +128,7 @@ impl Fixture {
         self.world.brokers.keys().map(|id| (*id, vec![report(*id)])).collect()
     }
 
-    /// Takes one step and applies its results.
+    /// Advances the mirror by one step and applies the results.
     pub fn step(&mut self, reports: &Reports) -> MirrorStep {
         let now = self.now();
         let step = self.rounds.step(&self.world.controller, &self.wanted, &self.records, reports, now);
@@ -149,8 +149,8 @@ impl Fixture {
         self.world.controller.apply_mirrors(&self.records, names);
     }
 
-    /// Takes `count` steps in which only the `late` topics are not ready, and returns the phase after each
-    /// step.
+    /// Advances the mirror by `count` steps in which only the `late` topics are not ready, and returns the
+    /// phase after each step.
     pub fn steps(&mut self, count: usize, late: &[&str]) -> Vec<Phase> {
         let mut step = |_| {
             self.step(&self.reports(late));

@@ -1,4 +1,5 @@
-//! Claims of existing topics, and mirror records that are older than their partitions' states.
+//! A mirror's takeover of existing topics, and persisted mirror records that are older than their partitions'
+//! states.
 
 use std::time::Duration;
 
@@ -8,14 +9,14 @@ use milena_crds::mirror::{ComparedPartition, Serving, TopicsReport};
 
 use super::fixture::{Fixture, NAME};
 
-/// Takes a step in which every broker sends the same topics report.
+/// Advances the mirror by a step in which every broker sends the same topics report.
 fn step_with(fixture: &mut Fixture, topics: &TopicsReport) {
     let mut reports = fixture.reports(&[]);
     reports.values_mut().for_each(|all| all[0].found.topics = topics.clone());
     fixture.step(&reports);
 }
 
-/// Returns a scene in which the mirror has started to claim `existing`, a topic with two partitions.
+/// Returns a fixture in which the mirror has started to claim `existing`, a topic with two partitions.
 fn claiming() -> Fixture {
     let mut fixture = Fixture::new();
     fixture.world.create("existing", 2);

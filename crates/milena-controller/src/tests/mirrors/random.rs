@@ -1,4 +1,4 @@
-//! A randomized test with two operators that pause and restart, delayed plans, elections, and frequent
+//! A randomized test with two operators that pause and restart, delayed mirror plans, elections, and frequent
 //! changes of `spec.serving`. No partition may switch while one cluster has a record that the other lacks
 //! (rule 15).
 
@@ -14,7 +14,8 @@ use crate::mirrors::{MirrorStep, Mirrors, Reports, Switch, WantedMirror};
 #[derive(Default)]
 struct Operator {
     rounds: Mirrors,
-    /// The KafkaMirrors as this operator last read them. `read` holds the records and their version.
+    /// The KafkaMirrors as this operator last read them. `read` holds the mirrors' persisted records and
+    /// their version.
     wanted: Vec<WantedMirror>,
     read: (MirrorRecords, u32),
     reports: Reports,
@@ -26,7 +27,7 @@ struct Run {
     fixture: Fixture,
     version: u32,
     operators: [Operator; 2],
-    /// The plan that each broker acts on.
+    /// The mirror plan that each broker acts on.
     plans: [MirrorPlan; 2],
     /// Partitions with a record that the other cluster lacks, and whether each followed the source when that
     /// record was written.
@@ -85,7 +86,7 @@ impl Run {
         let now = self.fixture.now();
         if !self.operators[index].permitted.is_empty() {
             let mut permitted = std::mem::take(&mut self.operators[index].permitted);
-            // KafkaPartitions objects are written one at a time, so only some switches may be applied.
+            // KafkaPartitions objects are written one at a time, so only some partitions may be switched.
             permitted.truncate(1 + self.below(3));
             self.fixture.world.controller.permit_switches(permitted);
             self.fixture.world.settle();

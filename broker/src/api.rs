@@ -149,7 +149,7 @@ pub enum CallError {
     /// to tell the client.
     #[error("a produce request with acks=0 failed for {refused} partition(s)")]
     Unacknowledged {
-        /// Number of partitions.
+        /// Number of partitions whose records were rejected.
         refused: usize,
     },
 }
@@ -209,7 +209,8 @@ impl Call {
             requester.carries_records.store(true, Ordering::Relaxed);
         }
         let rights = requester.rights(&node.authorizer);
-        // Transaction markers and share state from other brokers must get through, whatever clients do.
+        // Other brokers are exempt from the memory budget, so that clients cannot block their transaction
+        // markers and share state.
         let is_member = requester.peer.member.get().is_some();
         let memory = if is_member { Reservation::unlimited() } else { node.request_memory.reservation() };
         Ok(Call { node: node.clone(), requester: requester.clone(), head, rights, memory })
@@ -289,8 +290,8 @@ impl Call {
     }
 }
 
-/// APIs whose responses need little memory from the given version on, because they are small or are sent from
-/// files.
+/// APIs whose responses need little memory, each with the first version for which that holds. These responses
+/// are small or are sent from files.
 const SMALL_RESPONSES: &[(ApiKey, i16)] = &[
     (ApiKey::Produce, 0),
     (ApiKey::Fetch, fetch::UNCONVERTED_VERSION),

@@ -84,7 +84,7 @@ impl Broker {
         }
     }
 
-    /// Returns the parts that restore points and restores need.
+    /// Returns the broker's components that are needed to create restore points and to restore from them.
     pub fn archive_services(&self) -> milena_archive_io::Services {
         let (node, peers, coordinators) = (self.node.clone(), self.peers.clone(), self.coordinators.clone());
         milena_archive_io::Services { node, peers, coordinators }
@@ -110,7 +110,7 @@ impl Broker {
         let (sessions, partitions) = self.fetch_sessions.size();
         metrics.fetch_sessions.set(count(sessions));
         metrics.fetch_session_partitions.set(count(partitions));
-        // These visit every partition, so they run on scrape instead of on a timer.
+        // These metrics visit every partition, so they are updated on scrape instead of on a timer.
         metrics.show_replicas(self.node.id, &view.hosted);
         metrics.show_replication(&view.hosted);
         milena_archive_io::metrics_text(&self.node) + &metrics.text().unwrap_or_default()

@@ -17,14 +17,14 @@ use tracing::debug;
 
 use crate::{page::ConsoleHost, process::BrokerProcess, traffic::Recorder};
 
-/// Maximum number of connections: the kubelet, scrapers, and browsers with 6 each. A new connection evicts
-/// another, so that probes are always answered.
+/// Maximum number of connections, sized for the kubelet, scrapers, and browsers with 6 connections each. At
+/// the limit a new connection evicts another, so that probes are always answered.
 const MAX_CONNECTIONS: usize = 256;
 /// Maximum number of concurrent console requests. Others wait, without delaying probes.
 const MAX_PAGE_REQUESTS: usize = 16;
 /// Separate limit for console requests with a body, so that slow uploads cannot block reads.
 const MAX_PAGE_CHANGES: usize = 4;
-/// Allows large headers, because they may include tokens and proxy cookies.
+/// HTTP server config. It allows large headers, because they may include bearer tokens and proxy cookies.
 const HTTP: ServerConfig = ServerConfig { max_head_bytes: 64 * 1024, ..ServerConfig::DEFAULT };
 
 /// State of the HTTP server.
@@ -114,7 +114,7 @@ fn answer(site: &Site, request: &Request<Incoming>) -> Option<Response<Full<Byte
             response.headers_mut().insert(CONTENT_TYPE, hyper::header::HeaderValue::from_static(openmetrics));
             response
         }
-        // Other brokers' consoles aggregate this.
+        // The web consoles of other brokers fetch these samples to show the cluster's total traffic.
         "/traffic" => Response::new(Full::new(Bytes::from(site.traffic.traffic().encode()))),
         _ => return None,
     };

@@ -58,7 +58,7 @@ pub struct Logins {
     node: Arc<Node>,
     /// Connections that have not authenticated yet.
     pub pending: PendingConnections,
-    /// Token validation.
+    /// Validates bearer tokens.
     pub tokens: Tokens,
     /// Mechanisms by listener, from `sasl.enabled.mechanisms`.
     pub mechanisms: OnceLock<BTreeMap<String, Vec<Mechanism>>>,
@@ -247,7 +247,7 @@ impl Login {
         self.ends.is_some_and(|ends| Instant::now() >= ends)
     }
 
-    /// Returns whether the mechanism is OAUTHBEARER.
+    /// Returns whether the connection's SASL mechanism is OAUTHBEARER.
     pub fn takes_tokens(&self) -> bool {
         self.mechanism == Some(Mechanism::OAuthBearer)
     }

@@ -23,7 +23,7 @@ use connect::{SameCluster, choose, login_ways, sasl_for};
 
 /// Timeout for fetching another broker's traffic samples.
 const TRAFFIC_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum size of those samples in bytes.
+/// Maximum size of another broker's traffic samples, in bytes.
 const MAX_TRAFFIC_BYTES: usize = 64 * 1024;
 
 /// The console's [`Host`], backed by the brokers of this process.

@@ -65,11 +65,13 @@ pub fn mirror_reports(broker: &Broker) -> Vec<MirrorReport> {
 }
 
 /// Reports the log ends of the requested partitions that are open here and, in their latest state, are
-/// leaderless at the requested leader epoch or later. Afterward, each rejects everything up to that epoch.
+/// leaderless at the requested leader epoch or later. Afterward, each reported replica rejects all leader
+/// epochs up to that one.
 pub fn log_ends(node: &Node, asked: &BTreeMap<PartitionKey, i32>) -> BTreeMap<PartitionKey, Report> {
     let view = node.view();
     if view.image.unkept {
-        // The fencing must be on disk before the response is sent.
+        // The latest metadata is not on disk, so a restart would forget the fencing that a report promises.
+        // Report nothing.
         return BTreeMap::new();
     }
     let report = |(key, epoch): (&PartitionKey, &i32)| {
@@ -120,8 +122,9 @@ fn disk_topics(node: &Node, after: Option<Uuid>) -> Option<BTreeMap<Uuid, DiskTo
     Some(topics)
 }
 
-/// Returns the latest known states of these partitions. A request to fence is honored only once this broker
-/// sees that the partition is held, so that a delayed request cannot stop a leader that has moved on.
+/// Returns the latest known states of these partitions. A request to fence a partition is honored only once
+/// this broker sees that the partition is on hold after an etcd restore. Otherwise a delayed request could
+/// stop a leader that was elected since.
 fn known_states(
     node: &Node,
     asked: &BTreeMap<PartitionKey, PartitionRequest>,

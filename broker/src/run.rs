@@ -155,7 +155,7 @@ impl Running {
             let view = self.broker.node.view();
             view.hosted.replicas().any(|replica| replica.is_leader() && replica.state().isr.len() > 1)
         };
-        // Check before asking, because leadership may move immediately.
+        // Check for movable leaderships before calling `ask`, because leadership may move immediately.
         let leads = can_move();
         ask();
         if !leads {

@@ -75,9 +75,9 @@ pub struct Schemas {
     node: Arc<Node>,
     peers: Arc<Peers>,
     reader: Mutex<Reader>,
-    /// Number of topic reads started.
+    /// Number of reads of `_schemas` that have started.
     reads_started: AtomicU64,
-    /// Held from a decision until its records are committed.
+    /// Write lock. It is held from evaluating a write request until its records are committed.
     writing: Mutex<()>,
     metrics: SchemaMetrics,
 }
@@ -125,8 +125,8 @@ impl Schemas {
                 Ok(reply) => return Ok(reply),
                 Err(error) => error,
             };
-            // Do not retry a deletion that may have succeeded, because `latest` would then be another
-            // version.
+            // Do not retry a deletion that may have succeeded, because a second deletion of `latest` would
+            // remove another version.
             let may_repeat = error.code == Error::STORE
                 || (error.code == Error::TIMEOUT && request.method != Method::Delete);
             if is_last || !may_repeat {
@@ -153,8 +153,8 @@ impl Schemas {
         let snapshot = match self.catch_up().await {
             Ok(snapshot) => snapshot,
             Err(error) => {
-                // Without a leader, serve the last snapshot to keep serializers working. Never answer "not
-                // found" from it.
+                // If `_schemas` has no leader, serve the last snapshot to keep serializers working. The
+                // snapshot may be stale, so never answer "not found" from it.
                 let may_be_old = request.reads_by_id() || (is_last && request.method != Method::Put);
                 let Some(old) = self.node.schemas.snapshot.load_full().filter(|_| may_be_old) else {
                     return Err(error);
@@ -168,7 +168,8 @@ impl Schemas {
         if outcome.records.is_empty() {
             return Ok(outcome.reply);
         }
-        // Many requests can wait for their turn to write, each with a schema that it inherited from the latest version.
+        // Reserve memory, because many requests can wait to write, each holding a schema that it inherited
+        // from the latest version.
         let records = outcome.records.iter().filter_map(|record| record.value.as_ref()).map(String::len);
         let bytes = outcome.reply.body.len() + records.sum::<usize>();
         let _memory = self.node.request_memory.reserve(bytes).map_err(|error| match error {

@@ -36,7 +36,8 @@ use cluster_view::ClusterView;
 
 /// Maximum number of connections and of sessions.
 const MAX_CLIENTS: usize = 10_000;
-/// Bytes of the memory limit per connection. Its small frames are not counted in `Shared::buffers`.
+/// One connection is allowed per this many bytes of the memory limit. This covers a connection's small
+/// frames, which `Shared::buffers` does not count.
 const BYTES_PER_CLIENT: usize = 512 << 10;
 /// Limits on what clients may store: the number of znodes, and the bytes of znodes and watches.
 const LIMITS: Limits = Limits { nodes: 200_000, bytes: 128 << 20 };
@@ -53,7 +54,7 @@ struct Shared {
     outgoing: Mutex<HashMap<ConnectionId, mpsc::Sender<Bytes>>>,
     /// Memory of requests that are arriving and of responses that are not sent yet.
     buffers: Arc<MemoryPool>,
-    /// Limits the rate of warnings about `buffers`.
+    /// Limits the rate of warnings that `buffers` is exhausted.
     refusals: LogLimiter,
     control: Arc<dyn ControlPlane>,
     serving: Serving,

@@ -13,12 +13,12 @@ use kafka_protocol::{
 use milena_test_support::wire::{Client, Process, TEST_TIMEOUT_MS, batch, create, frame, left_out, until};
 use uuid::Uuid;
 
-/// Size of the busy client's requests, in bytes. One request fills a turn.
+/// Size of the busy client's requests, in bytes. One such request makes its connection yield to other tasks.
 const LARGE: usize = 300_000;
 /// Number of warm-up requests, which grow the broker's socket buffer to several megabytes.
 const BEFORE: usize = 100;
-/// Maximum number of requests handled until the other clients' are done, including theirs. Without fair
-/// scheduling, all queued requests (about 12) would come first.
+/// Maximum number of requests, from all clients, that the broker may handle until the other clients have been
+/// served. Without fair scheduling, all of the busy client's queued requests (about 12) would come first.
 const SOON: i64 = 8;
 
 fn signal(broker: &Process, signal: &str) {

@@ -116,7 +116,8 @@ pub async fn create(call: &Call, request: CreateAclsRequest) -> CreateAclsRespon
 
 /// Handles DeleteAcls.
 pub async fn delete(call: &Call, request: DeleteAclsRequest) -> DeleteAclsResponse {
-    // A filter must also match the ACLs that were just created through another broker.
+    // Refresh the users first, so that a filter also matches ACLs that were just created through another
+    // broker.
     let caught_up = call.node.catch_up(Scope::Users).await;
     let users = call.node.view().image.users.clone();
     let found = |filter: &DeleteAclsFilter| -> Result<Vec<Binding>, Refusal> {
@@ -141,7 +142,8 @@ pub async fn delete(call: &Call, request: DeleteAclsRequest) -> DeleteAclsRespon
     };
     let found: Vec<_> = request.filters.iter().map(found).take_while(fits).collect();
     if call.memory.error().is_some() {
-        // Nothing is deleted, because the client is told that the whole request was refused.
+        // The matches exceed the memory budget. Delete nothing, because the client gets an error for the
+        // whole request.
         return DeleteAclsResponse::default();
     }
     let remove: Vec<Binding> = found.iter().flatten().flatten().cloned().collect();

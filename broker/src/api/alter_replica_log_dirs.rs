@@ -17,7 +17,7 @@ use tracing::info;
 use super::Call;
 use crate::disks::Moves;
 
-/// Starts the moves. DescribeLogDirs reports their progress.
+/// Handles AlterReplicaLogDirs. It only starts the replica moves; DescribeLogDirs reports their progress.
 pub async fn handle(
     call: &Call,
     moves: &Arc<Moves>,
@@ -27,7 +27,7 @@ pub async fn handle(
         let mut topics = request.dirs.iter().flat_map(|dir| &dir.topics);
         topics.all(|topic| image.has_partitions(&topic.name, topic.partitions.iter().copied()))
     };
-    // If this fails, the client retries UNKNOWN_TOPIC_OR_PARTITION.
+    // If the metadata refresh fails, the client gets UNKNOWN_TOPIC_OR_PARTITION and retries.
     let _ = call.node.catch_up_unless(has_all).await;
     let mut results = Vec::new();
     for asked in request.dirs {

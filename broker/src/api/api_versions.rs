@@ -16,7 +16,7 @@ use milena_protocol::{messages::ApiVersionsRequest, response_frame};
 
 use super::{Answer, Call, Row, TABLE};
 
-/// The supported APIs, without and with unstable versions.
+/// Two lists of the supported APIs: the first without their unstable versions, the second with them.
 static SERVED: LazyLock<[Vec<ApiVersion>; 2]> = LazyLock::new(|| {
     [false, true].map(|with_unstable| {
         let served = |row: &Row| {
@@ -85,8 +85,8 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
             .with_min_version_level(level)
             .with_max_version_level(level)
     });
-    // Clients use the response with the highest epoch. The sum rises with the levels, and no config lowers
-    // it.
+    // Clients use the features with the highest epoch, so the epoch must not decrease. It is the sum of the
+    // feature levels before any config limits them.
     let epoch = levels().map(|(_, level)| i64::from(level)).sum();
     ApiVersionsResponse::default()
         .with_api_keys(served(call).to_vec())

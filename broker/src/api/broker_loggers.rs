@@ -86,7 +86,8 @@ pub fn alter(changes: &ConfigChanges, validate_only: bool) -> Result<(), Refusal
     Ok(())
 }
 
-/// The audit log is deliberately not a known logger, so that no client can turn it off.
+/// Returns whether clients may set this module's log level. The audit log is deliberately excluded, so that
+/// no client can turn it off.
 fn is_known(module: &str) -> bool {
     module.split("::").next().is_some_and(|outermost| LOGGERS.contains(&outermost))
 }

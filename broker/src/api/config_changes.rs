@@ -180,7 +180,7 @@ async fn apply_to_group(
     if validate_only || is_made(&changes, &set) {
         return Ok(());
     }
-    // Removing keys cannot exceed the size limit.
+    // Check the size limit for all group configs only if a key is set. Removing keys cannot exceed it.
     if changes.values().any(Option::is_some) {
         groups.insert(name.to_owned(), after);
         settings::check_groups_fit(&groups).map_err(refused)?;

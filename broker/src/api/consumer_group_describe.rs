@@ -94,7 +94,8 @@ async fn describe(
         .await;
     match found {
         Ok(Ok(group)) => described(&call.node.view().image, group),
-        // Tools then try DescribeGroups, and show this message if that finds no group either.
+        // After GROUP_ID_NOT_FOUND, tools try DescribeGroups. They show this message if that finds no group
+        // either.
         Ok(Err(is_other)) => {
             let what = if is_other { "is not a consumer group" } else { "not found" };
             let message = format!("Group {} {what}.", group_id.as_str());

@@ -64,7 +64,8 @@ async fn admit(call: &Call, request: &ConsumerGroupHeartbeatRequest) -> Result<H
 async fn beat(call: &Call, coordinators: &Coordinators, request: HeartbeatRequest) -> HeartbeatResponse {
     let group_id = request.group_id.clone();
     let (token, answer) = oneshot::channel();
-    // Heartbeats are processed even while the log is not writable, so that sessions do not expire.
+    // Heartbeats are processed even while `__consumer_offsets` is not writable, so that sessions do not
+    // expire.
     let heard = coordinators.groups.with(&group_id, |coordinator, now_ms, effects| {
         show_topics(coordinator, &call.node);
         coordinator.consumer_heartbeat(request, token, now_ms, effects);

@@ -109,7 +109,8 @@ pub async fn create(
         return Err(unauthorized(kind));
     }
     let asked = asked(topic)?;
-    // The topic may just have been deleted. Without the control plane, the last known state is the best response.
+    // Refresh the metadata, because the topic may just have been deleted. If that fails, use the last known
+    // state.
     let _ = call.node.catch_up_unless(|image| image.topic(&asked.name).is_none()).await;
     let checked = match RestoreRequest::of(&asked)? {
         None => match TopicProxy::open(mirrors, &asked.name, wait).await? {
@@ -151,8 +152,8 @@ async fn create_at_source(
     Ok((NewTopic { name, partitions, replicas, assignment, config, earlier: None, mirrored: None }, made))
 }
 
-/// Authorizes and validates restoring a soft-deleted topic. A new name needs Read on the old one, because it
-/// exposes the records. Replacing an existing topic needs Delete.
+/// Authorizes and validates restoring a soft-deleted topic. Restoring it under a new name needs Read on the
+/// old name, because that exposes the records. Replacing an existing topic needs Delete.
 async fn check_restore(call: &Call, name: &str, wanted: RestoreRequest) -> Result<NewTopic, Refusal> {
     let kind = AclResourceType::Topic;
     call.node.catch_up(Scope::Topics).await?;

@@ -26,7 +26,7 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteRecordsReques
     let until = Instant::now() + request_wait(request.timeout_ms);
     let (operation, kind) = (AclOperation::Delete, AclResourceType::Topic);
     call.prefetch_permissions(operation, kind, request.topics.iter().map(|topic| topic.name.as_str())).await;
-    // If this fails, the client retries UNKNOWN_TOPIC_OR_PARTITION.
+    // If the metadata refresh fails, the client gets UNKNOWN_TOPIC_OR_PARTITION and retries.
     let _ = call
         .node
         .catch_up_unless(|image| {

@@ -40,7 +40,7 @@ async fn one(
         let message = "You may not specify both topic name and topic id.";
         return refused(answer, Refusal::new(ResponseError::InvalidRequest, message));
     }
-    // Catch up even if the topic is known, because its name may belong to a newer topic by now.
+    // Refresh the metadata even if the topic is known, because its name may belong to a newer topic by now.
     if let Err(refusal) = call.node.catch_up(Scope::Topics).await {
         return refused(answer, refusal);
     }

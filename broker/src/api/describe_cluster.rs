@@ -13,10 +13,10 @@ use milena_auth::acl::AclOperation;
 
 use super::{Call, endpoint, metadata::controller, operations};
 
-/// Endpoint type of brokers (KIP-919); there are no controllers to ask.
+/// The endpoint type that selects brokers (KIP-919). Milena has no controller endpoints.
 const BROKERS: i8 = 1;
 
-/// Answers one request.
+/// Handles DescribeCluster.
 pub async fn handle(call: &Call, request: DescribeClusterRequest) -> DescribeClusterResponse {
     if request.endpoint_type != BROKERS {
         let message = format!(

@@ -1,5 +1,5 @@
 //! DescribeConfigs: each config key with its value, source and documentation. The submodules serve the
-//! virtual configs, which return JSON.
+//! virtual configs: read-only keys that expose Milena's state as JSON.
 
 mod connections;
 mod deleted_topics;
@@ -103,7 +103,8 @@ pub async fn handle(
             Ok(configs) => {
                 let trim = |config| trimmed(config, request.include_synonyms, request.include_documentation);
                 let mut configs: Vec<_> = configs.into_iter().map(trim).collect();
-                // Reserve before filtering, because the vector keeps its capacity.
+                // Reserve memory for the unfiltered entries, because the vector keeps its capacity after
+                // filtering.
                 if !call.memory.grow(configs.iter().map(memory_bytes).sum()) {
                     break;
                 }

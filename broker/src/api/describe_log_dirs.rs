@@ -73,7 +73,8 @@ fn current(replica: &Partition) -> DescribeLogDirsPartition {
         .with_is_future_key(false)
 }
 
-/// Describes a future replica: the copy that a move is creating, with its lag.
+/// Describes a future replica and its lag. A future replica is the copy that a move between log directories
+/// is creating.
 fn future(one: &Move) -> DescribeLogDirsPartition {
     DescribeLogDirsPartition::default()
         .with_partition_index(one.replica.index)

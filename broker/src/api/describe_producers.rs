@@ -21,7 +21,7 @@ const PRODUCER_BYTES: usize = 128;
 pub async fn handle(call: &Call, request: DescribeProducersRequest) -> DescribeProducersResponse {
     let (read, kind) = (AclOperation::Read, AclResourceType::Topic);
     call.prefetch_permissions(read, kind, request.topics.iter().map(|topic| topic.name.as_str())).await;
-    // If this fails, the client retries UNKNOWN_TOPIC_OR_PARTITION.
+    // If the metadata refresh fails, the client gets UNKNOWN_TOPIC_OR_PARTITION and retries.
     let _ = call
         .node
         .catch_up_unless(|image| {

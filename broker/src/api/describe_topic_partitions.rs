@@ -80,7 +80,7 @@ struct Page {
     left: usize,
     topics: Vec<DescribeTopicPartitionsResponseTopic>,
     next: Option<Cursor>,
-    /// The error for a topic that is not in the image.
+    /// The error to report for a topic that is not in the metadata image.
     missing: ResponseError,
 }
 

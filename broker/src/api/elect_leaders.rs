@@ -70,7 +70,7 @@ fn every_partition(topic: &Topic) -> (TopicName, Vec<i32>) {
     (TopicName(StrBytes::from_string(topic.name.to_string())), (0..topic.partition_count()).collect())
 }
 
-/// Holds the elections for one topic.
+/// Runs the leader elections for one topic.
 async fn elect(
     node: &Node,
     image: &ClusterImage,
@@ -143,7 +143,7 @@ fn has_what_is_wanted(state: &PartitionState, kind: ElectionType) -> bool {
 }
 
 /// Requests the elections and waits for the leader epochs to rise. Returns the outcome for each partition
-/// whose epoch did.
+/// whose epoch rose in time.
 async fn hold(
     node: &Node,
     topic: &Topic,

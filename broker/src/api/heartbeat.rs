@@ -40,7 +40,8 @@ pub async fn handle(
         .await;
     let error = match beat {
         Ok(result) => result.err(),
-        // Sessions cannot expire until the group is loaded.
+        // Report no error while the coordinator is loading, because sessions cannot expire until the group is
+        // loaded.
         Err(Error::CoordinatorLoadInProgress) => None,
         Err(error) => Some(error),
     };

@@ -55,7 +55,7 @@ pub async fn handle(
         return answer(nobody, ResponseError::TransactionalIdAuthorizationFailed.code());
     }
     if request.keep_prepared_txn {
-        // As in Kafka, the coordinator cannot hand over a prepared transaction.
+        // As in Kafka, a new producer cannot keep a prepared two-phase transaction.
         return answer(nobody, ResponseError::UnsupportedVersion.code());
     }
     let producer = Some(known).filter(|known| *known != nobody);

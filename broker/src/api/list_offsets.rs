@@ -33,17 +33,17 @@ const KNOWS_NOT_AVAILABLE: i16 = 5;
 const CONSUMER: i32 = -1;
 /// Replica ID of debugging tools, which may query any replica.
 const DEBUGGER: i32 = -2;
-/// The end offset that is visible to the consumer.
+/// Special timestamp that requests the end offset that is visible to the consumer.
 const LATEST: i64 = -1;
-/// The log start offset.
+/// Special timestamp that requests the log start offset.
 const EARLIEST: i64 = -2;
-/// The offset of the record with the largest timestamp (KIP-734).
+/// Special timestamp that requests the offset of the record with the largest timestamp (KIP-734).
 const MAX_TIMESTAMP: i64 = -3;
-/// The first offset on local disks (KIP-405).
+/// Special timestamp that requests the first offset on local disks (KIP-405).
 const EARLIEST_LOCAL: i64 = -4;
-/// The last offset in tiered storage (KIP-1005).
+/// Special timestamp that requests the last offset in tiered storage (KIP-1005).
 const LATEST_TIERED: i64 = -5;
-/// The first offset that has not been uploaded to tiered storage (KIP-1023).
+/// Special timestamp that requests the first offset that is not uploaded to tiered storage yet (KIP-1023).
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// The special timestamps, each with the version that introduced it.
@@ -56,10 +56,10 @@ const SPECIAL: &[(i64, i16)] = &[
     (EARLIEST_PENDING_UPLOAD, 11),
 ];
 
-/// Time that a request waits for a new leader to read the partition's manifest, before the client is told to
-/// retry.
+/// Time that a request waits for a new leader to read the partition's tiered storage manifest, before the
+/// client is told to retry.
 const MANIFEST_WAIT: Duration = Duration::from_secs(1);
-/// Interval between checks for the manifest.
+/// Interval between checks whether the leader has read the tiered storage manifest.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Time that a request waits for a mirrored changelog to catch up with the source, before Streams is told to
@@ -88,7 +88,7 @@ struct LookupParams {
 
 /// Handles ListOffsets.
 pub async fn handle(call: &Call, mirrors: &Mirrors, request: ListOffsetsRequest) -> ListOffsetsResponse {
-    // If this fails, the client retries UNKNOWN_TOPIC_OR_PARTITION.
+    // If the metadata refresh fails, the client gets UNKNOWN_TOPIC_OR_PARTITION and retries.
     let _ = call
         .node
         .catch_up_unless(|image| {

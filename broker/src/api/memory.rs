@@ -15,8 +15,9 @@ pub const ENTRY_BYTES: usize = 256;
 const BYTES_PER_ENCODED_BYTE: usize = 16;
 
 impl Call {
-    /// Reserves the memory of the previous group in a response, and returns whether another one may follow. The last group is
-    /// not counted, so a single group can be described however pessimistic the estimate is.
+    /// Reserves memory for the group that was last added to a response, and returns whether another group may
+    /// follow. The final group is never counted, so a single group can be described however pessimistic the
+    /// estimate is.
     pub(super) fn reserve_previous<T>(
         &self,
         groups: &[T],
@@ -26,13 +27,15 @@ impl Call {
         self.memory.grow(encoded.saturating_mul(BYTES_PER_ENCODED_BYTE))
     }
 
-    /// Runs one job per entry of the request concurrently. A future takes kilobytes, so none is started unless all of them fit.
+    /// Runs one job per entry of the request concurrently. Each future takes kilobytes, so no job starts
+    /// unless all fit in the memory budget.
     pub(super) fn join_all<F: Future>(&self, jobs: impl IntoIterator<Item = F>) -> JoinAll<Pin<Box<F>>> {
         let reserved = jobs.into_iter().map(|job| self.memory.grow(size_of::<F>()).then(|| Box::pin(job)));
         join_all(reserved.collect::<Option<Vec<_>>>().unwrap_or_default())
     }
 
-    /// Logs and counts a request that does not fit, and returns the error that closes its connection.
+    /// Logs and counts a request that exceeds the memory budget, and returns the error that closes its
+    /// connection.
     pub(super) fn record_too_large(&self, error: MemoryError) -> CallError {
         self.record_refusal(REQUEST_BUDGET, &error.to_string());
         error.into()

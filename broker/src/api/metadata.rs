@@ -99,10 +99,12 @@ fn asked_names(call: &Call, request: &MetadataRequest) -> RequestedTopics {
     }
 }
 
-/// Catches up if a requested topic is missing. The error is the code to report for topics whose absence is not confirmed.
+/// Refreshes the metadata from the control plane if a requested topic is missing. If that fails, returns the
+/// error code to report for the missing topics.
 async fn catch_up(call: &Call, asked: &RequestedTopics) -> Result<(), ResponseError> {
     let RequestedTopics::Topics(topics) = asked else { return Ok(()) };
-    // Producers and consumers retry an unknown topic, and their records must not queue behind the control plane.
+    // Skip the refresh for producers and consumers. They retry an unknown topic, and waiting for the control
+    // plane would delay the records on their connection.
     if call.requester.carries_records.load(Ordering::Relaxed) {
         return Ok(());
     }
@@ -297,7 +299,7 @@ fn brokers(call: &Call, peers: &Peers, image: &ClusterImage) -> Vec<MetadataResp
 }
 
 /// Returns the broker that clients are told is the controller. Any broker accepts controller requests, so
-/// this is the first live one: it is the same for all clients, and always in the list of brokers.
+/// this picks the first live broker, which is the same for all clients and is always in the list of brokers.
 pub fn controller(image: &ClusterImage) -> BrokerId {
     let first = image.brokers.iter().find(|(_, broker)| broker.alive);
     BrokerId(first.map_or(-1, |(id, _)| *id))

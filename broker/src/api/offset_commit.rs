@@ -90,7 +90,8 @@ pub fn has_partitions(
     name.is_some_and(|name| image.has_partitions(name, indexes))
 }
 
-/// Tells the client to retry the partitions whose absence could not be confirmed. Consumers treat an unknown topic as fatal.
+/// Gives unknown partitions a retriable error, for when the metadata could not be refreshed. Consumers treat
+/// an unknown topic as fatal.
 pub fn retry_unknown(answers: &mut [OffsetCommitResponseTopic]) {
     let unknown = [ResponseError::UnknownTopicOrPartition.code(), ResponseError::UnknownTopicId.code()];
     for partition in answers.iter_mut().flat_map(|topic| &mut topic.partitions) {

@@ -55,7 +55,7 @@ pub async fn handle(
             let mut topics = request.groups.iter().filter_map(|group| group.topics.as_ref()).flatten();
             topics.all(|topic| image.names.contains_key(&topic.topic_id))
         };
-        // If this fails, the client retries UNKNOWN_TOPIC_ID.
+        // If the metadata refresh fails, the client gets UNKNOWN_TOPIC_ID and retries.
         let _ = call.node.catch_up_unless(has_all).await;
     }
     let view = call.node.view();
@@ -163,7 +163,7 @@ async fn fetch(
         call.prefetch_permissions(describe, topic, found.iter().map(|topic| topic.name.as_str())).await;
         found.retain(|topic| is_shown(&topic.name));
     }
-    // The dispatcher replaces the response if this fails.
+    // If the memory cannot be reserved, the dispatcher replaces the response with an error.
     let _ = call.memory.try_grow(found.iter().map(memory_bytes).sum());
     found.extend(hidden);
     Ok(found)

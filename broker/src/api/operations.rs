@@ -4,7 +4,7 @@ use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 
 use super::Call;
 
-/// Value of the field if the client did not ask for it.
+/// Value of the authorized operations field if the client did not ask for it.
 pub const NOT_REQUESTED: i32 = i32::MIN;
 
 /// Returns the operations that the client may perform on a resource, if it `asked` for them.

@@ -46,7 +46,7 @@ pub struct Appended {
     request: ProduceRequest,
     /// One outcome per partition, in request order.
     outcomes: Outcomes,
-    /// Number of leading outcomes that are final.
+    /// Number of outcomes at the start of `outcomes` that are final.
     settled: usize,
     deadline: Instant,
     /// Whether permissions must be fetched from Kubernetes before anything is appended.
@@ -55,7 +55,8 @@ pub struct Appended {
     joins: Option<Box<Joins>>,
     /// Throttle time for the response, from the client's quotas.
     throttle_time_ms: i32,
-    /// Whether some batches need the slow path, because of a KafkaMirror or a stale schema registry cache.
+    /// Whether some batches must wait or be proxied, because of a KafkaMirror or a stale schema registry
+    /// cache.
     is_diverted: bool,
     /// Pending requests that proxy batches to a mirror's source.
     passed: Vec<ProxiedProduce>,
@@ -74,7 +75,7 @@ impl Outcomes {
     }
 }
 
-/// Capacity, in partitions, that an idle connection keeps.
+/// Number of partition outcomes for which an idle connection keeps buffer capacity.
 const KEPT_OUTCOMES: usize = 4;
 
 impl Appended {
@@ -85,9 +86,11 @@ impl Appended {
     /// Fails if the request is malformed or too large. Nothing is appended then.
     pub fn from_request(call: Call, body: Bytes, outcomes: Outcomes) -> Result<Appended, CallError> {
         let request = ProduceRequest::read(call.head.api_version, body)?;
-        // Not reserved in the pool: while it waits for replicas, its frame counts against the budget of queued requests.
+        // Check the size but reserve no memory: while the request waits for replicas, its frame already
+        // counts against the budget of queued requests.
         call.memory.check_size(request.memory_bytes).map_err(|error| call.record_too_large(error))?;
-        // The timeout is not capped: the records may still be committed, so an earlier error would be wrong.
+        // The timeout is not capped at `MAX_WAIT`: the records may still be committed, so an earlier error
+        // would be wrong.
         let wait = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
         let needs_permissions = authorization::needs_prefetch(&call, &request);
         let deadline = Instant::now() + wait;
@@ -316,7 +319,7 @@ fn append(
     let produced = replica
         .produce_checked(records, acks == -1, version, guard, &|demands, batch| match call.peer().is_broker()
         {
-            // Brokers produce only dead letters of share groups, which are not validated.
+            // Skip schema validation for brokers, which produce only the dead letters of share groups.
             true => Ok(()),
             false => check_records(&call.node, &replica, demands, batch, registry),
         })

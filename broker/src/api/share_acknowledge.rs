@@ -24,7 +24,7 @@ use uuid::Uuid;
 
 use super::{Call, endpoint};
 
-/// Length of a UUID as text.
+/// Maximum length of a member ID, which is the length of a UUID as text.
 const MAX_MEMBER_ID_CHARS: usize = 36;
 
 /// A partition's parsed acknowledgements, or `None` if the request has none for it.
@@ -108,7 +108,8 @@ pub async fn check_consumer<'a>(
     member_id: &'a Option<StrBytes>,
     epoch: i32,
 ) -> Result<(&'a str, &'a str), ResponseError> {
-    // Only a new session needs this check: later requests fail anyway without a session.
+    // Check that share groups are enabled only for a new session. Later requests fail anyway without a
+    // session.
     if epoch == INITIAL_EPOCH && call.node.feature_level(SHARE_VERSION) == 0 {
         return Err(ResponseError::UnsupportedVersion);
     }

@@ -120,7 +120,7 @@ fn update_session(call: &Call, session: &Session, request: &ShareFetchRequest) -
     session.update(&call.node.view(), &mut added, &mut forgotten)
 }
 
-/// A fetch that is queued for records at its partitions until it is dropped.
+/// A share fetch that waits in its partitions' queues for records. Dropping it removes it from the queues.
 struct Fetch<'a> {
     session: &'a Session,
     settings: &'a Settings,

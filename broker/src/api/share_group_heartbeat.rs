@@ -58,7 +58,8 @@ async fn beat(
         client_host: client_host(call),
     };
     let (token, answer) = oneshot::channel();
-    // Heartbeats are processed even while the log is not writable, so that sessions do not expire.
+    // Heartbeats are processed even while `__consumer_offsets` is not writable, so that sessions do not
+    // expire.
     let heard = coordinators.groups.with(&group_id, |coordinator, now_ms, effects| {
         show_topics(coordinator, &call.node);
         coordinator.share_heartbeat(member, token, now_ms, effects);

@@ -26,7 +26,7 @@ use super::{
     topology_description,
 };
 
-/// The only assignor.
+/// Name of the only task assignor for Streams groups.
 const ASSIGNOR: &str = "sticky";
 
 /// Status codes of a requested topology description.

@@ -57,8 +57,8 @@ pub async fn handle(
             Err(refusal) => refused(refusal),
         },
     };
-    // After a cutover or failback, the other cluster does not have the group. Only UNKNOWN_MEMBER_ID makes a
-    // member rejoin.
+    // After a cutover or failback, the cluster that now serves does not have the group. Report
+    // UNKNOWN_MEMBER_ID, the only error that makes a member rejoin.
     if response.error_code == Error::GroupIdNotFound.code()
         && request.member_epoch != JOINING
         && mirrors.relay.has_named_group(&request.group_id)
@@ -120,7 +120,8 @@ fn check_names(topology: &Topology) -> Result<(), Refusal> {
 async fn beat(call: &Call, coordinators: &Coordinators, request: HeartbeatRequest) -> HeartbeatResponse {
     let group_id = request.group_id.clone();
     let (token, answer) = oneshot::channel();
-    // Heartbeats are processed even while the log is not writable, so that sessions do not expire.
+    // Heartbeats are processed even while `__consumer_offsets` is not writable, so that sessions do not
+    // expire.
     let heard = coordinators.groups.with(&group_id, |coordinator, now_ms, effects| {
         show_topics(coordinator, &call.node);
         coordinator.streams_heartbeat(request, token, now_ms, effects);

@@ -9,15 +9,16 @@ use milena_protocol::{ApiRequest, decode_request, messages::*, response_frame};
 
 use super::{Answer, Call, strings::text};
 
-/// Clients do not retry after this error.
+/// The error code for a request that needs too much memory. Clients do not retry after it.
 const CODE: i16 = ResponseError::MessageTooLarge.code();
 /// First version of DescribeGroups with an error message.
 const DESCRIBE_GROUPS_MESSAGE: i16 = 6;
 /// First version of OffsetFetch with several groups.
 const OFFSET_FETCH_BATCHED: i16 = 8;
 
-/// Refuses a request with one error per distinct entry. Closes the connection instead if the client should retry, or if the API
-/// is not one whose responses can be many times larger than its requests.
+/// Refuses a request with one error per distinct entry. This applies to APIs whose responses can be many
+/// times larger than their requests. For other APIs, or if the client should retry, it closes the connection
+/// instead.
 pub fn refuse(call: &Call, body: Bytes, error: MemoryError) -> Answer {
     let close = Err(call.record_too_large(error));
     if matches!(error, MemoryError::Busy { .. }) {
@@ -134,7 +135,7 @@ fn respond<R: ApiRequest>(call: &Call, mut body: Bytes, response: impl FnOnce(R)
     Ok(response_frame::<R>(call.head.api_version, call.head.correlation_id, &response(request))?)
 }
 
-/// Maps the first occurrence of each key.
+/// Builds one response entry per distinct key, from the key's first occurrence.
 fn each_distinct<K: Clone + Eq + Hash, T>(
     keys: impl IntoIterator<Item = K>,
     entry: impl FnMut(K) -> T,

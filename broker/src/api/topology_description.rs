@@ -13,7 +13,7 @@ use milena_protocol::messages::{
 
 use super::{Call, streams_group_heartbeat::check_member, strings::text};
 
-/// A description is stored as its request, encoded in this version.
+/// The request version in which a topology description is encoded for storage.
 const KEPT_VERSION: i16 = 0;
 const MAX_BYTES: usize = 1024 * 1024;
 

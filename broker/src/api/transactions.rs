@@ -256,7 +256,8 @@ pub async fn end(
     let (producer, code) = match ended.await.and_then(|response| response) {
         Ok(producer) => (Some(producer).filter(|_| has_epoch), 0),
         // The producer's AddPartitionsToTxn may have been lost or delayed. INVALID_TXN_STATE is fatal for
-        // librdkafka. After this error it continues with a new epoch, which fences any delayed request.
+        // librdkafka, so send INVALID_PRODUCER_ID_MAPPING. The producer then continues with a new epoch,
+        // which fences any delayed request.
         Err(Error::InvalidTxnState) if !request.is_commit && call.head.api_version < KNOWS_FENCED => {
             (None, Error::InvalidProducerIdMapping.code())
         }

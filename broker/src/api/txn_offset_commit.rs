@@ -122,8 +122,8 @@ pub async fn handle(
     response(answers)
 }
 
-/// Ensures that the group's partition of `__consumer_offsets` is part of the transaction. Returns the guard
-/// for the append, or Kafka's error code.
+/// Ensures that the group's partition of `__consumer_offsets` is part of the transaction. Returns the
+/// transaction check that the append must pass, or Kafka's error code.
 async fn join_transaction(
     call: &Call,
     coordinators: &Coordinators,
@@ -135,8 +135,8 @@ async fn join_transaction(
     if !adds && !call.node.config().transaction_verification {
         return Ok(Guard::Epoch);
     }
-    // Wait until this broker is the coordinator. If it became one later, it would accept the offsets
-    // unverified.
+    // Wait until this broker is the group's coordinator. If it became the coordinator only after this step,
+    // it would accept the offsets unverified.
     coordinators.groups.check_here(group_id).await.map_err(Error::code)?;
     let partition = coordinators.groups.replica_of(group_id).ok_or(Error::NotCoordinator.code())?;
     let unasked = if adds { Guard::Epoch } else { Guard::Open };
@@ -150,14 +150,15 @@ async fn join_transaction(
     let code = join(coordinators, &asked).await.into_values().next().unwrap_or_default();
     if code == 0 {
         let has_ended = !adds && partition.guard(producer).is_some_and(|later| later != now);
-        // Check now: a rejected append would also discard all later changes of the coordinator.
+        // Fail now if the transaction has ended. A rejected append would also discard the group coordinator's
+        // later changes.
         return match has_ended {
             true => Err(Error::CoordinatorNotAvailable.code()),
             false => Ok(if adds { unasked } else { now }),
         };
     }
     let is = |errors: &[transactions::Error]| errors.iter().any(|error| error.code() == code);
-    // This error makes the client find the group's coordinator again and retry.
+    // COORDINATOR_NOT_AVAILABLE makes the client find the group's coordinator again and retry.
     if is(&[transactions::Error::NotCoordinator, transactions::Error::CoordinatorLoadInProgress]) {
         return Err(Error::CoordinatorNotAvailable.code());
     }
@@ -175,7 +176,8 @@ async fn commit_for(
 ) -> Result<Vec<CommittedTopic>, Error> {
     let groups = &coordinators.groups;
     let group_id = commit.group_id.clone();
-    // Check now: a rejected append would also discard all later changes of the coordinator.
+    // Check the producer epoch now. A rejected append would also discard the group coordinator's later
+    // changes.
     if let Some(partition) = groups.replica_of(&group_id).filter(|partition| partition.is_leader())
         && partition.check_producer(producer, None).is_err()
     {

@@ -81,7 +81,8 @@ fn setting_for(node: &Node, update: &FeatureUpdateKey) -> Result<Option<(String,
     if wanted < level && !update.allow_downgrade && !DOWNGRADES.contains(&update.upgrade_type) {
         return Err(format!("{name} is at level {level}; a lower level requires a downgrade"));
     }
-    // Remove the limit if possible, so that later releases raise the level automatically again.
+    // Remove the `milena.max.*` config if possible, so that later releases raise the level automatically
+    // again.
     let setting = format!("milena.max.{name}");
     let is_needed = wanted < highest || node.config().layers.start.all().contains_key(&setting);
     Ok(Some((setting, is_needed.then(|| wanted.to_string()))))

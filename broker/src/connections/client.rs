@@ -84,7 +84,7 @@ pub async fn serve(
     let requester = Requester::new(connection.peer().clone());
     let mut client =
         Client { connection, broker, requester, pipeline, share, muted_until: None, relay: None };
-    // Once set, no more requests are read, but pending ones are still answered.
+    // Once `ends` is set, no more requests are read, but pending requests are still answered.
     let mut ends = false;
     while !ends || !client.pipeline.is_empty() {
         let config = client.broker.node.config();
@@ -105,7 +105,8 @@ pub async fn serve(
             Event::ResponseReady => client.answer_oldest().await?,
             Event::Frame(Ok(frame)) => match frame? {
                 Some(frame) if peers::is_exchange(&frame.bytes) => {
-                    // Brokers are few, so size the buffers regardless of the number of clients.
+                    // The peer is a broker. Brokers are few, so its socket buffers do not shrink with the
+                    // number of clients.
                     client.connection.prepare(&config, 1)?;
                     return peers::serve_first_release(
                         client.connection,
@@ -175,8 +176,8 @@ impl Client {
         self.answer_request(frame, timer).await
     }
 
-    /// Handles a request that was diverted to a KafkaMirror or a schema check. Earlier requests are answered
-    /// meanwhile.
+    /// Handles a Produce request that must wait for a KafkaMirror or for a refresh of the schema registry
+    /// cache. Earlier requests are answered meanwhile.
     async fn divert(&mut self, request: &mut api::Appended) -> io::Result<()> {
         let (broker, mut relay) = (self.broker.clone(), self.relay.take().unwrap_or_default());
         {

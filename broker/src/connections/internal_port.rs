@@ -58,8 +58,8 @@ pub async fn serve_internal_port(listener: Listener, broker: Arc<Broker>, stop: 
     while connections.join_next().await.is_some() {}
 }
 
-/// Reserves a slot for an unauthenticated connection. Returns `None` to reject it, and `Some(None)` if it is
-/// exempt.
+/// Counts a new connection against the limits on unauthenticated connections. Returns `None` to reject it,
+/// and `Some(None)` if it is exempt.
 fn admit(unproven: &Arc<Connections>, connection: &Connection, broker: &Broker) -> Option<Option<Slot>> {
     let from = connection.peer().remote.ip();
     let is_brokers = |address: &Arc<str>| address.parse() == Ok(from);
@@ -92,7 +92,7 @@ async fn serve(
     stop: watch::Receiver<bool>,
 ) {
     let from = connection.peer().remote;
-    // Brokers are few, so size the buffers regardless of the number of clients.
+    // Brokers are few, so their socket buffers do not shrink with the number of clients.
     let proven = match connection.prepare(&broker.node.config(), 1) {
         Ok(()) => receive(connection, &broker.peers).await,
         Err(error) => Err(error),
@@ -157,7 +157,7 @@ async fn serve_member(
 
 async fn answer_broker(connection: &Connection, frame: Bytes, broker: &Arc<Broker>) -> io::Result<()> {
     let requester = Requester::new(connection.peer().clone());
-    // Brokers produce the dead letters of share groups.
+    // Brokers send Produce requests only to write the dead letters of share groups.
     if api::is_produce(&frame) {
         let appended = api::begin_produce(&broker.node, &requester, frame, api::Outcomes::default());
         let (mut appended, mut answer) = (appended.map_err(invalid)?, Vec::new());

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Authenticates a new connection if its listener requires that. Returns `None` if the client disconnected or
-/// only used the token endpoint.
+/// only used the OAuth token endpoint.
 ///
 /// # Errors
 /// Authentication failed or timed out.
@@ -88,7 +88,7 @@ async fn exchange(
 ) -> io::Result<bool> {
     let config = broker.node.config();
     let may = FrameLimits { bytes: config.max_login_bytes, progress: config.request_progress };
-    // Use a separate budget, so that unauthenticated clients cannot starve authenticated ones.
+    // Use a separate memory budget, so that unauthenticated clients cannot starve authenticated clients.
     let memory: &Limits = broker.logins.memory();
     let (peer, mut share) = (connection.peer().clone(), FairShare::default());
     loop {

@@ -32,7 +32,7 @@ struct Waiting {
 }
 
 impl Pipeline {
-    /// Returns whether no request is pending.
+    /// Returns whether no Produce request is waiting for acknowledgment.
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }

@@ -27,13 +27,14 @@ use security::{RegistryClient, SecurityCache};
 
 /// Maximum number of connections. A new connection evicts another, whose client reconnects.
 const MAX_CONNECTIONS: usize = 1024;
-/// Allows large headers, because they may include a token.
+/// HTTP server config. It allows large headers, because they may include a bearer token.
 const HTTP: ServerConfig = ServerConfig { max_head_bytes: 64 * 1024, ..ServerConfig::DEFAULT };
 /// Maximum body size in bytes. The topic's `max.message.bytes` limits the size of a stored schema.
 const MAX_BODY_BYTES: usize = 8 << 20;
-/// Longer bodies are read and parsed [`MAX_LONG_BODIES`] at a time.
+/// Size in bytes above which a request body counts as long. Long bodies are read and parsed
+/// [`MAX_LONG_BODIES`] at a time.
 const SHORT_BODY_BYTES: u64 = 64 * 1024;
-/// A short body with more JSON tokens counts as long, because its parse tree is large.
+/// Number of JSON tokens above which even a short body counts as long, because its parse tree is large.
 const SHORT_BODY_TOKENS: usize = 256;
 const MAX_LONG_BODIES: usize = 2;
 /// Time limit for receiving a request body.
@@ -57,7 +58,8 @@ pub async fn serve_schemas(listener: Listener, broker: BrokerProvider) {
         security_cache: SecurityCache::default(),
         long_bodies: Semaphore::new(MAX_LONG_BODIES),
     });
-    // Each connection may buffer its headers and a short body.
+    // Scale the connection limit with the memory budget, because each connection may buffer its headers and a
+    // short body.
     let (places, most) = (
         PendingConnections::default(),
         (memory::budgets().small_budget_bytes() >> 12).clamp(64, MAX_CONNECTIONS),
@@ -117,7 +119,8 @@ impl Port {
         if let Some(body) = describe_server(broker, head.uri.path()) {
             return Ok(Reply { status: 200, body });
         }
-        // Otherwise any website open in a developer's browser could modify a local registry.
+        // Reject writes from browsers. Otherwise any website open in a developer's browser could modify a
+        // local registry.
         if head.method != Method::GET && head.headers.contains_key(ORIGIN) {
             let message = "Web pages may not change the registry: the request has an Origin header";
             return Err(Error::new(Error::FORBIDDEN, message));

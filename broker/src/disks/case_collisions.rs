@@ -8,14 +8,14 @@ use tracing::error;
 
 use super::open::Opening;
 
-/// Clears `dir` of each replica whose path collides with the log of a topic for which `is_in_use` is true.
-/// Colliding logs of other topics are set aside, as for an exact name match.
+/// Prevents a replica from opening, by clearing its `dir`, if its path collides with the log of a topic for
+/// which `is_in_use` is true. Colliding logs of other topics are set aside, as for an exact name match.
 pub fn reject_case_collisions(dirs: &LogDirs, openings: &mut [Opening], is_in_use: impl Fn(&str) -> bool) {
     let ignores_case = |opening: &Opening| opening.dir.as_ref().is_some_and(|dir| dir.ignores_case());
     if !openings.iter().any(ignores_case) {
         return;
     }
-    // If neither topic has a log yet, sorting makes all brokers pick the same one.
+    // If neither of two colliding topics has a log yet, sorting makes all brokers pick the same topic.
     openings.sort_by(|one, other| one.topic.name.cmp(&other.topic.name));
     let wanted: Vec<TopicPartition> = openings.iter().map(Opening::partition).collect();
     let mut places = match occupied_paths(dirs, &wanted, is_in_use) {

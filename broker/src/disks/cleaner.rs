@@ -173,8 +173,9 @@ impl Pool {
             let (now_ms, high_watermark) = (clock::now_ms(), replica.high_watermark());
             let task = replica.with_log(|log| log.clean_task(now_ms, high_watermark));
             let Some(task) = task.transpose()?.flatten() else { return Ok(()) };
-            // Compaction could replace records that a pending restore point has marked with later ones. A mark set after
-            // this check includes those later records.
+            // Skip the log while a pending restore point has not saved its records, because compaction could
+            // replace them with later records. A restore point that starts after this check includes those
+            // later records.
             if replica.archived().is_some_and(|archived| archived.is_marked()) {
                 return Ok(());
             }
@@ -189,7 +190,8 @@ impl Pool {
                     remove_after(garbage, delay);
                 }
             }
-            // Retention yields to compaction, so it would never run on a log that is compacted continuously.
+            // Apply retention here. It skips a log that is being compacted, so it would never run if
+            // compaction is continuous.
             retain(replica);
             metrics.count(&stats);
             let CleanStats { bytes_read, bytes_written, map_percent, complete } = stats;

@@ -27,7 +27,8 @@ pub struct Housekeeping {
     since_checkpoint: Duration,
     since_time_noted: Duration,
     cleaner: Cleaner,
-    /// Held while the directories' snapshot detection mark is raised.
+    /// Held while the log mark is raised. The log mark is the counter that reveals a restored volume
+    /// snapshot.
     marking: Arc<Mutex<()>>,
 }
 
@@ -107,8 +108,8 @@ impl Housekeeping {
         node.metrics.clock_ahead.set(doubts::lead_ms() / 1000);
     }
 
-    /// Raises the mark on a blocking thread, because that waits for the disk and leader changes wait for this
-    /// task.
+    /// Raises the log mark, the counter that reveals a restored volume snapshot. The write waits for the
+    /// disk, so it runs on a blocking thread and does not delay leader changes.
     fn raise_mark(&self, dirs: &Arc<LogDirs>) {
         if dirs.is_beyond_mark() && !self.marking.is_locked() {
             let (dirs, marking) = (dirs.clone(), self.marking.clone());
@@ -121,8 +122,8 @@ impl Housekeeping {
         }
     }
 
-    /// Raises the mark at shutdown, so that every earlier volume snapshot has a lower mark than the one left
-    /// in the Lease.
+    /// Raises the log mark counter at shutdown, so that every earlier volume snapshot has a lower value than
+    /// the Lease and is detected if it is restored.
     pub fn raise_last_mark(&self, dirs: &LogDirs) {
         let _marking = self.marking.lock();
         dirs.raise_mark();

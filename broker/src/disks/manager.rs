@@ -41,11 +41,11 @@ use super::{
 
 /// Maximum number of threads that apply leadership changes.
 const THREADS: usize = 8;
-/// Minimum number of replicas per thread for threads to pay off.
+/// Minimum number of replicas per thread when leadership changes are applied in parallel.
 const FEW_REPLICAS: usize = 16;
 /// Interval of the housekeeping timer.
 const TICK: Duration = Duration::from_secs(1);
-/// Ticks between attempts to open a log that failed to open.
+/// Housekeeping ticks between attempts to open a log that failed to open.
 const RETRY_TICKS: u32 = 30;
 
 /// The sole owner of a broker's log directories.
@@ -67,7 +67,7 @@ pub struct Manager {
     failures: usize,
     /// Partitions last reported to the control plane as unserved.
     reported_unserved: BTreeSet<PartitionKey>,
-    /// Whether orphaned logs were scanned since the last permanent topic deletion.
+    /// Whether the scan for orphaned logs has run since the last permanent topic deletion.
     orphans_scanned: bool,
     /// Topics that may have closed logs on disk; `None` before the first scan.
     closed_topics: Option<HashSet<Uuid>>,
@@ -75,7 +75,8 @@ pub struct Manager {
     returned: Vec<Arc<Partition>>,
     /// Whether the replica metrics are out of date.
     metrics_stale: bool,
-    /// Partial copies from moves that the last shutdown interrupted, with their directories.
+    /// Partial log copies from moves between log directories that the last shutdown interrupted, with their
+    /// directories.
     interrupted: Vec<(Arc<LogDir>, PartitionDir)>,
 }
 
@@ -171,7 +172,7 @@ impl Manager {
         let (hosted, moved) = block_in_place(|| self.open_and_close(&view, &image, all));
         self.peers.set_view(View { image, hosted });
         block_in_place(|| moved.iter().for_each(|replica| self.delete(replica)));
-        // Wake fetches on removed replicas, so that they see the new image.
+        // Wake fetches that wait on removed replicas, so that they see the new metadata image.
         moved.iter().for_each(|replica| replica.announce_change());
         self.metrics_stale = true;
         let older = self.node.view().image.older;
@@ -245,8 +246,8 @@ impl Manager {
         }
     }
 
-    /// Scans for orphaned logs if a scan is due and the image came from the control plane, not from the local
-    /// copy.
+    /// Scans for orphaned logs if a scan is due and the metadata image came from the control plane, not from
+    /// the on-disk cache.
     fn scan_orphans(&mut self) {
         let view = self.node.view();
         if self.orphans_scanned || view.image.from_memory {
@@ -397,8 +398,8 @@ impl Manager {
         }
     }
 
-    /// Applies the topic's configuration unless it is `settled`, and returns the replicas that must be
-    /// opened.
+    /// Applies the topic's configuration unless it is unchanged (`settled`), and returns the replicas that
+    /// must be opened.
     fn reconcile_topic(
         &mut self,
         hosted: &mut Hosted,
@@ -479,7 +480,7 @@ impl Manager {
     }
 }
 
-/// Returns the partial copies that a previous run left in these directories.
+/// Returns the partial log copies that interrupted moves left in these directories.
 fn interrupted_moves(dirs: &LogDirs) -> Vec<(Arc<LogDir>, PartitionDir)> {
     let mut interrupted = Vec::new();
     for dir in dirs.in_service() {
@@ -508,7 +509,8 @@ fn lead(hosted: &Hosted, topics: &[Arc<Topic>], from_memory: bool) {
     let act = |part: &[(&Arc<Partition>, Option<&PartitionState>)]| {
         part.iter().for_each(|(replica, state)| match state {
             Some(state) => replica.act_on(state, source),
-            // The control plane's state is older than the one this broker has acted on (rule 13).
+            // The control plane's partition state is older than a state that this broker has acted on (rule
+            // 13).
             None => replica.suspend(),
         });
     };

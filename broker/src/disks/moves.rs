@@ -30,7 +30,7 @@ const MAX_SWAP_LAG: i64 = 1000;
 /// Maximum number of remembered directory preferences for partitions that are not hosted yet.
 const MAX_PREFERRED_DIRS: usize = 1000;
 
-/// Queued and running moves.
+/// Queued and running replica moves between log directories.
 #[derive(Default)]
 pub struct Moves {
     state: Mutex<State>,
@@ -48,14 +48,14 @@ struct State {
     stopped: bool,
 }
 
-/// The move of one replica.
+/// The move of one replica to another log directory.
 pub struct Move {
     /// The replica.
     pub replica: Arc<Partition>,
     /// Destination directory.
     pub to: Arc<LogDir>,
     from: Arc<LogDir>,
-    /// Partial copy from a previous run.
+    /// The partial copy of the log that a previous run of the broker left, if any.
     begun: Option<PartitionDir>,
     throttle: Arc<Throttle>,
     cancelled: AtomicBool,
@@ -188,12 +188,12 @@ impl Moves {
 }
 
 impl Move {
-    /// Returns the size of the copy in bytes.
+    /// Returns the number of bytes copied to the destination directory so far.
     pub fn copied_bytes(&self) -> i64 {
         self.copied_bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns the copy's lag in offsets.
+    /// Returns how many offsets the destination log is behind the source log.
     pub fn lag(&self) -> i64 {
         let end = self.replica.reader().log_end_offset();
         end.saturating_sub(self.copied_end.load(Ordering::Relaxed)).max(0)
@@ -203,8 +203,9 @@ impl Move {
         self.cancelled.store(true, Ordering::Release);
     }
 
-    /// Pauses or resumes cleaning of the source log. It must keep its tombstones until the swap, because the
-    /// copy already has the records that they delete. That includes a partial copy kept for the next run.
+    /// Pauses or resumes cleaning of the source log. The source must keep its tombstones until the swap,
+    /// because the destination log already has the records that they delete. This also applies while a
+    /// partial copy is kept for the next start.
     fn pause_cleaning(&self, paused: bool) {
         if paused || !self.stopped.load(Ordering::Acquire) {
             self.replica.with_log(|log| log.pause_cleaning(paused));
@@ -239,7 +240,8 @@ impl Move {
         Ok(true)
     }
 
-    /// Returns the previous run's partial copy if it is usable, otherwise a new one.
+    /// Returns the destination log: the partial copy from before a restart if it is usable, otherwise a new
+    /// log.
     fn start_copy(&self, tp: &TopicPartition, config: Arc<LogConfig>) -> Result<Copy, StorageError> {
         if let Some(begun) = &self.begun {
             let opened = self.to.open_future(begun, config.clone(), clock::now_ms());
@@ -318,7 +320,7 @@ impl Move {
 /// The destination log of a move.
 struct Copy {
     log: Log,
-    /// Truncation count of the source when copying started; `None` before that.
+    /// How often the source log had been truncated when copying started; `None` before that.
     truncations: Option<u64>,
 }
 
@@ -406,8 +408,8 @@ mod tests {
         }
     }
 
-    /// Resumes a copy that has these batch counts per epoch. Returns the end offset it kept, and whether it
-    /// was reused.
+    /// Resumes a partial log copy that has these batch counts per leader epoch. Returns the end offset it
+    /// kept, and whether it was reused.
     fn resume(source: &Log, epochs: &[(i32, usize)]) -> (i64, bool) {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("copy");

@@ -17,13 +17,13 @@ const OPENERS: usize = 8;
 
 /// A replica to open.
 pub struct Opening {
-    /// Its topic.
+    /// The replica's topic.
     pub topic: Arc<Topic>,
     /// Partition index.
     pub index: i32,
     /// The topic's configuration.
     pub config: Arc<TopicConfig>,
-    /// Its log directory, or `None` if placement failed, which has been logged.
+    /// The replica's log directory, or `None` if none could be chosen. That failure has been logged.
     pub dir: Option<Arc<LogDir>>,
 }
 
@@ -207,7 +207,7 @@ fn open_log(
     }
     let (mut log, report) = dir.open_log(tp, settings.clone(), now_ms)?;
     if log.topic_id().is_some_and(|on_disk| on_disk != id) {
-        // An older topic of the same name, whose data is kept.
+        // The log belongs to an older topic of the same name, whose data is kept.
         return Ok(None);
     }
     if log.topic_id().is_none() {

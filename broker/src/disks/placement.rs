@@ -112,8 +112,9 @@ fn finish_move(holding: &[&Arc<LogDir>], tp: &TopicPartition) -> Option<Arc<LogD
 }
 
 /// Returns whether this broker is expected to have records: it is in the ISR or ELR of a partition that is
-/// not new. A broker's directories share one generation, so the ISR entry alone does not reveal a lost log.
-/// After leaving the ISR and ELR, the broker re-creates the log as a follower.
+/// not new. All directories of a broker share one log generation, so losing one directory does not invalidate
+/// its ISR entry, and an empty log must not be created. After leaving the ISR and ELR, the broker re-creates
+/// the log as a follower.
 fn is_expected_to_have_log(me: i32, state: &PartitionState) -> bool {
     state.partition_epoch > 0 && (state.in_isr(me).is_some() || state.in_elr(me).is_some())
 }

@@ -1,7 +1,7 @@
 //! Stops replicas that were reassigned to other brokers, so that their logs can be deleted (rules 12 and 14).
 //!
-//! The state that omits this broker has a higher leader epoch than any state that included it, and was seen
-//! later, because the states saved on disk filter out older ones.
+//! A partition state that omits this broker cannot be stale. The broker saves each state on disk and ignores
+//! older states, so this state has a higher leader epoch than any state that included the broker.
 
 use std::{collections::BTreeMap, sync::Arc};
 

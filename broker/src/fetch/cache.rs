@@ -18,8 +18,8 @@ use super::Session;
 /// Number of shards, each with its own lock.
 const SHARDS: usize = 8;
 
-/// Age from which a session can be evicted by a larger one, and idle time from which it can be evicted by
-/// any. This is Kafka's `MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`.
+/// Age from which a session can be evicted by a larger session, and idle time from which it can be evicted by
+/// any session. This is Kafka's `MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`.
 const EVICTION_MS: i64 = 120_000;
 
 /// Size limits of the cache.
@@ -159,7 +159,7 @@ impl SessionCache {
         id
     }
 
-    /// Locks a shard that has a free slot, evicting a session if necessary.
+    /// Locks a cache shard that has room for another session, evicting a session if necessary.
     fn make_room(&self, size: usize, now_ms: i64) -> Option<(usize, MutexGuard<'_, Sessions>)> {
         let first = rand::rng().random_range(0..self.shards.len().max(1));
         for shard in (first..self.shards.len()).chain(0..first) {

@@ -56,7 +56,7 @@ pub struct FetchParams {
 /// The result of reading one partition.
 pub type Outcome = Result<Fetched, PartitionError>;
 
-/// The mailbox slot that is marked when a partition changes.
+/// A fetch session's mailbox, and the slot in it that a replica marks when the partition changes.
 #[derive(Clone, Copy)]
 pub(super) struct Watch<'a> {
     pub(super) mailbox: &'a Arc<Mailbox>,
@@ -82,7 +82,7 @@ pub(super) struct Entry {
     pub(super) topic: TopicKey,
     pub(super) index: i32,
     pub(super) wanted: PartitionParams,
-    /// Bytes that were available when the current request last checked.
+    /// Number of bytes that were available in the partition when the current request last checked.
     pub(super) found: usize,
     told: SentOffsets,
     watched: Option<Weak<Partition>>,
@@ -130,7 +130,7 @@ impl Entry {
         if self.may_read == Some(false) { Err(PartitionError::unauthorized(self.index)) } else { Ok(()) }
     }
 
-    /// Registers the mailbox slot with the replica, unless it is registered already.
+    /// Asks the replica to notify the session's mailbox of changes, unless it does so already.
     pub(super) fn watch(&mut self, view: &View, watch: Watch<'_>) {
         if let Ok(replica) = self.replica(view) {
             self.watch_replica(&replica, watch);
@@ -152,7 +152,7 @@ impl Entry {
         }
     }
 
-    /// Returns the replica, and registers `watch` with it.
+    /// Returns the replica, and subscribes the session to its changes through `watch`.
     fn watched_replica(
         &mut self,
         view: &View,

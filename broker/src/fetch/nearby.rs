@@ -14,11 +14,12 @@ use milena_replicas::{Partition, PartitionError, View};
 enum Library {
     /// Milena's own tools and mirrors, which always read from leaders.
     Own,
-    /// Stays with a follower only while every response names it, and then ignores its errors. Other clients
-    /// must not get such responses: librdkafka would drop their records.
+    /// kafka-python keeps reading from a follower only while every response names it as the preferred read
+    /// replica, and then ignores its errors. Other clients must not get such responses: librdkafka would drop
+    /// their records.
     KafkaPython,
-    /// Versions before 2.6 stay with a follower that returns NOT_LEADER_OR_FOLLOWER, and send it ListOffsets
-    /// as if it were the leader.
+    /// librdkafka before 2.6 stays with a follower that returns NOT_LEADER_OR_FOLLOWER, and sends it
+    /// ListOffsets as if it were the leader.
     OldLibrdkafka,
     Other,
 }
@@ -46,7 +47,7 @@ impl Library {
 #[derive(Clone, Debug)]
 pub struct Nearby {
     zone: Arc<str>,
-    /// Whether this broker is in that zone.
+    /// Whether this broker is in the consumer's zone.
     is_here: bool,
     /// The consumer's connection, if the zone was derived from its address. Such a client may ignore
     /// redirects.

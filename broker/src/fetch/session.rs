@@ -19,15 +19,16 @@ const FIRST_BATCH_WHOLE: i16 = 3;
 #[derive(Debug, Default)]
 pub struct Session {
     slots: Vec<Slot>,
-    /// Number of occupied slots.
+    /// Number of partitions in the session.
     live: usize,
     free: Vec<u32>,
-    /// Index for incremental updates. It is filled only once the session is cached.
+    /// The slot number of each partition, for incremental updates. It is filled only once the session is
+    /// cached.
     by_partition: HashMap<(TopicKey, i32), u32>,
     queue: VecDeque<u32>,
     mailbox: Arc<Mailbox>,
     marked: Vec<u32>,
-    /// Whether changes mark the mailbox.
+    /// Whether the session's mailbox is notified when a partition changes.
     watching: bool,
     /// Version of the client's permissions on which the entries' cached authorizations are based.
     decided: PermissionsVersion,
@@ -40,7 +41,7 @@ struct Slot {
     queued: bool,
 }
 
-/// The result of one pass over the queue.
+/// The result of one pass over a fetch session's queued partitions.
 #[derive(Debug, Default)]
 pub struct Round {
     /// Results for the partitions at the front of the queue, in order.
@@ -75,7 +76,7 @@ impl Session {
         &self.mailbox
     }
 
-    /// Adds a partition of a full fetch, without indexing it. Returns its slot.
+    /// Adds a partition of a full fetch, without adding it to `by_partition`. Returns its slot number.
     pub fn push(&mut self, topic: TopicKey, index: i32, wanted: PartitionParams) -> u32 {
         let slot = Slot { entry: Some(Entry::new(topic, index, wanted)), queued: true };
         let number = match self.free.pop() {
@@ -137,7 +138,7 @@ impl Session {
         }
         if !self.watching {
             self.watch_all(view);
-            // Changes from before the watch started are not marked, so queue everything.
+            // The mailbox knows nothing of changes from before the watch started, so queue every partition.
             (0..count).for_each(|number| self.enqueue(number));
         }
     }
@@ -152,7 +153,7 @@ impl Session {
         }
     }
 
-    /// Returns whether changes mark the mailbox.
+    /// Returns whether the session's mailbox is notified when a partition changes.
     pub fn is_watching(&self) -> bool {
         self.watching
     }
@@ -184,7 +185,8 @@ impl Session {
         }
     }
 
-    /// Reads the queued partitions. With `all`, it visits every one even after the byte limit is reached.
+    /// Reads the queued partitions. With `all`, it visits every partition even after the byte limit is
+    /// reached.
     pub fn read(&mut self, view: &View, asking: &FetchParams, all: bool) -> Round {
         self.follow_rights(&asking.rights);
         self.collect();
@@ -223,7 +225,7 @@ impl Session {
         round
     }
 
-    /// Returns how many more bytes the marked partitions have than at the last check, without reading them.
+    /// Returns how many more bytes the changed partitions have than at the last check, without reading them.
     /// Returns `None` if the response must be sent now. Unless `exact` is set, 1 may stand for any positive
     /// number.
     pub fn look(&mut self, view: &View, asking: &FetchParams, exact: bool) -> Option<usize> {
@@ -242,8 +244,8 @@ impl Session {
         Some(more)
     }
 
-    /// Records a round as sent, and returns the partitions for the response: every one with `all`, otherwise
-    /// those that changed.
+    /// Records the read results in `round` as sent, and returns the partitions for the response: every
+    /// partition with `all`, otherwise those that changed.
     pub fn commit(&mut self, round: Round, all: bool) -> Vec<PartitionResponse> {
         let mut answers = Vec::new();
         // Partitions that got no records because of the byte limit stay at the front.
@@ -273,7 +275,7 @@ impl Session {
         answers
     }
 
-    /// Queues the partitions that are marked in the mailbox.
+    /// Queues the partitions that the mailbox reports as changed.
     fn collect(&mut self) {
         let mut marked = std::mem::take(&mut self.marked);
         self.mailbox.take(&mut marked);

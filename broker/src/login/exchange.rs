@@ -14,15 +14,15 @@ use super::{Logins, Mechanism};
 
 /// The next message expected from the client.
 pub enum Exchange {
-    /// Name and password.
+    /// PLAIN: the username and password.
     Plain,
-    /// The user's name.
+    /// SCRAM: the client's first message, with the username.
     ScramFirst(ScramMechanism),
-    /// The client's proof.
+    /// SCRAM: the client's final message, with its proof.
     ScramLast(Box<Challenged>),
-    /// A token.
+    /// OAUTHBEARER: the bearer token.
     Bearer,
-    /// The acknowledgment that its token was rejected.
+    /// OAUTHBEARER: the client's acknowledgment that its token was rejected.
     BearerRefused(Denied),
 }
 
@@ -118,8 +118,8 @@ fn credentials(logins: &Logins, user: &str) -> Option<Arc<UserCredentials>> {
     logins.node.view().image.users.credentials.get(user).cloned()
 }
 
-/// Returns fake credentials for unknown users. They derive from one user's server key, which all brokers know
-/// and no client does.
+/// Returns fake SCRAM credentials, which keep clients from learning that a user does not exist. They derive
+/// from one user's server key, which all brokers know and no client does.
 fn decoys(logins: &Logins) -> Decoys {
     let view = logins.node.view();
     let first = view.image.users.credentials.values().next();

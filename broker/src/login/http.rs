@@ -14,9 +14,9 @@ use super::{
 
 /// The credentials that a client presents.
 pub struct Shown<'a> {
-    /// Its connection, with its certificate.
+    /// The client's connection, including its TLS certificate.
     pub peer: &'a Peer,
-    /// The listener whose CAs verified that certificate.
+    /// The listener whose CAs verified the client's certificate.
     pub certified_by: Option<&'a ServedListener>,
     /// Whether the connection is encrypted or local.
     pub is_private: bool,
@@ -26,7 +26,7 @@ pub struct Shown<'a> {
 
 /// An authenticated client.
 pub struct Admitted<'a> {
-    /// The listener that accepts its credentials.
+    /// The listener that accepts the client's credentials.
     pub listener: &'a ServedListener,
     /// The user.
     pub principal: Principal,
@@ -116,8 +116,8 @@ impl Logins {
     }
 }
 
-/// Parses the header. A password that looks like a JWT is also tried as a token, for clients that support
-/// only Basic.
+/// Parses the `Authorization` header. A password that looks like a JWT is also tried as a bearer token, for
+/// clients that support only Basic authentication.
 fn read_secrets(header: &[u8]) -> Vec<Secret> {
     let header = String::from_utf8_lossy(header);
     let (scheme, rest) = header.trim().split_once(' ').unwrap_or_default();

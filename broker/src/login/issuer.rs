@@ -22,7 +22,7 @@ use tracing::{debug, warn};
 
 use super::https::Https;
 
-/// Minimum interval between fetches, whatever keys tokens name.
+/// Minimum interval between JWKS fetches, even if tokens name unknown keys.
 const MIN_FETCH_INTERVAL: Duration = Duration::from_secs(10);
 /// Age at which keys are refreshed, so that a withdrawn key is not trusted forever.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(900);
@@ -51,11 +51,11 @@ impl From<VerifyError> for Denied {
     }
 }
 
-/// An issuer of tokens.
+/// An issuer of bearer tokens, with its cached signing keys.
 pub struct Issuer {
     source: Source,
     keys: ArcSwap<Jwks>,
-    /// Time of the last fetch.
+    /// Time of the last JWKS fetch.
     asked: Mutex<Option<Instant>>,
 }
 

@@ -12,14 +12,14 @@ use parking_lot::Mutex;
 use ring::hmac;
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
-/// Maximum number of cached successes. The cache is cleared when it is full.
+/// Maximum number of cached successful password checks. The cache is cleared when it is full.
 const MAX_CACHED_PASSWORDS: usize = 10_000;
 
 /// Checks passwords.
 pub struct Passwords {
     /// Limits checks to half of the CPUs, which leaves the rest for authenticated clients.
     at_a_time: Semaphore,
-    /// Random per-process key for the cache entries.
+    /// Random per-process HMAC key, from which the cache keys of verified passwords are computed.
     secret: hmac::Key,
     right: Mutex<HashSet<[u8; 32]>>,
 }
@@ -60,8 +60,8 @@ impl Passwords {
         is_right
     }
 
-    /// Returns the cache key: an HMAC of the user, the password and the stored credentials, so a change to
-    /// any of them misses.
+    /// Returns the cache key: an HMAC of the user, the password and the stored credentials. A change to any
+    /// of them causes a cache miss.
     fn mark(&self, credentials: &UserCredentials, login: &PlainLogin) -> [u8; 32] {
         let mut mark = hmac::Context::with_key(&self.secret);
         let stored = ScramMechanism::ALL.into_iter().filter_map(|mechanism| mechanism.of_user(credentials));

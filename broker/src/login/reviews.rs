@@ -35,7 +35,7 @@ const PROVISIONAL_TTL: Duration = Duration::from_secs(10);
 /// Prefix of ServiceAccount usernames.
 const PREFIX: &str = "system:serviceaccount:";
 
-/// The API server, and its keys.
+/// Validates ServiceAccount tokens with the API server's signing keys and with TokenReviews.
 pub struct ApiServer {
     client: ApiClient,
     keys: Arc<Issuer>,
@@ -94,7 +94,8 @@ impl ApiServer {
 
     /// Sends a TokenReview. Returns `None` if the API server is unavailable.
     async fn review(&self, token: &str, audience: &str) -> Option<TokenReviewStatus> {
-        // Queue outside the timeout, so that a burst of clients is not mistaken for an outage.
+        // Wait for a permit before the timeout starts, so that a burst of clients is not mistaken for an API
+        // server outage.
         let _turn = self.at_a_time.acquire().await;
         if self.skip_until.lock().is_some_and(|until| Instant::now() < until) {
             return None;

@@ -33,7 +33,7 @@ const MAX_CACHED_TOKENS: usize = 20_000;
 /// Maximum number of cached issuers.
 const MAX_CACHED_ISSUERS: usize = 64;
 
-/// Tokens and their issuers.
+/// Validates bearer tokens, and caches their issuers and the results.
 #[derive(Default)]
 pub struct Tokens {
     /// Validator for ServiceAccount tokens; unset in standalone mode.
@@ -112,7 +112,8 @@ impl Tokens {
         let expected = Expected {
             issuer: way.valid_issuer_uri.as_deref(),
             audience: way.audience.as_deref().unwrap_or(AUDIENCE),
-            // Some issuers set no audience, and such a token is not meant for another service.
+            // Unless the listener sets an audience, accept a token without one. Some issuers set none, and
+            // such a token is not meant for another service.
             takes_unaddressed: way.audience.is_none(),
             user_claim: way.user_name_claim.as_deref().unwrap_or("sub"),
         };

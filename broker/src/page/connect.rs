@@ -69,8 +69,8 @@ pub struct SameCluster {
 }
 
 impl SameCluster {
-    /// Pins the current certificate, which may be renewed during a session. The schema registry may present
-    /// any listener's.
+    /// Returns a TLS config that pins the broker's current certificate, which may be renewed during a console
+    /// session. The schema registry may present the certificate of any listener.
     fn config(&self, is_registry: bool) -> io::Result<ClientConfig> {
         let broker = self.broker.upgrade().ok_or(io::ErrorKind::NotConnected)?;
         let wanted = broker.control.listeners(broker.id).borrow().clone();

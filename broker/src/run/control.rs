@@ -30,7 +30,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 pub enum ControlCommand {
     /// Stop one broker cleanly.
     Stop(i32),
-    /// Start it again.
+    /// Start a stopped broker.
     Start(i32),
     /// List the brokers.
     List,

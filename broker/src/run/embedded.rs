@@ -150,7 +150,8 @@ pub async fn serve(
         }
         listening = served.start(&embedded)?;
     }
-    // Bind before serving, so that a broker can be stopped as soon as it is seen. Earlier commands wait.
+    // Bind the control socket before serving clients, so that a broker can be stopped as soon as it is
+    // reachable. Commands that arrive earlier wait.
     let mut orders = control::orders(main_path);
     // Bind before serving clients, so that metrics are available as soon as a broker is.
     let http = listen_page(&cli).await?;
@@ -345,7 +346,8 @@ async fn start_all(
         // A single broker that shut down cleanly keeps its leader epochs: no other broker led or followed
         // meanwhile, and if Kafka shares the directory, its next epochs are higher.
         let in_order = dirs.opened().iter().all(|dir| dir.open_mode() == OpenMode::Clean);
-        // A copy gets new epochs, so that its records can be told from the original's in the bucket (rule 20).
+        // A copied data directory gets new epochs, so that its records in the bucket differ from the
+        // original's (rule 20).
         let same_life = in_order
             && (alone || dirs.kafka_metadata().is_some())
             && !milena_archive_io::is_copy_of_bucket_owner(&dirs);

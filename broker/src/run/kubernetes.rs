@@ -166,8 +166,9 @@ fn listen_on_both_families(cli: &mut Cli) {
     }
 }
 
-/// Opens the data directories and registers with the cluster. Directories restored from a snapshot first get
-/// a new generation, because they lack records that this broker acknowledged after the snapshot.
+/// Opens the data directories and registers with the cluster. Directories restored from a volume snapshot
+/// first get a new log generation, because they lack records that this broker acknowledged after the
+/// snapshot.
 async fn join_cluster(
     cli: &Cli,
     place: BrokerIdentity,
@@ -241,7 +242,8 @@ async fn follow_registration(broker: Arc<Broker>, kubernetes: Arc<Kubernetes>, d
             broker.node.set_epoch(i64::from(epoch));
         }
         if let Some(snapshot) = state.outdated {
-            // The API server was down when this broker started. The next start uses a new generation.
+            // The API server was down at startup, so the stale data is detected only now. The next start uses
+            // a new log generation.
             let noted =
                 block_in_place(|| snapshot.renew_generation(&dirs)).err().map(|error| error.to_string());
             broker.node.fail(noted.unwrap_or_else(|| snapshot.to_string()));

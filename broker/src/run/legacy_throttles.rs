@@ -18,7 +18,7 @@ const FILE: &str = "dynamic-settings";
 /// Delay between attempts.
 const MIGRATION_RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// The rates in the file. They apply until they are migrated.
+/// The replication throttle rates in an earlier release's file. They apply until they are migrated.
 #[derive(Default)]
 pub struct LegacyThrottles {
     path: Option<PathBuf>,

@@ -45,7 +45,8 @@ impl StartupConfig {
     pub fn layers(&self, broker: i32, image: &ClusterImage) -> Layers {
         let former = self.former.values();
         if image.cluster_id.is_empty() {
-            // No metadata was loaded yet, so an empty cluster configuration means nothing.
+            // No metadata was loaded yet, so the cluster's configuration is unknown rather than empty. Use
+            // the startup values.
             let (start, all) = (self.file.with(&self.given), Values::default());
             return Layers { own: former, all, start, ..Layers::default() };
         }

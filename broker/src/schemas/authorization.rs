@@ -8,7 +8,8 @@ use milena_registry::{Access, Method, Outcome, Request, Rights, topic_of};
 
 use super::parsing_turn;
 
-/// Maximum number of evaluation rounds. Each may reveal more permissions to look up at the API server.
+/// Maximum number of times that a request is evaluated. Each evaluation may reveal more permissions to look
+/// up at the API server.
 const MAX_ROUNDS: usize = 5;
 
 type Need = (AclOperation, AclResourceType, String);

@@ -17,10 +17,10 @@ const MAX_DECOMPRESSED_BYTES: usize = 64 * 1024 * 1024;
 /// Read size in bytes above which applying the records moves off the network threads.
 const LONG_READ: usize = 64 * 1024;
 
-/// State of the one task that reads at a time. Canceling a read loses nothing.
+/// State for reading `_schemas`, which one task holds at a time. Canceling a read loses nothing.
 #[derive(Default)]
 pub struct Reader {
-    /// The snapshot being built. It is published once it reaches the end.
+    /// The registry snapshot being built. It is published once it reaches the high watermark.
     read: SchemaSnapshot,
     /// Time of the last read, by the monotonic clock.
     read_at_ms: i64,
@@ -49,7 +49,7 @@ impl Schemas {
         }
         let before = self.reads_started.load(Ordering::SeqCst);
         let mut reader = self.reader.lock().await;
-        // A read that started after this call is fresh enough to share.
+        // Reuse the result of another task's read if it started after this call, because it is fresh enough.
         if let Some((_, found)) = reader.last.as_ref().filter(|(number, _)| *number > before) {
             return found.clone();
         }

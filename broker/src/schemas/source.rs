@@ -23,14 +23,15 @@ use super::unavailable;
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Bytes per read.
 const READ_BYTES: i32 = 1024 * 1024;
-/// Versions of the two APIs that brokers of every release serve, and that have leader epochs.
+/// The ListOffsets and Fetch versions to use. Brokers of every release serve them, and they have leader
+/// epochs.
 const LIST_OFFSETS_VERSION: i16 = 5;
 const FETCH_VERSION: i16 = 11;
 /// The timestamps that stand for the two ends of a log in ListOffsets.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
-/// The leader in one epoch. All reads fail once a newer epoch has started.
+/// The leader of `_schemas` in one leader epoch. All reads fail once a newer epoch has started.
 pub struct Source {
     pub topic: Arc<Topic>,
     pub leader: i32,
@@ -60,7 +61,7 @@ impl Source {
         Ok(Some(Source { topic: topic.clone(), leader, leader_epoch, replica }))
     }
 
-    /// Returns the high watermark. A new leader fails this until it knows the value (rule 4).
+    /// Returns the high watermark. Fails while a new leader does not know it yet (rule 4).
     pub async fn committed_end(&self, peers: &Peers) -> Result<i64, Error> {
         let Some(replica) = &self.replica else { return self.ask_offset(peers, LATEST).await };
         let end = replica.latest_offset(Reach::HighWatermark).map_err(unavailable)?;

@@ -13,8 +13,8 @@ use tokio::time::timeout;
 
 use super::Schemas;
 
-/// Milliseconds for which a snapshot is trusted. A schema deleted through another broker may be accepted for
-/// this long.
+/// Milliseconds for which a registry snapshot is used without a refresh. A schema deleted through another
+/// broker may be accepted for this long.
 const TRUST_MS: i64 = 1000;
 /// Maximum time that a producer waits for a refresh.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -26,18 +26,19 @@ const MAX_CACHED_LOOKUPS: usize = 64;
 /// Freshness of the registry snapshot for a Produce request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Freshness {
-    /// Not refreshed for this request. The batch is diverted to a refresh if that could help.
+    /// Not refreshed for this request. A batch that fails validation waits for a refresh if that could help.
     Unchecked,
     /// Includes everything registered before the request arrived.
     Current,
-    /// The topic could not be read.
+    /// `_schemas` could not be read, so the snapshot may be stale.
     Old,
 }
 
 impl Schemas {
-    /// Refreshes the snapshot for a diverted batch.
+    /// Refreshes the registry snapshot for a produced batch that waits for schema validation.
     pub async fn refresh_for_producer(&self) -> Freshness {
-        // Extend the trust first, so that other producers do not also wait for a slow leader.
+        // Extend the old snapshot's validity first, so that other producers do not also wait for a slow
+        // leader.
         self.node.schemas.trusted_until_ms.store(steady_ms() + TRUST_MS, Ordering::Relaxed);
         match timeout(REFRESH_TIMEOUT, self.catch_up()).await {
             Ok(Ok(_)) => Freshness::Current,
@@ -106,7 +107,8 @@ pub fn check_records(
 
 fn schema_id(record: &Record<'_>, is_key: bool, bytes: &[u8]) -> Option<SchemaId> {
     let name = if is_key { wire::KEY_HEADER } else { wire::VALUE_HEADER };
-    // Deserializers use the last such header, and the payload prefix only if there is none.
+    // Deserializers take the schema ID from the last such header, and from the payload prefix only if there
+    // is none.
     let header = record.headers.filter(|header| header.key == name.as_bytes()).last();
     let named = header.and_then(|header| header.value).unwrap_or(bytes);
     let by_id = wire::split(named).map(|(id, _)| SchemaId::Id(id));

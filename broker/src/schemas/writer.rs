@@ -1,5 +1,6 @@
-//! Writes to `_schemas`. Records are appended only at the offset and leader epoch that the decision was based
-//! on, so no ID is assigned twice, whichever broker leads and whatever else writes to the topic.
+//! Writes to `_schemas`. Records are appended only at the offset and leader epoch at which the request was
+//! evaluated, so no schema ID is assigned twice, whichever broker leads and whatever else writes to the
+//! topic.
 
 use std::time::Duration;
 
@@ -19,7 +20,8 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(12);
 
 impl Schemas {
-    /// Commits the outcome decided on `snapshot`, or forwards the request for the leader to decide again.
+    /// Commits the outcome of evaluating a request on `snapshot`, or forwards the request for the leader to
+    /// evaluate again.
     pub(super) async fn write(
         &self,
         question: &SchemaRequest,
@@ -52,14 +54,14 @@ impl Schemas {
         if status < 500 {
             return Ok(Reply { status, body });
         }
-        // Convert it back to an error, whose code tells the caller whether to retry.
+        // Convert the leader's response back to an error, whose code tells the caller whether to retry.
         let refusal: serde_json::Value = serde_json::from_str(&body).unwrap_or_default();
         let code = refusal.get("error_code").and_then(|code| u32::try_from(code.as_u64()?).ok());
         let message = refusal.get("message").and_then(|message| message.as_str());
         Err(Error::new(code.unwrap_or(Error::TIMEOUT), message.unwrap_or(&body)))
     }
 
-    /// Decides and commits as the leader.
+    /// Evaluates a write request and commits its records, as the leader of `_schemas`.
     pub(super) async fn write_here(&self, request: &Request) -> Result<Reply, Error> {
         self.write_in_turn(request, None).await
     }

@@ -269,7 +269,7 @@ async fn requests_see_changes_that_the_watch_has_not_delivered_yet() {
         assert_eq!(cluster.code(api, "missing", request).await, UNKNOWN, "{api}");
     }
 
-    // By the stale config, these requests would change nothing.
+    // According to the lagging broker's stale config, these requests would change nothing.
     cluster.pause();
     cluster.configure_topic("alterconfigs", json!({ "retention.ms": "2000" })).await;
     assert_eq!(cluster.code("AlterConfigs", "alterconfigs", alter_topic).await, 0);
@@ -293,7 +293,7 @@ async fn requests_see_changes_that_the_watch_has_not_delivered_yet() {
     );
     assert_ne!(cluster.scene.api::<KafkaTopic>().get("again").await.unwrap().topic_id(), Some(id));
 
-    // Without the API server, known topics are served and no topic is called unknown.
+    // Without the API server, known topics are served and no topic is reported as unknown.
     cluster.scene.plane.stop_api_server();
     let client = &mut cluster.lagging.connect();
     for (api, request, _) in requests {

@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 
 use crate::scene::{Scene, topic, wait_for};
 
-/// Returns the spec of a copy. Its URLs are never used, because brokers read theirs from the environment.
+/// Returns the spec of a KafkaCluster that is a copy of another cluster. Its URLs are never used, because
+/// brokers read their URLs from the environment.
 fn copy_spec() -> Value {
     json!({ "objectStorage": { "url": "s3://records/copy" }, "copyOf": { "url": "s3://records/production" } })
 }
@@ -141,7 +142,8 @@ impl Scene {
         assert_ne!(owner()["series"], series, "the annotation must not work a second time");
     }
 
-    /// A backup that is seconds old has the current token. Its broker starts as after a crash, or with an empty volume.
+    /// An etcd backup that is seconds old has the current bucket ownership token. Its broker starts as after
+    /// a crash, or with an empty volume.
     pub async fn a_recent_backup_waits_for_the_original(&self) {
         let file = self.data_dir.path().join("bucket/owner.json");
         let url = format!("file://{}", file.parent().unwrap().display());
@@ -152,7 +154,8 @@ impl Scene {
 
         let mut backed_up = Value::Null;
         broker.kill_change_restart(|_| backed_up = read());
-        // The original has lost its API server, so it sends heartbeats and keeps its token.
+        // The original cluster has lost its API server, so it writes heartbeats to the bucket and keeps its
+        // ownership token.
         let mut heartbeats = 0;
         wait_for("the backup yields", async || {
             let (mut record, next) = (read(), file.with_extension("next"));
@@ -167,7 +170,7 @@ impl Scene {
         })
         .await;
 
-        // The original has stopped.
+        // The original cluster has stopped, so the restored cluster takes over the bucket prefix.
         self.wait_for_bucket_status("Ready").await;
         assert_ne!(read()["token"], backed_up["token"]);
     }

@@ -157,7 +157,8 @@ impl Scene {
         let refused =
             timeout(TEST_TIMEOUT, wanted.wait_for(|wanted| wanted.refused.is_some())).await.unwrap();
         assert_eq!(port(&refused.unwrap()), Some(9094));
-        // Deleting the Secret also keeps them, instead of falling back to an unauthenticated listener.
+        // Deleting the Secret also keeps the listeners, instead of falling back to an unauthenticated
+        // listener.
         secrets.delete(&name, &DeleteParams::default()).await.unwrap();
         let other = secret(r#"{"listeners": [{"name": "plain", "port": 9095}]}"#);
         secrets.create(&PostParams::default(), &other).await.unwrap();
@@ -273,7 +274,7 @@ impl Scene {
         let joins = |partition| change(partition, state(1, alone), state(2, both));
         let outcomes = change_isr(broker, vec![joins(0), joins(1)]).await;
         assert_eq!(outcomes, [Outcome::Succeeded, Outcome::Succeeded]);
-        // One change is stale and must not block the other.
+        // One ISR change is stale and must not block the other change.
         let outcomes = change_isr(broker, vec![joins(0), joins(2)]).await;
         assert_eq!(outcomes, [Outcome::Conflict, Outcome::Succeeded]);
         let there = self.api::<KafkaPartitions>().get("demo-0").await.unwrap().spec.partitions;

@@ -77,7 +77,7 @@ impl Scene {
         self.members_are_of_an_earlier_release().await;
     }
 
-    /// Writes the membership that the operator creates before brokers start.
+    /// Writes the registry of member keys, which the operator creates before brokers start.
     async fn members_are_known(&self, operator: &KeyPair) {
         let spec = KafkaPartitionsSpec { cluster: "demo".to_owned(), ..KafkaPartitionsSpec::default() };
         let mut object = KafkaPartitions::new(&object_name("demo"), spec);

@@ -77,7 +77,8 @@ impl Scene {
             })
             .await;
         }
-        // A quota set by a client gets its own resource, which outlives the mirror's.
+        // A quota set by a client gets its own KafkaUser, which outlives the KafkaUser that the mirror
+        // created.
         let alice = QuotaEntity { user: Some(QuotaSubject::Named("CN=alice".to_owned())), client: None };
         broker.alter_quotas(alice, limit(3.0)).await.unwrap();
         broker.put_user(&object, None).await.unwrap();
@@ -87,7 +88,7 @@ impl Scene {
         .await;
     }
 
-    /// Writes the mirror's plan in place of the operator.
+    /// Writes the mirror plan with this phase for the brokers, as the operator would.
     async fn plan(&self, phase: Phase) {
         let records = json!({ "old": { "plan": { "name": "old", "phase": phase } } }).to_string();
         let name = names::credentials_secret("demo");

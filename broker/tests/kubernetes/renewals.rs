@@ -126,7 +126,7 @@ async fn brokers_watch_lease_changes_but_not_renewals() {
     sees(first, |image| !image.brokers[&1].alive).await;
     brokers.remove(1);
     drop(brokers.remove(1));
-    // The operator marks a broker that stopped without releasing its Lease.
+    // The operator marks a broker as dead if it stopped without releasing its Lease.
     let mark = json!({ "metadata": { "labels": { names::RENEWAL: null }, "annotations": { names::BELIEVED_DEAD: "1" } } });
     let (leases, first) = (scene.api::<Lease>(), &brokers[0].0);
     wait_for("the broker is considered dead", async || {

@@ -76,7 +76,8 @@ async fn subject_access_follows_topic_permissions() {
     let port = internal_port + 1;
     let _process =
         scene.start_process_with(internal_port, &[("MILENA_SCHEMAS_LISTEN", &format!("127.0.0.1:{port}"))]);
-    // Do this after the start, because the listener replaces the port that the start waits for.
+    // Add the listener after the broker has started, because it replaces the port that the test waits for at
+    // startup.
     scene.let_orders_write(internal_port + 2).await;
     let lease = scene.registered_in("demo-1", 1).await;
     // Use the name that the broker would choose if a request arrived before it saw the topic.

@@ -90,7 +90,7 @@ impl Broker {
         self.epoch = lease.spec.unwrap().lease_transitions.unwrap();
     }
 
-    /// Elects the broker, produces a record, and waits until the log mark in its Lease advances.
+    /// Elects the broker, produces a record, and waits until the `log-mark` counter in its Lease advances.
     async fn leads(&mut self, scene: &Scene) {
         self.generations.insert(self.generation.clone());
         scene.lead_by(1, &self.generation, self.topic, 1, self.epoch).await;
@@ -152,7 +152,7 @@ async fn restored_snapshot_gets_a_new_generation() {
     broker.process.kill_and_restart();
     broker.assert_rollback_detected(&scene, "started while the API server was down").await;
 
-    // Without the Lease, nothing records the later incarnations, whose generations followed the snapshot's.
+    // Without the Lease, nothing records the log generations that the broker used after the snapshot.
     assert!(broker.process.terminate());
     scene.api::<Lease>().delete("demo-1", &DeleteParams::default()).await.unwrap();
     broker.process.kill_change_restart(|data| {
@@ -166,7 +166,7 @@ async fn restored_snapshot_gets_a_new_generation() {
     assert!(latest(&broker.process).is_err() && broker.process.metric(METRIC) == 1);
 }
 
-/// Removes the witness, as a new pod does.
+/// Removes the witness file, which records the log ends in shared memory. A new pod does not have it.
 fn remove_witness(data: &Path) {
     let meta = fs::read_to_string(data.join("meta.properties")).unwrap();
     let id = meta.lines().find_map(|line| line.strip_prefix("directory.id=")).unwrap();
@@ -182,7 +182,7 @@ async fn a_rollback_that_the_lease_cannot_show_gets_a_new_generation() {
     let before = snapshot(&broker.process);
     produce(&mut broker.process.connect(), broker.topic, 0, batch(10));
     broker.process.kill_change_restart(|data| {
-        // As if the snapshot had been taken after the mark last rose.
+        // Simulate a snapshot that was taken after the last increase of the `log-mark` counter.
         fs::copy(data.join("log-mark"), before.path().join("log-mark")).unwrap();
         mirror(before.path(), data);
     });

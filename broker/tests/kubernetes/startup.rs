@@ -23,7 +23,7 @@ use crate::{
     service_accounts::make_account,
 };
 
-/// Broker 1 with its log in a file. It need not come as far as serving clients.
+/// Broker 1, which writes its log messages to a file. It need not start far enough to serve clients.
 pub struct LoggedBroker {
     child: Child,
     port: u16,
@@ -91,7 +91,8 @@ async fn service_account_kubeconfig(scene: &Scene) -> String {
     kubeconfig.to_string()
 }
 
-/// Grants the resources of a cluster without listeners and authorization: no KafkaUsers and no Secrets.
+/// Grants the RBAC permissions for a cluster without listeners and authorization: none for KafkaUsers or
+/// Secrets.
 async fn grant_role(scene: &Scene) {
     let rule = json!({
         "apiGroups": ["milena.dev", "coordination.k8s.io"],

@@ -17,7 +17,7 @@ use super::{
     responses::text,
 };
 
-/// An eighth of the limit in `start`.
+/// Size of a state budget in bytes: an eighth of the memory limit that `start` sets.
 const BUDGET: u64 = 4 << 20;
 
 fn start(args: &[&str]) -> Process {
@@ -29,7 +29,7 @@ fn used(broker: &Process, budget: &str) -> u64 {
     broker.metric(&format!("milena_memory_used_bytes{{budget=\"{budget}\"}}"))
 }
 
-/// Returns a long id, so that a few hundred fill the budget.
+/// Returns a long transactional ID, so that a few hundred of them fill the memory budget.
 fn transactional_id(index: usize) -> TransactionalId {
     TransactionalId(text(format!("{index:010000}")))
 }
@@ -197,7 +197,7 @@ fn new_groups_are_refused_and_existing_groups_keep_working() {
     assert_eq!(commit(&mut client, groups), 0, "deleted groups free their memory");
 }
 
-/// An id with an open transaction takes several times the memory of an idle id.
+/// A transactional ID with an open transaction takes several times the memory of an idle ID.
 #[test]
 #[ignore = "takes minutes"]
 fn sixty_thousand_transactional_ids_stay_within_128_mib() {

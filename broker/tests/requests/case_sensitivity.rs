@@ -65,7 +65,8 @@ fn a_name_that_differs_by_case_alone_is_refused() {
     assert!(String::from_utf8_lossy(&said.stderr).contains("ignores case"), "{said:?}");
 }
 
-/// In Kubernetes this can happen, because a KafkaTopic is created without asking a broker.
+/// In Kubernetes, topic names that differ only in case can occur, because a KafkaTopic is created without
+/// asking a broker.
 #[test]
 fn conflicting_topic_does_not_affect_the_existing_one() {
     let mut broker = Process::start(&[]);

@@ -53,7 +53,7 @@ fn produce(client: &mut Client, round: usize) {
     assert_eq!(client.ask(9, &request).responses[0].partition_responses[0].error_code, 0);
 }
 
-/// Reads all records. Returns the latest round per key and the record count.
+/// Reads all records. Returns the number of the latest write round for each key, and the record count.
 fn read(client: &mut Client) -> (BTreeMap<String, usize>, usize) {
     let (mut newest, mut count, mut offset) = (BTreeMap::new(), 0, 0);
     loop {

@@ -203,7 +203,7 @@ fn session_lifecycle_and_epochs() {
     let mut gone = session.request(topic, &[], &[]);
     gone.session_id = id;
     session.fails_with(&gone, ResponseError::FetchSessionIdNotFound);
-    // So does opening a new session or removing the last partition.
+    // Opening a new session or removing the last partition also closes the session.
     (session.id, session.epoch) = (0, 0);
     session.fetch(topic, &[(0, 0)], &[]);
     let first = session.id;

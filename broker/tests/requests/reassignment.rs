@@ -92,7 +92,7 @@ fn a_partition_moves_under_load_and_leaves_nothing_behind() {
     until("a broker that has left has no log", || !has_log(&three, before[0]));
     assert!(target.iter().all(|id| has_log(&three, *id)));
     goes_on("records are accepted after the move");
-    // Move it back.
+    // Move the partition back to its original replicas.
     assert_eq!(move_to(&three, 0, Some(&before)), 0);
     three.until("the partition has moved back", |partition| settled(partition, &before));
     until("a broker that has left has no log", || !has_log(&three, other));
@@ -229,7 +229,8 @@ fn replica_count_change_can_be_canceled_per_partition() {
     }
     assert!(three.partitions().iter().all(|partition| partition.replica_nodes.len() == 1));
     three.done(&["start", &away.to_string()]);
-    // Reassign all three and cancel one. It must keep its replica count after the others complete.
+    // Reassign all three partitions and cancel one. That partition must keep its replica count after the
+    // others complete.
     three.done(&["stop", &away.to_string()]);
     for (index, own) in (0..).zip(&first) {
         let other = if *own == away { first[0] } else { away };

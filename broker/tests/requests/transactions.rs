@@ -206,7 +206,7 @@ fn a_transaction_that_takes_too_long_is_aborted() {
     let too_long = Producer::begin_with(&process, "one", i32::MAX);
     assert_eq!(too_long.err(), Some(ResponseError::InvalidTransactionTimeout.code()));
     let mut slow = Producer::begin_with(&process, "one", 1).unwrap();
-    // The transaction may time out before this write. Otherwise it does soon after.
+    // The transaction may time out before this write. Otherwise it times out soon after.
     let _ = slow.write("sample", 0, "never");
     let mut other = Producer::begin(&process, "two");
     other.write("sample", 0, "a").unwrap();
@@ -228,7 +228,7 @@ fn decided_transactions_complete_after_all_brokers_crash() {
         producer.commit_offset("group", "sample", round).unwrap();
         producer.end(true).unwrap();
         producer.write("sample", 0, "open").unwrap();
-        // Kill immediately, when most partitions do not have their marker yet.
+        // Kill the broker immediately, when most partitions do not have their transaction marker yet.
         process.kill_and_restart();
     }
     // Initializing a new producer aborts the previous one's open transaction.

@@ -15,7 +15,7 @@ macro_rules! broker_config {
         pub struct BrokerConfig {
             /// The effective values of all configs that are set, by key.
             pub values: Arc<Values>,
-            /// The same values, by source.
+            /// The configs that are set, grouped by source: static, cluster-wide or per-broker.
             pub layers: Arc<Layers>,
             $($(#[$doc])* pub $field: $type,)*
         }
@@ -134,7 +134,7 @@ broker_config! {
     remote_cache_bytes: i64 = "remote.log.index.file.cache.total.size.bytes";
     /// Time after its first record at which a segment of a tiered topic is rolled, in milliseconds.
     remote_segment_ms: i64 = "milena.remote.segment.ms";
-    /// Delay before an object that no manifest references is deleted, in milliseconds.
+    /// Delay before an object in the bucket that no manifest references is deleted, in milliseconds.
     remote_delete_delay_ms: i64 = "milena.remote.delete.delay.ms";
     /// Whether the log cleaner runs.
     cleaner_enabled: bool = "log.cleaner.enable";

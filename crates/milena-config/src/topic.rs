@@ -114,11 +114,11 @@ pub struct SchemaValidation {
 /// The strategy that derives the schema registry subject of a key or value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SubjectStrategy {
-    /// From the topic name.
+    /// Derives the subject from the topic name.
     TopicName,
-    /// From the record's type name.
+    /// Derives the subject from the record's type name.
     RecordName,
-    /// From the topic name and the record's type name.
+    /// Derives the subject from the topic name and the record's type name.
     TopicRecordName,
 }
 

@@ -1,8 +1,8 @@
 //! Catches up with the API server: reads the current resourceVersion of some objects, then waits until the watches have
 //! delivered it.
 //!
-//! A watch delivers the changes of one kind in order, so one number per kind says how far the image is. The reads fetch only
-//! metadata, and the image still comes from the watches alone.
+//! A watch delivers the changes of one kind in order, so one resourceVersion per kind says how current the
+//! metadata image is. The reads fetch only object metadata, and the image still comes from the watches alone.
 
 mod reader;
 
@@ -21,15 +21,15 @@ use reader::{Read, Reader, Request};
 /// The resourceVersion up to which each watch has been applied.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Versions {
-    /// The watch of the KafkaCluster.
+    /// The `resourceVersion` that the KafkaCluster watch has reached.
     pub cluster: u64,
-    /// The watch of KafkaTopics.
+    /// The `resourceVersion` that the KafkaTopics watch has reached.
     pub topics: u64,
-    /// The watch of KafkaPartitions.
+    /// The `resourceVersion` that the KafkaPartitions watch has reached.
     pub partitions: u64,
-    /// The watch of KafkaUsers.
+    /// The `resourceVersion` that the KafkaUsers watch has reached.
     pub users: u64,
-    /// The watch of the Secret with credentials.
+    /// The `resourceVersion` that the watch of the credentials Secret has reached.
     pub credentials: u64,
 }
 
@@ -84,8 +84,9 @@ impl CatchUp {
         }
     }
 
-    /// A topic exists only if it has partitions. The KafkaTopics, which may be thousands, are therefore listed only if some
-    /// partitions have no KafkaTopic here.
+    /// Waits until the image has all existing topics. A topic exists only if it has partitions, so the
+    /// KafkaPartitions are read first. The KafkaTopics, which may be thousands, are listed only if some
+    /// partitions have no KafkaTopic in the image.
     async fn wait_for_topics(&self) -> Result<(), Refusal> {
         self.reach(Read::Partitions).await?;
         let has_unnamed_topics = self.images.borrow().has_unnamed_topics();
@@ -95,7 +96,8 @@ impl CatchUp {
     async fn wait_for_topic_config(&self, name: &str) -> Result<(), Refusal> {
         let claimant = || self.index.read().claims(name).map(str::to_owned);
         let before = claimant();
-        // The object is read first: if it was re-created, its new partitions are part of the second step.
+        // Read the KafkaTopic first. If it was re-created, `wait_for_topics` then also waits for its new
+        // partitions.
         if let Some(object) = before.clone() {
             self.reach(Read::Topic(object)).await?;
         }
@@ -106,7 +108,7 @@ impl CatchUp {
         }
     }
 
-    /// Reads a current version and waits until the image has it.
+    /// Reads the current resourceVersion of some objects, and waits until the metadata image has reached it.
     async fn reach(&self, read: Read) -> Result<(), Refusal> {
         let stopping = || unavailable("the broker is stopping");
         let (reply, response) = oneshot::channel();
@@ -114,7 +116,8 @@ impl CatchUp {
         let version = response.await.map_err(|_| stopping())?.map_err(|cause| unavailable(&cause))?;
         let mut applied = self.applied.clone();
         applied.wait_for(|applied| applied.of(&read) >= version).await.map_err(|_| stopping())?;
-        // An image from the disk is replaced only when every kind has been listed.
+        // An image from the on-disk cache is replaced only when every kind has been listed, so wait for that
+        // too.
         self.images.clone().wait_for(|image| !image.from_memory).await.map(drop).map_err(|_| stopping())
     }
 }

@@ -1,4 +1,4 @@
-//! Support for a cluster that is a copy of another (`spec.copyOf`).
+//! Support for a cluster that is a disposable copy of another cluster (`spec.copyOf`).
 //!
 //! A copy's topics and users are deleted with it, and a stopping broker must know whether the copy was
 //! deleted. Kubernetes has revoked the broker's RBAC permissions by then, so the broker watches the
@@ -23,7 +23,7 @@ use super::{Kubernetes, watches::events};
 /// Timeout for the API server, at startup and at shutdown.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The owner reference for objects that brokers create. Set only if the KafkaCluster is a copy.
+/// The owner reference for objects that brokers create. Set only if the KafkaCluster has `spec.copyOf`.
 pub type Owner = Arc<Mutex<Option<OwnerReference>>>;
 
 /// Deletion state of the KafkaCluster.
@@ -35,12 +35,12 @@ enum DeletionState {
     Orphaned,
 }
 
-/// Tracks whether the KafkaCluster of a copy has been deleted.
+/// Tracks whether a KafkaCluster with `spec.copyOf` has been deleted.
 pub struct CopyWatch {
     client: Client,
     namespace: String,
     cluster: String,
-    /// None until the KafkaCluster has been seen.
+    /// The KafkaCluster's deletion state; `None` until it has been seen.
     fate: watch::Receiver<Option<DeletionState>>,
 }
 
@@ -70,13 +70,14 @@ impl Kubernetes {
                 let fate = match before {
                     Some(DeletionState::Deleted) => DeletionState::Deleted,
                     _ if cluster.finalizers().iter().any(|name| name == "orphan") => DeletionState::Orphaned,
-                    // The brokers stay orphaned until another copy adopts them.
+                    // The brokers stay orphaned until another KafkaCluster with `spec.copyOf` adopts them.
                     Some(DeletionState::Orphaned) if goes || !is_copy => DeletionState::Orphaned,
                     Some(DeletionState::Lives) if is_another => DeletionState::Deleted,
                     _ if goes => DeletionState::Deleted,
                     _ => DeletionState::Lives,
                 };
-                // Kubernetes deletes an object whose owner is gone.
+                // Do not name an orphaning KafkaCluster as owner, because Kubernetes deletes an object whose
+                // owner is gone.
                 let owns = is_copy && !(goes && fate == DeletionState::Orphaned);
                 *owner.lock() = cluster.owner_ref(&()).filter(|_| owns);
                 verdict.send_replace(Some(fate));
@@ -100,7 +101,8 @@ impl CopyWatch {
         if let Some(fate @ (DeletionState::Deleted | DeletionState::Orphaned)) = fate {
             return fate == DeletionState::Deleted;
         }
-        // The watch may have been between two requests.
+        // Read the KafkaCluster directly, because the watch may have missed its deletion between two
+        // requests.
         let clusters = Api::<KafkaCluster>::namespaced(self.client.clone(), &self.namespace);
         if let Ok(Ok(None)) = timeout(TIMEOUT, clusters.get_opt(&self.cluster)).await {
             return true;

@@ -50,7 +50,7 @@ pub struct ImageBuilder {
     /// Brokers whose Lease is released or marked as dead.
     gone: BTreeSet<i32>,
     leases: Leases,
-    /// End of the grace period in which other brokers can renew after an API server outage.
+    /// End of the grace period in which other brokers can renew their Leases after an API server outage.
     blind_until: Instant,
     /// Brokers that have a Lease, with their presumed liveness.
     brokers: BTreeMap<i32, BrokerInfo>,
@@ -203,7 +203,7 @@ impl ImageBuilder {
                 self.assembler.change_users(|users| users.set_credentials(credentials(&secret)));
                 mirror_plans::read(&secret).into_iter().for_each(|plans| self.assembler.set_mirrors(plans));
             }
-            // The mirror plans are kept until the operator re-creates the Secret.
+            // The Secret also held the mirror plans. They are kept until the operator re-creates it.
             Change::Credentials(ObjectChange::Gone(_)) => {
                 self.assembler.change_users(|users| users.set_credentials(std::iter::empty()));
             }
@@ -213,8 +213,8 @@ impl ImageBuilder {
         }
     }
 
-    /// Updates each broker's liveness from its Lease, if a check is due. A plain renewal does not trigger a
-    /// check.
+    /// Updates each broker's liveness from its Lease, if a check is due. A Lease renewal that changes nothing
+    /// else does not trigger a check.
     pub fn update_liveness(&mut self, now: Instant) {
         if !self.needs_liveness_check && now < self.next_liveness_check {
             return;
@@ -232,7 +232,7 @@ impl ImageBuilder {
     }
 
     /// Derives liveness from Lease renewals. If this broker's own renewals are late, the API server is at
-    /// fault, and no new expiry is trusted.
+    /// fault, so no further broker is declared dead.
     fn update_liveness_from_renewals(&mut self, now: Instant) {
         let is_held_up = self.leases.is_held_up(self.place.broker, now);
         match self.leases.judge(now) {
@@ -269,7 +269,8 @@ impl ImageBuilder {
 
     fn apply_cluster(&mut self, cluster: &KafkaCluster, now: Instant) {
         if std::mem::replace(&mut self.operator_detects_failures, operator_detects_failures(cluster)) {
-            // Renewals were not watched, so the observed times are stale.
+            // Lease renewals were not watched while the operator detected failures, so the observed renewal
+            // times are stale.
             self.leases.watch_broken(now);
         }
         let takes_over = cluster.annotations().get(names::TAKES_OVER).map(|uid| uid.trim().to_owned());
@@ -290,14 +291,16 @@ impl ImageBuilder {
 
     fn apply_topic(&mut self, topic: &KafkaTopic) {
         if topic.cluster_name() != self.place.cluster {
-            // The object may have belonged to this cluster before it got partitions.
+            // The KafkaTopic names another cluster now, but may have named this cluster before it got
+            // partitions.
             let former = self.topics.write().remove(&topic.name_any());
             return self.forget_topic(former);
         }
         let difference = self.topics.write().apply(topic);
         self.forget_topic(difference.former);
         if difference.changed {
-            // An ordinary topic from before this broker's start is served even if the state of its last partitions is missing.
+            // Hide a new or internal topic until all its partitions have a state. An ordinary topic from
+            // before this broker's start is served even if its last partitions have none.
             let must_be_whole = self.listed.topics || names::is_internal(topic.topic_name());
             let min_partitions = if must_be_whole { expected_partitions(topic) } else { 0 };
             self.assembler.apply_topic_expecting(topic, min_partitions);
@@ -322,12 +325,14 @@ impl ImageBuilder {
     fn apply_lease(&mut self, lease: &Lease, now: Instant) {
         let Some(id) = names::broker_of_lease(&self.place.cluster, &lease.name_any()) else { return };
         let Some(mut broker) = broker_info(lease) else { return };
-        // A Lease that was restored from another namespace would send clients to the cluster there.
+        // Ignore a Lease that was restored from another namespace, because it would send clients to the
+        // cluster there.
         let namespace = broker.host.as_deref().and_then(|host| host.strip_suffix(".svc")?.rsplit('.').next());
         if namespace.is_some_and(|namespace| namespace != self.place.namespace) {
             return;
         }
-        // They stay when the Lease is deleted: a broker that is scaled away may have written the current token.
+        // Keep a broker's bucket ownership tokens even after its Lease is deleted, because a removed broker
+        // may have written the bucket's current token.
         if let Some(tokens) = record::owner_tokens(lease) {
             self.lineage
                 .send_if_modified(|lineage| lineage.owner_tokens.insert(id, tokens.clone()) != Some(tokens));

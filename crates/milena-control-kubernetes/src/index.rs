@@ -79,8 +79,8 @@ impl Index {
         Difference { changed: true, former }
     }
 
-    /// Returns whether `object` may use `id`. If another object has the ID, the operator must confirm it in
-    /// the status, because this object may be a copy of the other.
+    /// Returns whether `object` may use the topic ID `id`. If another KafkaTopic has that ID, `object` may be
+    /// a copy of it, so the operator must first confirm the ID in the status.
     fn may_have(&self, object: &KafkaTopic, name: &str, id: Uuid) -> bool {
         let served = object.status.as_ref().filter(|status| {
             let mut reasons = status.conditions.iter().map(|one| one.reason.as_str());
@@ -105,7 +105,7 @@ impl Index {
         Some((name.clone(), self.objects.get(name)?.clone()))
     }
 
-    /// Returns the name of an object that claims the topic name.
+    /// Returns the object name of a KafkaTopic that has this Kafka topic name.
     pub fn claims(&self, topic: &str) -> Option<&str> {
         let from = (Arc::from(topic), String::new());
         self.by_topic

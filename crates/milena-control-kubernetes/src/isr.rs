@@ -1,4 +1,5 @@
-//! Writes ISR changes and remote states to KafkaPartitions objects.
+//! Writes ISR changes and remote states to KafkaPartitions objects. A remote state says whether a partition
+//! has records in the bucket.
 //!
 //! ISR changes take one JSON Patch per object. It tests and replaces the state strings of the changed
 //! partitions and leaves the other partitions alone (rule 1).
@@ -108,7 +109,8 @@ impl Isr {
         }
     }
 
-    /// Writes changes of remote states (rule 18). The caller repeats those that the image does not show afterwards.
+    /// Records whether partitions have records in the bucket (rule 18). The caller repeats the changes that
+    /// the metadata image does not show afterward.
     ///
     /// # Errors
     /// The last failure, after all objects were tried.

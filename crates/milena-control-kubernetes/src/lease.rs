@@ -67,7 +67,7 @@ impl Reporter {
     /// that the partitions in `older` are stale.
     ///
     /// The Lease is neither acquired nor renewed before this call, so the operator cannot elect a broker that
-    /// has not reported yet.
+    /// has not reported its stale partitions yet.
     pub fn compared(&self, older: Offline, restores: u32) {
         self.0.send_if_modified(|report| {
             let new = LeaseReport { older, compared: Some(restores), ..report.clone() };
@@ -139,7 +139,7 @@ impl Registration {
         Reporter(self.report.clone())
     }
 
-    /// Asks the operator to move leadership away from this broker.
+    /// Asks the operator, through the Lease, to move leadership away from this broker.
     pub fn drain(&self) {
         self.report.send_modify(|report| report.phase = Phase::Draining);
     }
@@ -215,7 +215,7 @@ struct LeaseRenewer {
     leases: Api<Lease>,
     clusters: Api<KafkaCluster>,
     life: Incarnation,
-    /// The highest known broker epoch. After registration, this incarnation's epoch.
+    /// The highest known broker epoch. After registration, it is this incarnation's broker epoch.
     remembered: i32,
     dirs: Vec<Arc<LogDir>>,
     found: StartupEvidence,
@@ -286,7 +286,8 @@ impl LeaseRenewer {
                 () = until_stop_is_blocked(&mut stops) => Err(Failure::Timeout),
             };
             let took = if done.is_ok() { began.elapsed() } else { Duration::ZERO };
-            // Back-to-back slow renewals would make the operator's writes to this Lease conflict forever.
+            // Pause after two slow renewals in a row. Otherwise the operator's writes to this Lease would
+            // conflict forever.
             let slow = took.min(std::mem::replace(&mut last_took, took));
             if slow >= ATTEMPT_TIMEOUT {
                 ticks.reset_after(slow + RENEW_INTERVAL);
@@ -379,8 +380,8 @@ impl LeaseRenewer {
         self.replace(lease, epoch, report).await
     }
 
-    /// Records the epoch in the log directories. This precedes the Lease write, so that a crash in between
-    /// cannot leave the Lease with a later epoch than the directories.
+    /// Records the broker epoch in the log directories. This precedes the Lease write, because a Lease with a
+    /// later epoch than the directories would make the data look restored from a snapshot.
     fn note_epoch(&self, epoch: i32) {
         for dir in self.dirs.iter().filter(|dir| dir.failure().is_none()) {
             if let Err(error) = dir.note_broker_epoch(epoch) {
@@ -416,7 +417,8 @@ impl LeaseRenewer {
     async fn replace(&mut self, before: Lease, epoch: i32, report: &LeaseReport) -> Result<(), Failure> {
         let mut lease = self.life.renewed(before.clone(), epoch, report, Timestamp::now());
         record::label_renewal(&mut lease, &before, &self.written);
-        // Added after the label, because other brokers do not need to see a changed mark.
+        // Add the `log-mark` annotation after the renewal label is decided, because other brokers need not
+        // see it change.
         let lease = marked(lease, &self.dirs);
         let written =
             self.patience.wait_for(self.leases.replace(&self.life.place.pod, &parameters(), &lease)).await;
@@ -454,7 +456,8 @@ impl LeaseRenewer {
     /// Releases the Lease if this incarnation holds it.
     async fn release(mut self) {
         let Some(held) = self.held.take() else { return };
-        // A witness lets a broker replicate without taking the Lease, so it must not outlive the release (rule 3).
+        // Remove the witness files, which record the log ends, before the release. With them, the next
+        // process could replicate while the Lease still looks released (rule 3).
         if let Err(error) = self.dirs.iter().try_for_each(|dir| dir.remove_witness()) {
             return warn!(%error, "cannot remove the witness file; leaving the Lease to expire");
         }
@@ -463,7 +466,7 @@ impl LeaseRenewer {
             Ok(Err(error)) => {
                 warn!(%error, "failed to release the Lease; leaving it to expire");
                 if !matches!(api_error::Failure::from(error), api_error::Failure::Unknown(_)) {
-                    // The Lease is certainly still held.
+                    // The release certainly failed, so the Lease is still held. Re-create the witness files.
                     self.dirs.iter().for_each(|dir| dir.start_witness(false));
                 }
             }

@@ -321,7 +321,8 @@ impl Kubernetes {
         tasks.shutdown().await;
     }
 
-    /// Fails while the image comes from the cache, which has topics but not the names of their KafkaTopics.
+    /// Fails while the metadata image comes from the on-disk cache, which has topics but not the names of
+    /// their KafkaTopics.
     fn check_objects_known(&self) -> Result<(), Refusal> {
         if self.images.borrow().from_memory {
             let message = "The Kubernetes API server has been unreachable since this broker started.";
@@ -497,8 +498,8 @@ impl ControlPlane for Kubernetes {
         let known = self.check_objects_known();
         async move {
             known?;
-            // Report only after the deletion, and only for this UID: topics deleted through Kubernetes must
-            // stay restorable.
+            // Report the deletion as permanent only after it succeeded, and only for this UID, because topics
+            // deleted through Kubernetes must stay restorable.
             if let Some(uid) = self.topics.delete(id).await? {
                 self.registration.delete_for_good(id, uid);
             }

@@ -24,7 +24,7 @@ use super::{
     watches::{ObjectChange, watch_objects},
 };
 
-/// Key of the document in the Secret.
+/// Key of the listener configuration in the Secret.
 const KEY: &str = "listeners.json";
 /// Name of the cache file in the first log directory.
 const FILE: &str = "last-known-listeners";
@@ -43,7 +43,7 @@ pub struct Listeners {
 }
 
 impl Listeners {
-    /// Starts from the cache in the given log directory.
+    /// Starts with the listeners that are cached in the given log directory.
     pub fn remembered(dir: &Path) -> Listeners {
         let file = dir.join(FILE);
         let served = read(&file).unwrap_or_else(|error| {

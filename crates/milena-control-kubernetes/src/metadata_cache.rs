@@ -49,7 +49,7 @@ pub struct MetadataCache {
     copies: Copies,
     /// Whether the files must be rewritten, because a write failed or this incarnation has not written yet.
     rewrite: bool,
-    /// Whether writing the newest image failed.
+    /// Whether writing the newest metadata image to disk failed.
     missed: bool,
     /// Whether the disk is out of date because of a failed write.
     behind: Arc<AtomicBool>,
@@ -95,7 +95,7 @@ impl CachedMetadata {
 }
 
 impl MetadataCache {
-    /// Loads the newest copy that the previous incarnation wrote. A corrupt tail is ignored.
+    /// Loads the newest of the cache files that the previous incarnation wrote. A corrupt tail is ignored.
     ///
     /// # Errors
     /// Files exist but none is readable, or one has an unknown format.
@@ -112,7 +112,8 @@ impl MetadataCache {
             image: ClusterImage::default(),
             missing: HashMap::new(),
             broker_epoch: 0,
-            // A broker whose logs may have lost records must ask the API server (rule 3).
+            // After the log generation changed, the logs may have lost records, so the broker must wait for
+            // the API server instead of starting from the cache (rule 3).
             resumable: newest.generation == Some(generation),
             copies,
             rewrite: true,
@@ -132,8 +133,8 @@ impl MetadataCache {
         Ok(memory)
     }
 
-    /// Merges newer partition states from an older copy. A directory may have been offline while states were
-    /// written elsewhere.
+    /// Merges newer partition states from an older cache file. A log directory may have been offline while
+    /// states were written to another directory.
     fn compare(&mut self, records: &[Record]) {
         for old in records.iter().filter_map(Record::topic) {
             if let Some(known) = self.image.topic_by_id(old.id).cloned() {
@@ -304,7 +305,8 @@ impl MetadataCache {
             records.push(Record::TopicGone { id });
         }
         for (id, known) in &missing.clone() {
-            // A move clears the mark: the volumes may be all that is left of a namespace that was deleted by mistake, topics first.
+            // Forget soft deletions when the volumes move to another KafkaCluster. The volumes may be all
+            // that is left of a namespace that was deleted by mistake, starting with its topics.
             let deleted = seen.away.contains_key(id) || (known.deleted && !has_moved);
             if deleted != known.deleted {
                 missing.insert(*id, Missing { deleted, ..known.clone() });
@@ -315,7 +317,8 @@ impl MetadataCache {
         let mut remembered = seen.clone();
         for (old, mut new) in topics {
             let mut newest = self.newest(old.as_deref(), &new);
-            // A cutover stays known if the KafkaTopic is replaced or restored without its annotations (rule 15).
+            // Remember that a mirrored topic was cut over, even if its KafkaTopic is replaced or restored
+            // without its annotations (rule 15).
             if let Some(old) = old.as_ref().filter(|old| old.is_cut_over() && new.origin.is_none())
                 && newest.partitions.iter().flatten().all(|state| state.mirror.is_none())
             {
@@ -331,7 +334,8 @@ impl MetadataCache {
                 shown.put_topic(Arc::new(self.without_older(&newest, &new)));
                 remembered.put_topic(newest.clone());
             }
-            // A missing topic that returns needs a record even if its states are unchanged.
+            // A missing topic that returns needs a new record in the cache file even if its partition states
+            // are unchanged.
             if old.as_deref() != Some(newest.as_ref()) || self.missing.contains_key(&newest.id) {
                 records.push(Record::of_topic(&newest));
                 if self.hosts(&newest) || old.as_ref().is_some_and(|old| self.hosts(old)) {
@@ -374,7 +378,8 @@ impl MetadataCache {
     /// Returns the topic with the newest state ever seen of each partition.
     fn newest(&self, old: Option<&Topic>, new: &Topic) -> Topic {
         let mut newest = new.clone();
-        // Partitions that were added after a backup was made.
+        // Keep the cached partitions that `new` lacks, as after restoring a backup from before they were
+        // added.
         let more = old.and_then(|old| old.partitions.get(new.partitions.len()..));
         newest.partitions.extend(more.unwrap_or_default().iter().cloned());
         for (partition, old) in newest.partitions.iter_mut().zip(old.iter().flat_map(|old| &old.partitions)) {

@@ -1,4 +1,5 @@
-//! Mirror plans, which the operator publishes in the credentials Secret.
+//! Mirror plans: the operator's instructions to the brokers for each KafkaMirror, published in the
+//! credentials Secret.
 //!
 //! The broker writes a plan to disk before it acts on it, so it blocks the same writes after a restart while
 //! the API server is down (rule 15).
@@ -35,7 +36,7 @@ pub fn read(secret: &Secret) -> Option<MirrorPlans> {
     records.inspect_err(unreadable).ok().map(|records| plans_of(&records))
 }
 
-/// The plans that this broker acts on.
+/// The mirror plans that this broker acts on, and their cache file.
 pub struct MirrorPlanCache {
     file: PathBuf,
     shown: Arc<MirrorPlans>,
@@ -44,7 +45,7 @@ pub struct MirrorPlanCache {
 }
 
 impl MirrorPlanCache {
-    /// Starts from the cache in the given log directory.
+    /// Starts with the mirror plans that are cached in the given log directory.
     pub fn remembered(dir: &Path) -> MirrorPlanCache {
         let file = dir.join(FILE);
         let shown = read_file(&file).unwrap_or_else(|error| {
@@ -59,7 +60,8 @@ impl MirrorPlanCache {
         self.is_behind
     }
 
-    /// Returns the image with the plans that the broker may act on. Blocks on disk I/O if they changed.
+    /// Returns the metadata image with the mirror plans that the broker may act on. Blocks on disk I/O if
+    /// they changed.
     pub fn admit(&mut self, image: Arc<ClusterImage>) -> Arc<ClusterImage> {
         if !image.from_memory && (self.is_behind || image.mirrors != self.shown) {
             let admit = |(name, plan): (&String, &MirrorPlan)| {
@@ -78,8 +80,8 @@ impl MirrorPlanCache {
         Arc::new(ClusterImage { mirrors: self.shown.clone(), ..image.as_ref().clone() })
     }
 
-    /// Stores the plans. If that fails, the broker joins no cutover or failback round, because it could
-    /// forget what it reported.
+    /// Writes the mirror plans to disk. If that fails, the broker takes no part in a cutover or failback,
+    /// because a restart could make it forget what it reported.
     fn remember(&mut self, plans: MirrorPlans) {
         let written = write_file(&self.file, &plans);
         if let (Err(error), false) = (&written, self.is_behind) {
@@ -96,8 +98,9 @@ impl MirrorPlanCache {
     }
 }
 
-/// Returns whether a plan ends a failback before the partitions are marked with `mirror=`. Plans and
-/// partitions arrive on separate watches, and acting early would accept records that never reach the source.
+/// Returns whether a mirror plan ends a failback before the partition states say that they follow the mirror
+/// again (`mirror=`). Plans and partitions arrive on separate watches, and acting early would accept records
+/// that never reach the source.
 fn ends_failback_too_early(plan: &MirrorPlan, before: &MirrorPlan, image: &ClusterImage) -> bool {
     let topics = image.topics.values().filter(|topic| topic.mirror.as_deref() == Some(plan.name.as_str()));
     before.phase == Phase::Returning

@@ -56,15 +56,16 @@ pub struct ImagePublisher {
     pub plans: MirrorPlanCache,
     /// The channel on which images are published.
     pub images: watch::Sender<Arc<ClusterImage>>,
-    /// How far each watch has been applied to the published image.
+    /// The `resourceVersion` that each watch has reached in the published image.
     pub versions: watch::Sender<Versions>,
     /// Reports partitions whose state in the API server is older than the cached state.
     pub reporter: Reporter,
     /// What startup found on the volumes, if it could not be checked against the Lease because the API server
     /// was down.
     pub unchecked: Option<StartupEvidence>,
-    /// Whether replicated partitions must wait until this process holds the Lease. Without a witness, only the Lease can tell
-    /// a later start that this process has acknowledged records (rule 3).
+    /// Whether replicated partitions must wait until this process holds the Lease. If startup found no
+    /// witness file with the log ends, only the Lease can tell a later start that this process has
+    /// acknowledged records (rule 3).
     pub needs_lease: bool,
     /// Whether the KafkaCluster needs users and Secrets. The watches keep it up to date.
     pub needs_users: Arc<AtomicBool>,
@@ -99,7 +100,8 @@ impl ImagePublisher {
                     let Some(chunk) = chunk else { return };
                     let gone_back = registered.borrow().restores;
                     if gone_back != restores {
-                        // Reset before any object of the new lists is applied.
+                        // etcd was restored. Mark the image as incomplete before any object of the new lists
+                        // is applied.
                         (restores, seen) = (gone_back, None);
                         self.builder.start_relist();
                     }
@@ -127,7 +129,8 @@ impl ImagePublisher {
             if !self.builder.is_complete() {
                 continue;
             }
-            // Newer states may name this generation for records that a snapshot lacks (rule 3).
+            // Check for a restored volume snapshot before acting on newer partition states. They may rely on
+            // this log generation for records that the snapshot lacks (rule 3).
             if let Some(found) = self.unchecked {
                 let Some(left) = read_previous_lease(&client, &place).await else { continue };
                 if found.judge(left.as_ref(), Timestamp::now()).is_some() {
@@ -161,7 +164,8 @@ impl ImagePublisher {
         }
     }
 
-    /// Returns whether the broker must not act on the image yet. A partition with one replica has no other copy to protect.
+    /// Returns whether the broker must hold its Lease before it acts on the image. This applies only if it
+    /// hosts a replicated partition, because a single replica has no other copy to protect.
     fn waits_for_lease(&self, image: &ClusterImage, broker: i32) -> bool {
         let mut states = image.topics.values().flat_map(|topic| topic.partitions.iter().flatten());
         self.needs_lease && states.any(|state| state.replicas.len() > 1 && state.replicas.contains(&broker))

@@ -76,7 +76,7 @@ pub enum ObjectChange<K> {
     Gone(String),
     /// A list is complete.
     Listed,
-    /// Every change up to this resourceVersion has been delivered.
+    /// Every change up to this resourceVersion has been delivered by the watch.
     Reached(u64),
     /// The watch failed, so the known state may be stale.
     Broken,
@@ -279,7 +279,8 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
                 info!(kind = %K::kind(&()), ?outage, "watch recovered");
             }
         }
-        // A list is sorted by name, so its versions count only when it is complete.
+        // A list is sorted by name, not by resourceVersion, so its highest version counts as reached only
+        // when it is complete.
         let reached = match &event {
             Event::Apply(object) | Event::Delete(object) => version_of(object),
             Event::InitDone => self.listed_version,

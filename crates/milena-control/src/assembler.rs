@@ -38,7 +38,7 @@ pub struct Assembler {
     remote: BTreeMap<PartitionKey, RemoteState>,
     /// Last contents of each KafkaPartitions object, for computing what an update changes.
     objects: HashMap<String, PartitionsEntry>,
-    /// The etcd restore that the KafkaCluster declares.
+    /// ID of the etcd restore that an administrator has declared on the KafkaCluster, if any.
     declared: Option<String>,
     /// Zone config of the KafkaCluster. `node_ranges` has the address ranges that the operator read from
     /// nodes.
@@ -78,8 +78,8 @@ impl Assembler {
         self.image.cluster_id = id;
     }
 
-    /// Sets the etcd restore that the KafkaCluster declares. Partitions are held until their object
-    /// acknowledges it.
+    /// Sets the ID of the etcd restore that is declared on the KafkaCluster. Partitions are on hold, with no
+    /// visible state, until their KafkaPartitions object acknowledges the restore.
     pub fn set_declared(&mut self, declared: Option<String>) {
         if self.declared == declared {
             return;
@@ -119,7 +119,7 @@ impl Assembler {
         self.image.zones = Arc::new(ClientZones::new(&self.zones, &self.node_ranges));
     }
 
-    /// Sets the mirror plans.
+    /// Sets the mirror plans, which are the brokers' instructions for each KafkaMirror.
     pub fn set_mirrors(&mut self, plans: MirrorPlans) {
         if *self.image.mirrors != plans {
             self.image.mirrors = Arc::new(plans);
@@ -258,7 +258,8 @@ impl Assembler {
         }
     }
 
-    /// Applies the difference between two versions of an object's remote states, and adds the affected topics to `touched`.
+    /// Applies the changes in which of an object's partitions have records in the bucket, and adds the
+    /// affected topics to `touched`.
     fn update_remote(
         &mut self,
         old: &BTreeMap<String, String>,
@@ -313,7 +314,8 @@ impl Assembler {
                 .range(key(0)..=key(i32::MAX))
                 .map(|(key, state)| (key.partition, *state))
                 .collect(),
-            // A topic whose KafkaTopic has lost its annotation belongs to the mirror until the cutover.
+            // A topic whose KafkaTopic has lost its mirror annotation still belongs to the mirror until the
+            // cutover.
             mirror: named.mirror.clone().or_else(|| states.values().find_map(|state| state.mirror.clone())),
             origin: named.origin.clone(),
             id,

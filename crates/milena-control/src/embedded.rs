@@ -52,7 +52,7 @@ use kafka::Adoption;
 use manifest::Manifest;
 use store::Store;
 
-/// Bounds of the wait for the controller's next deadline.
+/// Minimum and maximum time to wait for the controller's next deadline.
 const SHORTEST_WAIT: Duration = Duration::from_millis(100);
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
 
@@ -238,7 +238,8 @@ impl Embedded {
         Duration::try_from(due.duration_since(Timestamp::now())).unwrap_or_default()
     }
 
-    /// Returns the partitions whose log end each broker must report, with the leader epoch to fence.
+    /// Returns, by broker, the partitions whose log end offset it must report for a recovery election, with
+    /// the leader epoch to fence.
     pub fn wanted_log_ends(&self) -> BTreeMap<i32, Vec<(PartitionKey, i32)>> {
         self.store.lock().controller().wanted_log_ends()
     }

@@ -139,16 +139,16 @@ pub trait ControlPlane: Send + Sync {
     /// `answered` with each change's index and outcome as soon as it is known.
     fn change_isr<'a>(&'a self, changes: Vec<IsrChange>, answered: OutcomeCallback<'a>) -> BoxFuture<'a, ()>;
 
-    /// Records whether partitions that this broker leads have records in the bucket (rule 18). Changes from a former leader
-    /// are ignored, so a change counts only once the image shows it. The default refuses, so no segment is uploaded and none
-    /// leaves the disks.
+    /// Records whether partitions that this broker leads have records in the bucket (rule 18). Changes from a
+    /// former leader are ignored, so a change counts only once the image shows it. The default implementation
+    /// refuses, so no segment is uploaded or moved off the local disks.
     fn change_remote(&self, _changes: Vec<RemoteChange>) -> BoxFuture<'_, Result<(), Refusal>> {
         let message = "This control plane cannot record which partitions have records in the bucket.";
         Box::pin(std::future::ready(Err(Refusal::new(ResponseError::PolicyViolation, message))))
     }
 
-    /// Requests leader elections in a topic. Each is held if it is possible and its leader epoch is still
-    /// current.
+    /// Requests leader elections in a topic. Each election runs if it is possible and its leader epoch is
+    /// still current.
     fn elect_leaders(&self, topic: Uuid, wishes: Vec<ElectionRequest>) -> BoxFuture<'_, Result<(), Refusal>>;
 
     /// Reports the partitions that a broker cannot serve because of an offline log directory or a log that
@@ -186,14 +186,14 @@ pub trait ControlPlane: Send + Sync {
     }
 
     /// Returns the last leader epoch in which a previous incarnation of this broker led the partition, which
-    /// its log may not show, or -1. If it leads in that epoch again, its earlier proposals may still be in
-    /// flight (rule 10).
+    /// its log may not show, or -1. If the broker leads in that epoch again, ISR changes that it proposed
+    /// earlier may still be in flight (rule 10).
     fn led_before(&self, _key: &PartitionKey) -> i32 {
         -1
     }
 
-    /// Returns whether the newest state seen is saved for the next start. If not, a shutdown is not clean
-    /// (rule 13).
+    /// Returns whether the newest metadata is saved on disk for the next start. If not, a shutdown is not
+    /// clean (rule 13).
     fn is_remembered(&self) -> bool {
         true
     }
@@ -214,7 +214,7 @@ pub trait ControlPlane: Send + Sync {
 pub enum Scope<'a> {
     /// Which topics exist, and the states of their partitions.
     Topics,
-    /// The same, and the config of the topic with this name.
+    /// Everything in `Topics`, plus the config of the topic with this name.
     TopicConfig(&'a str),
     /// The configs of brokers and groups.
     ClusterConfig,
@@ -222,12 +222,12 @@ pub enum Scope<'a> {
     Users,
 }
 
-/// A leader's change of one partition.
+/// A leader's change of one partition's ISR.
 #[derive(Clone, Debug)]
 pub struct IsrChange {
     /// The partition.
     pub key: PartitionKey,
-    /// Its state before and after.
+    /// The partition's state before and after the change.
     pub change: Change,
 }
 
@@ -261,11 +261,11 @@ pub struct NewTopic {
 pub struct TopicRestore {
     /// Topic id.
     pub id: Uuid,
-    /// Id of the existing topic that it replaces.
+    /// Id of the existing topic that the restored topic replaces, if any.
     pub replaces: Option<Uuid>,
-    /// Name of its former KafkaTopic, if that name can be reused.
+    /// Name of the topic's former KafkaTopic, if that name can be reused.
     pub object: Option<String>,
-    /// Annotations for its KafkaTopic, including the topic id.
+    /// Annotations for the restored topic's KafkaTopic, including the topic id.
     pub annotations: BTreeMap<String, String>,
 }
 

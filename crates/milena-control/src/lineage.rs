@@ -18,7 +18,7 @@ pub struct Lineage {
 }
 
 impl Lineage {
-    /// Returns whether a broker of this cluster has shared that bucket ownership token.
+    /// Returns whether any broker of this cluster has published this bucket ownership token in its Lease.
     #[must_use]
     pub fn has_owner_token(&self, token: Uuid) -> bool {
         self.owner_tokens.values().any(|tokens| tokens.contains(&token))

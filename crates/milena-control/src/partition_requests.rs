@@ -50,8 +50,8 @@ pub fn reassignment(topic: &KafkaTopic, moves: &Moves, replicas: Option<i32>) ->
     [(names::REASSIGN, Some(all.to_string())), (names::OWN_REPLICAS, own)].into()
 }
 
-/// Returns the annotation for partitions whose replica count differs from `replicas`, or `None` if that is
-/// unset.
+/// Returns the annotation that lists the partitions whose replica count differs from the topic's replication
+/// factor `replicas`, or `None` if `replicas` is unset.
 fn own_replicas(topic: &KafkaTopic, placed: &Moves, replicas: Option<i32>) -> Option<String> {
     OwnReplicas::of(topic.metadata.annotations.as_ref(), replicas?).with(placed).text()
 }
@@ -66,7 +66,7 @@ pub fn annotate(topic: &mut KafkaTopic, annotations: Annotations) {
     }
 }
 
-/// Parses the moves that an annotation already requests.
+/// Parses the replica assignments that an annotation of the KafkaTopic already requests.
 fn noted(topic: &KafkaTopic, annotation: &str) -> Moves {
     topic.annotations().get(annotation).and_then(|text| text.parse().ok()).unwrap_or_default()
 }

@@ -25,7 +25,7 @@ pub struct QuotaEntity {
 /// A specific user or client id, or the default entity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum QuotaSubject {
-    /// The default for all that have no quota of their own.
+    /// The default for all users or client ids that have no quota of their own.
     Others,
     /// A specific name.
     Named(String),

@@ -40,7 +40,8 @@ impl UserEdit {
         }
     }
 
-    /// Returns the edit to apply to the other KafkaUsers of a user that has several.
+    /// Returns the edit for a user's other KafkaUsers, if it has several. That edit removes the same ACLs,
+    /// and every quota that this edit changes.
     pub fn removals(&self) -> UserEdit {
         match self {
             UserEdit::Acls(changes) => {

@@ -45,7 +45,7 @@ pub struct FrameReader {
     memory: Option<OwnedSemaphorePermit>,
     /// Number of bytes reserved in the memory budget for the current request.
     counted: usize,
-    /// The buffer length that must be reached next, and its deadline.
+    /// The buffer length that a partial request must reach next, and the deadline for reaching it.
     due: Option<(usize, Instant)>,
     /// Length of the previous request, in bytes.
     last: usize,
@@ -126,8 +126,8 @@ impl FrameReader {
                 let length = usize::try_from(i32::from_be_bytes(*length)).unwrap_or(0);
                 (length + 4).saturating_sub(self.buffer.len()).max(1)
             }
-            // Keep the first read small, because it is not counted while the request waits for its
-            // reservation.
+            // Keep the first read small, because the memory budget does not count it while the request waits
+            // for its reservation.
             None if limits.is_short_of_request_memory() => FIRST_READ,
             None => (self.last + LENGTH_BYTES).next_multiple_of(FIRST_READ).min(LARGEST_FIRST_READ),
         }

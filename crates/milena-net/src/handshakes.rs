@@ -84,7 +84,7 @@ impl Handshakes {
 impl Drop for AddressGuard<'_> {
     fn drop(&mut self) {
         let mut by_ip = self.handshakes.by_ip.lock();
-        // One reference is in the map, and one is ours.
+        // With two references, the map's and this guard's, no other handshake uses the address's semaphore.
         if Arc::strong_count(&self.turns) <= 2 {
             by_ip.remove(&self.ip);
         }

@@ -42,7 +42,7 @@ pub struct Tls(Mutex<Stream>);
 struct Stream {
     session: Session,
     state: State,
-    /// The start of a record that has not arrived completely.
+    /// The start of a TLS record that has not arrived completely.
     partial: Vec<u8>,
     /// Decrypted bytes that did not fit into the reader's buffer.
     plain: BytesMut,
@@ -153,7 +153,7 @@ impl Tls {
         self.0.lock().plain.len()
     }
 
-    /// Returns the number of bytes received so far of an incomplete record.
+    /// Returns the number of bytes received so far of an incomplete TLS record.
     pub fn partial(&self) -> usize {
         self.0.lock().partial.len()
     }

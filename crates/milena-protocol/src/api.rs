@@ -97,7 +97,8 @@ pub fn response_header_version(api_key: i16, api_version: i16) -> i16 {
     }
 }
 
-/// Invokes the macro `$visit` with every supported request and its shape.
+/// Invokes the macro `$visit` with every supported request and its shape, which is the wire layout of its
+/// fields.
 ///
 /// Shapes, codecs and fuzz targets are generated from this list, and the broker does not compile unless it
 /// has a handler for each entry. Requests marked `own` support versions outside their schema and implement

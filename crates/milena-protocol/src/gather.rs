@@ -28,7 +28,7 @@ pub struct FrameWriter {
     pieces: VecDeque<FramePiece>,
     /// Total size of `head` and `pieces`, in bytes.
     sealed: usize,
-    /// The first piece, which stays mutable until the length prefix is filled in.
+    /// The frame's first piece, which stays mutable until the length prefix is filled in.
     head: Option<BytesMut>,
     tail: BytesMut,
 }

@@ -142,7 +142,8 @@ impl ProducedTopics {
     }
 }
 
-/// Reads fields from a body that passed the shape check, so every declared length is available.
+/// Reads fields from a body whose lengths and counts were already checked, so every declared length is
+/// available.
 struct Fields {
     version: i16,
     rest: Bytes,

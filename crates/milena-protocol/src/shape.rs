@@ -80,7 +80,7 @@ impl ShapeErrorKind {
     }
 }
 
-/// Checks a request like [`measure`], without the estimate.
+/// Checks a request's lengths and counts like [`measure`], without returning the memory estimate.
 #[cfg(test)]
 pub(crate) fn check(api_key: i16, version: i16, body: &[u8]) -> Option<Result<(), ShapeError>> {
     measure(api_key, version, body).map(|measured| measured.map(drop))
@@ -97,7 +97,7 @@ pub(crate) fn measure(api_key: i16, version: i16, body: &[u8]) -> Option<Result<
 
 macro_rules! shapes {
     ($($request:ident $shape:path $(, $own:ident)?;)*) => {
-        /// Returns the shape of an API's requests.
+        /// Returns the shape of an API's requests: the wire layout of their fields.
         fn shape_of(api_key: i16) -> Option<&'static Shape> {
             match api_key {
                 $(<$request as Request>::KEY => Some(&$shape),)*

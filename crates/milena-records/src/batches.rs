@@ -8,8 +8,8 @@ use crate::{BatchHeader, MessageFormat, RecordsError, crc, legacy};
 /// value length, plus the timestamp for magic 1.
 const MIN_MESSAGE_LENGTH: [i32; 2] = [14, 22];
 
-/// Returns the size in bytes of the entry that starts with `prefix`, for any magic. Only [`PREFIX_LEN`] bytes
-/// are needed, so a file can be scanned without reading the records.
+/// Returns the size in bytes of the batch or legacy message that starts with `prefix`. Only [`PREFIX_LEN`]
+/// bytes are needed, so a file can be scanned without reading the records.
 ///
 /// # Errors
 /// Returns [`RecordsError::Incomplete`] if `prefix` is shorter. Also fails if the length or magic is invalid.
@@ -36,18 +36,19 @@ pub fn entry_len(prefix: &[u8]) -> Result<usize, RecordsError> {
     }
 }
 
-/// Returns the magic byte of the entry that starts with `prefix`, or `None` if `prefix` is too short.
+/// Returns the magic byte of the batch or legacy message that starts with `prefix`, or `None` if `prefix` is
+/// too short.
 #[must_use]
 pub fn magic_of(prefix: &[u8]) -> Option<i8> {
     prefix.get(PREFIX_LEN - 1).map(|byte| i8::from_be_bytes([*byte]))
 }
 
-/// The leading fields that all entry formats share, including formats newer than this release.
+/// The leading fields that all batch and message formats share, including formats newer than this release.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Frame {
     /// Offset of the first record, or of the last record for magic 0 and 1.
     pub offset: i64,
-    /// Size of the whole entry in bytes.
+    /// Size of the whole batch or message in bytes.
     pub size: usize,
     /// The format version.
     pub magic: i8,

@@ -15,8 +15,8 @@ use crate::{Codec, Compression, RecordsError, memory::Claim};
 pub(crate) use lz4::{Lz4Header, has_linked_blocks};
 pub(crate) use stream::{Decompressor, MemoryCheck};
 
-/// Decompresses `input` to at most `limit` bytes. The caller must hold a [`Claim`] for as long as it keeps
-/// the result.
+/// Decompresses `input` to at most `limit` bytes. The caller must hold a memory [`Claim`] for as long as it
+/// keeps the result.
 ///
 /// # Errors
 /// Fails like [`Decompressor::advance`].

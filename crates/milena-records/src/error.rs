@@ -7,15 +7,16 @@ use crate::{Compression, RefusedRecords};
 /// An error from reading, validating or writing records. Variants carry the offending value.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum RecordsError {
-    /// The buffer ends inside an entry, either after a torn write or because more bytes are still to come.
+    /// The buffer ends inside a batch or message, either after a torn write or because more bytes are still
+    /// to come.
     #[error("incomplete entry: {needed} bytes needed, but only {available} available")]
     Incomplete {
-        /// Size of the entry or its header, in bytes.
+        /// Size of the batch or message, or of its header, in bytes.
         needed: usize,
         /// Number of available bytes.
         available: usize,
     },
-    /// The length field is below the minimum for the entry's magic.
+    /// The length field is below the minimum for the format that the magic byte names.
     #[error("entry length {length} is below the minimum of {minimum}")]
     LengthTooSmall {
         /// The length field as read.
@@ -26,7 +27,7 @@ pub enum RecordsError {
     /// The length field does not match the number of bytes given.
     #[error("entry declares a size of {declared} bytes, but {available} were given")]
     LengthMismatch {
-        /// Size of the entry according to its length field, in bytes.
+        /// Size of the batch or message according to its length field, in bytes.
         declared: usize,
         /// Number of bytes given.
         available: usize,
@@ -46,7 +47,7 @@ pub enum RecordsError {
     /// The stored checksum does not match the data.
     #[error("CRC mismatch: stored {stored:#010x}, computed {computed:#010x}")]
     CrcMismatch {
-        /// The checksum stored in the entry.
+        /// The checksum stored in the batch or message.
         stored: u32,
         /// The checksum computed from the data.
         computed: u32,
@@ -106,7 +107,7 @@ pub enum RecordsError {
         /// The encoder's error message.
         reason: String,
     },
-    /// The entry is larger than `max.message.bytes`.
+    /// The batch or message is larger than `max.message.bytes`.
     #[error("size of {size} bytes exceeds the maximum of {limit} bytes")]
     TooLarge {
         /// Size in bytes.
@@ -278,7 +279,7 @@ impl RecordsError {
         }
     }
 
-    /// Returns whether the entry is merely truncated, as after a torn write, rather than corrupt.
+    /// Returns whether the batch or message is merely truncated, as after a torn write, rather than corrupt.
     #[must_use]
     pub const fn is_incomplete(&self) -> bool {
         matches!(self, Self::Incomplete { .. })

@@ -14,7 +14,7 @@ use crate::RecordsError;
 /// Limits on the memory used to process batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchMemory {
-    /// Number of bytes that any thread may hold without a turn.
+    /// Number of bytes that any thread may hold for a batch without waiting for a permit.
     pub small_bytes: usize,
     /// Maximum size of one batch's records, in bytes. A conversion holds up to 3 copies.
     pub largest_bytes: usize,
@@ -36,8 +36,8 @@ pub fn limit_batch_memory(limit: BatchMemory) {
     LIMIT.get_or_init(|| limit);
 }
 
-/// A guard for the memory that this thread holds for a batch. The thread releases its turn when its last
-/// claim is dropped.
+/// A guard for the memory that this thread holds for a batch. The thread releases its permit for large
+/// batches when its last guard is dropped.
 #[derive(Debug)]
 pub(crate) struct Claim {
     limit: Option<&'static BatchMemory>,
@@ -45,7 +45,7 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
-    /// Creates a claim that holds no memory yet.
+    /// Creates a guard that accounts for no memory yet.
     pub(crate) fn open() -> Claim {
         let limit = LIMIT.get();
         if limit.is_some() {

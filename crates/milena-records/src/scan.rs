@@ -68,7 +68,7 @@ impl Batch<'_> {
         let count = header.record_count;
         while input.index < count {
             let mut index = input.index;
-            // Fast path: most records are entirely within one piece.
+            // Fast path: most records are entirely within one piece of decompressed data.
             let mut whole = Reader::new(input.rest());
             while index < count {
                 let mut next = whole;
@@ -160,10 +160,10 @@ impl BatchHeader {
     }
 }
 
-/// A reader of decompressed bytes that continues across piece boundaries.
+/// A reader that continues from one piece of decompressed data to the next.
 pub(crate) struct Input<'a> {
     pieces: Decompressor<'a>,
-    /// Position in the current piece.
+    /// Position in the current piece of decompressed data.
     at: usize,
     /// Index of the next record.
     index: i32,
@@ -213,8 +213,8 @@ impl<'a> Input<'a> {
         RecordsError::Malformed { index: self.index, fault }
     }
 
-    /// Reads a record that spans several pieces or is malformed. Returns its timestamp delta, its offset
-    /// delta and whether it has a key.
+    /// Reads a record that spans several pieces of decompressed data or is malformed. Returns its timestamp
+    /// delta, its offset delta and whether it has a key.
     fn record(&mut self) -> Result<(i64, i32, bool), RecordsError> {
         self.record_left = usize::MAX;
         let len = self.varint()?;

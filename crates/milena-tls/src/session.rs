@@ -18,7 +18,7 @@ use crate::Buffer;
 pub const HEADER: usize = 5;
 /// Maximum plaintext size of a TLS record, in bytes.
 pub const RECORD: usize = 16 * 1024;
-/// Upper bound on the number of bytes that a record adds to its plaintext.
+/// Upper bound on the number of bytes that a TLS record adds to its plaintext.
 pub const OVERHEAD: usize = 64;
 
 /// One end of a TLS session. It consumes received bytes and produces the bytes to send.

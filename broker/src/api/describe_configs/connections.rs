@@ -16,7 +16,7 @@ use super::{
 
 const CONNECTIONS_SETTING: &str = "milena.connections";
 
-/// Returns whether the request is for this virtual config.
+/// Returns whether the request is for the virtual config `milena.connections`.
 pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, BROKER, CONNECTIONS_SETTING)
 }

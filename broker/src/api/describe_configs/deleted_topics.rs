@@ -33,11 +33,11 @@ struct Row<'a> {
     deleted: String,
     /// Time at which the topic is deleted permanently.
     until: String,
-    /// Size of its replicas on this broker.
+    /// Size of the topic's replicas on this broker, in bytes.
     bytes: u64,
 }
 
-/// Returns whether the request is for this virtual config.
+/// Returns whether the request is for the virtual config `milena.deleted.topics`.
 pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, BROKER, NAME)
 }

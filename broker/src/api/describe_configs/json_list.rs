@@ -24,7 +24,8 @@ pub fn is_requested_alone(resource: &DescribeConfigsResource, resource_type: i8,
     resource.resource_type == resource_type && matches!(keys, [key] if **key == *name)
 }
 
-/// Builds the config entry from as many rows as fit. It has no synonym, because that would repeat the list.
+/// Builds a config entry whose value is a JSON array of as many rows as fit. The entry has no synonym,
+/// because a synonym would repeat the array.
 pub fn json_list(
     call: &Call,
     name: &'static str,

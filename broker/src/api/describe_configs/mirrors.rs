@@ -17,7 +17,7 @@ use super::{
 
 const MIRRORS_SETTING: &str = "milena.mirrors";
 
-/// Returns whether the request is for this virtual config.
+/// Returns whether the request is for the virtual config `milena.mirrors`.
 pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, BROKER, MIRRORS_SETTING)
 }

@@ -19,7 +19,7 @@ use super::{
 
 const OFFSETS_REACHED_SETTING: &str = "milena.offsets.reached";
 
-/// Returns whether the request is for this virtual config.
+/// Returns whether the request is for the virtual config `milena.offsets.reached`.
 pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, GROUP, OFFSETS_REACHED_SETTING)
 }

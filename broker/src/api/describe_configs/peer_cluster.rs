@@ -14,7 +14,7 @@ use super::{
     json_list::{is_requested_alone, json_list},
 };
 
-/// Returns whether the request is for this virtual config.
+/// Returns whether the request is for the virtual config `milena.mirror.source`.
 pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, TOPIC, PEER_SETTING)
 }

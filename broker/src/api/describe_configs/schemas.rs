@@ -14,12 +14,13 @@ use super::{
 
 const SCHEMAS_SETTING: &str = "milena.schemas";
 
-/// Returns whether the request is for this virtual config.
+/// Returns whether the request is for the virtual config `milena.schemas`.
 pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, BROKER, SCHEMAS_SETTING)
 }
 
-/// Returns one row, or none if the registry is not served to this client's listener.
+/// Returns a list with the schema registry's port, or an empty list if clients of this listener cannot use
+/// the registry.
 pub fn describe(call: &Call) -> Vec<DescribeConfigsResourceResult> {
     let peer = call.peer();
     let row = crate::schemas::port(&call.node, &peer.listener.name).map(|port| {

@@ -41,7 +41,7 @@ struct Records {
     member: Option<String>,
 }
 
-/// Returns whether the request is for this virtual config.
+/// Returns whether the request is for the virtual config `milena.share.partitions`.
 pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, GROUP, SHARE_PARTITIONS_SETTING)
 }

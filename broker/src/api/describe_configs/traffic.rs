@@ -17,7 +17,7 @@ use super::{
 
 const TRAFFIC_SETTING: &str = "milena.traffic";
 
-/// Returns whether the request is for this virtual config.
+/// Returns whether the request is for the virtual config `milena.traffic`.
 pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, BROKER, TRAFFIC_SETTING)
 }

@@ -31,7 +31,7 @@ pub struct Fetch {
 enum Kind {
     /// A full fetch, which lists all its partitions. `keep` is set if the client wants a session.
     Full { session: Session, keep: bool },
-    /// An incremental fetch. The session keeps this epoch until a newer request replaces this one.
+    /// An incremental fetch. The cached session has `epoch` until a newer request replaces this request.
     Incremental { session: Arc<CachedSession>, epoch: i32 },
 }
 
@@ -65,7 +65,7 @@ impl Fetch {
         Ok(Fetch { of, found: None })
     }
 
-    /// Returns the mailbox that wakes this request while it waits.
+    /// Returns the mailbox that wakes this request when one of its partitions changes.
     pub fn mailbox(&self) -> Arc<Mailbox> {
         match &self.of {
             Kind::Full { session, .. } => session.mailbox().clone(),
@@ -105,7 +105,8 @@ impl Fetch {
             Kind::Incremental { session, epoch } => {
                 let mut state = session.state();
                 if state.epoch != *epoch {
-                    // This request may have consumed a wake-up that was meant for the newer one.
+                    // This request may have consumed a wake-up that was meant for the session's newer
+                    // request, so pass it on.
                     state.session.mailbox().pass_on();
                     return Err(ResponseError::InvalidFetchSessionEpoch);
                 }
@@ -195,7 +196,7 @@ fn look(
         if session.is_watching() {
             return None;
         }
-        // Read again after registering, so that an append in between is not missed.
+        // Register for change notifications and then read again, so that an append in between is not missed.
         session.watch_all(view);
     }
 }

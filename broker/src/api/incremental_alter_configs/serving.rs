@@ -11,7 +11,8 @@ use crate::api::{
     describe_configs::{BROKER, check_permissions},
 };
 
-/// Returns the mirror's name and the value, if the request sets this key and no other.
+/// Returns the mirror's name and the value, if the request sets `milena.mirror.NAME.serving` and no other
+/// key.
 pub fn order(resource: &AlterConfigsResource) -> Option<(&str, &str)> {
     let [edit] = resource.configs.as_slice() else { return None };
     let mirror = edit.name.strip_prefix("milena.mirror.")?.strip_suffix(".serving")?;

@@ -33,7 +33,7 @@ enum Route {
 }
 
 impl Appended {
-    /// Returns whether [`Appended::divert`] must be called.
+    /// Returns whether some batches need the slow path, so that [`Appended::divert`] must be called.
     pub fn is_diverted(&self) -> bool {
         self.is_diverted
     }
@@ -106,7 +106,7 @@ impl Appended {
         }
     }
 
-    /// Returns the batches that need the slow path. Malformed ones get their error here.
+    /// Returns the batches that need the slow path, and records an error for each malformed batch.
     fn diverted_batches(&mut self) -> Vec<ProxiedBatch> {
         let (view, version) = (self.call.node.view(), ProduceVersion(self.call.head.api_version));
         let (mut batches, mut topics) = (Vec::new(), self.request.topics());
@@ -127,7 +127,8 @@ impl Appended {
         batches
     }
 
-    /// Appends or proxies the batches that can proceed. Returns the others, each with the reason.
+    /// Appends or proxies the batches that can proceed. Returns the batches that must wait, each with the
+    /// reason.
     async fn dispatch(
         &mut self,
         batches: Vec<ProxiedBatch>,

@@ -1,5 +1,5 @@
 //! Transaction verification for Produce. The coordinator must know every partition that a transaction writes
-//! to; otherwise no marker would ever end the transaction there.
+//! to; otherwise it would never write the commit or abort marker there.
 
 use std::sync::Arc;
 
@@ -21,9 +21,9 @@ const ADDS_PARTITIONS: i16 = 12;
 /// First version whose clients understand TRANSACTION_ABORTABLE.
 const KNOWS_ABORTABLE: i16 = 11;
 
-/// Guard for a partition that was not verified with the coordinator. It matches no leader epoch, so the
-/// client must retry unless its transaction is already open in the partition. This covers a broker that
-/// became leader after it had collected the partitions to verify.
+/// The transaction check for a partition that was not verified with the coordinator. It matches no leader
+/// epoch, so the client must retry unless its transaction is already open in the partition. This covers a
+/// broker that became leader after it had collected the partitions to verify.
 const UNVERIFIED: Guard = Guard::Verified { leader_epoch: -1, last_marker: None };
 
 /// The step that must precede a transactional append.
@@ -32,7 +32,8 @@ pub enum Joins {
     Verify {
         /// The partitions that the transaction has not written to yet.
         asked: Membership,
-        /// The guard for each partition, in request order. Partitions beyond the end use [`guard`].
+        /// The transaction check for each partition's append, in request order. Partitions beyond the end use
+        /// [`guard`].
         guards: Vec<Guard>,
     },
     /// Take the slow path, where a mirror decides when to consult the coordinator and for which partitions.
@@ -47,7 +48,8 @@ pub struct VerificationBuilder {
 }
 
 impl VerificationBuilder {
-    /// Records a batch that will be appended locally, and returns the guard for its append.
+    /// Records a batch that will be appended locally, and returns the transaction check that its append must
+    /// pass.
     pub fn note(
         &mut self,
         call: &Call,
@@ -61,7 +63,8 @@ impl VerificationBuilder {
             && (adds || unasked != Guard::Epoch);
         let Some(now) = asks.then(|| replica.guard(writer(batch))).flatten() else { return unasked };
         if call.admit_producer(replica, batch.producer_id).is_err() {
-            // The append is refused too. If the partition joined the transaction, its marker would create the state anyway.
+            // The budget for producer state is full, so the append will be refused. Keep the partition out of
+            // the transaction, because the transaction marker would create producer state anyway.
             return unasked;
         }
         self.add(replica, batch);
@@ -69,7 +72,8 @@ impl VerificationBuilder {
     }
 
     /// Records a batch that is proxied to a mirror's source. The source verifies the partition but does not
-    /// add it to the transaction. The local log lags, so it cannot tell whether that is still needed.
+    /// add it to the transaction. The local log lags behind the source, so it cannot show whether the
+    /// partition was already added.
     pub fn note_passed_on(&mut self, call: &Call, replica: &Partition, batch: &BatchHeader) {
         if batch.is_transactional() && call.head.api_version >= ADDS_PARTITIONS {
             self.add(replica, batch);
@@ -81,7 +85,8 @@ impl VerificationBuilder {
         self.producer = Some(writer(batch));
     }
 
-    /// Returns the request for the coordinator, or `None` if no partition needs one.
+    /// Returns the request for the transaction coordinator, or `None` if no partition must be verified or
+    /// added.
     pub fn membership(self, call: &Call, request: &ProduceRequest) -> Option<Membership> {
         let adds = call.head.api_version >= ADDS_PARTITIONS;
         Some(Membership {
@@ -93,7 +98,7 @@ impl VerificationBuilder {
     }
 }
 
-/// Returns the guard for partitions that are not verified with the coordinator.
+/// Returns the transaction check for appends to partitions that are not verified with the coordinator.
 pub fn guard(call: &Call, request: &ProduceRequest) -> Guard {
     let verifies = call.node.config().transaction_verification;
     match transactional_id(request) {

@@ -24,7 +24,7 @@ use crate::api::{Call, create_topics, strings::text};
 /// Time that a heartbeat waits for creation errors to report. Creation continues in the background
 /// afterwards.
 const WAIT: Duration = Duration::from_secs(1);
-/// Maximum number of errors that a status lists. It counts the rest.
+/// Maximum number of topic creation errors that a heartbeat's status lists. Further errors are only counted.
 const NAMED_FAILURES: usize = 3;
 /// Maximum number of topics that are created at a time. Each takes kilobytes of memory meanwhile.
 const CONCURRENT_CREATIONS: usize = 256;
@@ -51,7 +51,7 @@ pub async fn create(call: &Call, mirrors: &Arc<Mirrors>, heartbeat: &mut Heartbe
 }
 
 /// Returns whether the heartbeat may be proxied to a mirror's source. The source creates missing topics with
-/// the mirror's permissions, so the client's are checked here.
+/// the mirror's permissions, so the client's permissions are checked here.
 pub async fn may_have_source_create(call: &Call, mirrors: &Mirrors, member: &HeartbeatRequest) -> bool {
     let Some(topology) = &member.topology else { return true };
     if !mirrors.relay.follows_group(&member.group_id) {

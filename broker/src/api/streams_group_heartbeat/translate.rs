@@ -98,8 +98,8 @@ fn tasks(lists: &[asked::TaskIds]) -> Vec<Task> {
     tasks.take(MAX_TASKS + 1).collect()
 }
 
-/// Converts task offsets. They are only placement hints and the coordinator stores them, so excess entries
-/// are dropped.
+/// Converts task offsets, and drops the entries beyond the limit. The coordinator keeps the offsets in memory
+/// and uses them only as placement hints.
 fn offsets(list: &[asked::TaskOffset]) -> Result<TaskOffsets, Refusal> {
     let mut offsets = TaskOffsets::new();
     for asked::TaskOffset { subtopology_id, partition, offset } in list.iter().take(MAX_TASKS) {

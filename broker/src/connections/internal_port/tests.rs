@@ -143,7 +143,7 @@ async fn unauthenticated_peer_cannot_read_or_change_state() {
         let error = fixture.present(&new, Member::Operator).await.err().unwrap();
         assert_eq!(error.kind(), io::ErrorKind::PermissionDenied, "a broker's key is not the operator's");
     };
-    // Without any key, in plain text.
+    // Send a query in plaintext, without any key.
     let question = log_ends::Request::default().encode();
     let plain = async {
         for said in [fixture.forged(), question.clone(), b"GET / HTTP/1.1\r\n\r\n".to_vec()] {
@@ -176,7 +176,7 @@ async fn the_operator_asks_with_the_key_that_the_lease_names() {
     let mut operator = loop {
         let (key, begun) = (KeyPair::generate().unwrap(), std::time::Instant::now());
         let is_told = async {
-            // It connects before its key is in the Lease.
+            // The operator connects before its key is in the Lease.
             tokio::time::sleep(Duration::from_millis(50)).await;
             let own = info(Some((1, fixture.keys[0].public())));
             fixture.register(0, BrokerInfo { operator: Some(key.public()), ..own });

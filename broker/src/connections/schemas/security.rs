@@ -27,7 +27,7 @@ const LOGIN_LIFETIME: Duration = Duration::from_secs(60);
 
 /// Security configuration derived from one version of the Kafka listeners.
 pub struct Security {
-    /// The listeners that it was derived from.
+    /// The Kafka listeners that this configuration was derived from.
     served: Option<Arc<ServedListeners>>,
     listeners: Vec<ServedListener>,
     tls: Option<Arc<ServerConfig>>,
@@ -100,12 +100,13 @@ impl Security {
 pub struct RegistryClient {
     peer: Arc<Peer>,
     is_encrypted: bool,
-    /// The configuration at the time of the handshake.
+    /// The security configuration at the time of the TLS handshake.
     at_handshake: Arc<Security>,
     login: Mutex<Option<CachedAuthentication>>,
 }
 
-/// A cached authentication, valid while the header, the listeners and the users are unchanged.
+/// A cached authentication, valid while the `Authorization` header, the listeners and the users are
+/// unchanged.
 struct CachedAuthentication {
     authorization: Option<Vec<u8>>,
     security: Arc<Security>,

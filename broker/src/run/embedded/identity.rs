@@ -18,7 +18,7 @@ pub struct NewIds {
 }
 
 impl NewIds {
-    /// Removes both keys from the configuration and parses them.
+    /// Removes `node.id` and `cluster.id` from the configuration and parses them.
     ///
     /// # Errors
     /// An ID is invalid.

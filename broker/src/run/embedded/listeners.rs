@@ -104,7 +104,7 @@ impl Listeners {
         self.all.first().map_or(0, |(_, port)| *port)
     }
 
-    /// Binds all of a broker's ports but the lowest, so that they accept connections as early as that one.
+    /// Binds a broker's remaining ports, so that they accept connections as early as its lowest port.
     ///
     /// # Errors
     /// A port is in use.

@@ -29,7 +29,7 @@ const FILE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_FILE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time that a mirror must be absent from the files before it is deleted.
 const DELETION_DELAY: Duration = Duration::from_secs(2);
-/// Maximum interval between reports, which are cheap within one process.
+/// Maximum interval between collections of the brokers' mirror reports, which are cheap within one process.
 const MAX_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Starts the mirror tasks. Dropping the returned set stops them.
@@ -60,13 +60,13 @@ async fn take_steps(embedded: Arc<Embedded>, brokers: Arc<Probes>) {
 /// A file's modification time and length. `None` if it is missing, or is a pipe, which can be read only once.
 type Stamp = Option<(SystemTime, u64)>;
 
-/// A file of `--apply`.
+/// A manifest file that was passed to `--apply`.
 pub struct AppliedFile {
     path: PathBuf,
-    /// The stamps at the last read and at the last poll.
+    /// The file's modification time and length at the last read and at the last poll.
     read: Stamp,
     seen: Stamp,
-    /// Its KafkaMirrors and Secrets.
+    /// The KafkaMirrors and Secrets in the file.
     followed: Vec<Manifest>,
 }
 

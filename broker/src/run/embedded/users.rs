@@ -82,18 +82,18 @@ fn initial_credentials<'a>(users: &'a [(String, String)], known: &str) -> BTreeM
     all
 }
 
-/// The configuration in `authorizer.class.name` and `super.users`.
+/// The authorization that `authorizer.class.name` and `super.users` configure.
 pub enum Authorizer {
     /// Not set: authorization is unchanged.
     Unset,
-    /// The class is empty.
+    /// `authorizer.class.name` is empty, which disables authorization.
     Off,
     /// ACLs are enforced.
     On(Authorization),
 }
 
 impl Authorizer {
-    /// Removes both keys from the configuration and parses them.
+    /// Removes `authorizer.class.name` and `super.users` from the configuration and parses them.
     ///
     /// # Errors
     /// The class is not one of Kafka's built-in authorizers.

@@ -10,8 +10,8 @@ use tracing::{info, warn};
 /// Interval between checks for a full disk.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Gives up leadership while a disk is down to its reserve, which rejects writes, or while no follower is
-/// reachable (`cut_off`), which stalls them. Partitions without another eligible replica keep their leader.
+/// Gives up leadership while writes cannot succeed: a disk has only its reserved space left, or no follower
+/// is reachable (`cut_off`). Partitions without another eligible replica keep their leader.
 pub async fn publish_availability(
     dirs: Arc<LogDirs>,
     mut cut_off: watch::Receiver<bool>,

@@ -22,20 +22,23 @@ use tracing::{info, warn};
 use super::version_of;
 use crate::{broker_identity::BrokerIdentity, outage::causes};
 
-/// Interval between rounds under sustained demand.
+/// Interval between rounds of API server reads under sustained demand.
 const ROUND_INTERVAL: Duration = Duration::from_millis(100);
-/// Unused time that is saved up, so that a short series of rounds runs without pauses.
+/// Burst allowance of the rate limit: up to this much idle time is saved, so that a short series of reads
+/// runs without pauses.
 const BURST: Duration = Duration::from_secs(2);
-/// Number of listed objects that count as one more round.
+/// Number of listed objects that the rate limit counts as one extra round of reads.
 const OBJECTS_PER_ROUND: usize = 200;
-/// Maximum number of KafkaTopics that a round reads one by one. Above it, the round lists them all.
+/// Maximum number of KafkaTopics that one round of reads gets individually. If more are requested, all are
+/// listed.
 const MAX_SINGLE_TOPICS: usize = 16;
 /// Maximum number of objects in one response, which limits the memory that a list needs.
 const PAGE_SIZE: u32 = 500;
 /// Time after which the API server counts as unresponsive.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The objects whose highest resourceVersion is needed. Each selection is part of a watch.
+/// The objects whose highest resourceVersion is needed. Each selection is covered by one of the broker's
+/// watches.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Read {
     /// The KafkaCluster.
@@ -52,15 +55,15 @@ pub enum Read {
     Credentials,
 }
 
-/// A read that a caller waits for.
+/// A caller's request for the current resourceVersion of some objects.
 pub struct Request {
     /// The objects to read.
     pub read: Read,
-    /// Receives their highest resourceVersion, or the cause of the failure.
+    /// Receives the objects' highest resourceVersion, or the cause of the failure.
     pub reply: oneshot::Sender<Result<u64, String>>,
 }
 
-/// The task that runs the rounds.
+/// The task that reads current resourceVersions from the API server, in rate-limited rounds.
 pub struct Reader {
     source: Source,
     queue: mpsc::UnboundedReceiver<Request>,
@@ -80,7 +83,8 @@ impl Reader {
             if next_round > Instant::now() {
                 sleep_until(next_round).await;
             }
-            // A request that arrives later waits for the next round: this one may have read before the client's change.
+            // A request that arrives later waits for the next round, because this round's reads may precede
+            // the client's change.
             let mut requests = vec![first];
             requests.extend(std::iter::from_fn(|| self.queue.try_recv().ok()));
             let listed = self.run_round(requests).await;
@@ -193,7 +197,8 @@ impl Source {
     }
 }
 
-/// The brokers of a cluster without authentication have no permission to read users, and their image has none.
+/// Treats a denied list as empty. The brokers of a cluster without authentication may not read users, and
+/// their image has none.
 fn empty_if_refused(result: kube::Result<Vec<u64>>) -> kube::Result<Vec<u64>> {
     match result {
         Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => Ok(Vec::new()),

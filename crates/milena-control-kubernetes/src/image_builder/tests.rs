@@ -38,7 +38,7 @@ impl Scene {
         self.take(Change::Lease(ObjectChange::Applied(Box::new(lease(broker, Some("holder"), second)))));
     }
 
-    /// Advances the clock by one second, in which these brokers renew.
+    /// Advances the clock by one second, in which these brokers renew their Leases.
     fn second(&mut self, renewing: &[i32]) {
         self.now += Duration::from_secs(1);
         for broker in renewing {
@@ -135,7 +135,8 @@ fn a_new_topic_is_hidden_until_it_has_all_partitions() {
             apply_topic(&mut scene, name, 300, in_status);
             assert_eq!(visible_after(&mut scene, "demo-0", 0..256), None);
             assert_eq!(visible_after(&mut scene, "demo-1", 256..300), Some(300));
-            // The operator declines this for an internal topic, and has not acted on it yet for the other.
+            // Raise the partition count. The operator declines that for an internal topic, and has not acted
+            // yet for an ordinary topic.
             apply_topic(&mut scene, name, 400, 300);
             assert_eq!(visible_after(&mut scene, "demo-1", 256..300), Some(300));
         }
@@ -215,7 +216,7 @@ fn an_api_server_outage_marks_no_broker_dead() {
     // The API server is back, and the other brokers renew slightly later than this one.
     scene.second(&[0]);
     assert_eq!(scene.alive(), [0, 1, 2]);
-    // One of them does not come back.
+    // One of the other brokers stops renewing its Lease.
     for _ in 0..4 {
         scene.second(&[0, 1]);
     }
@@ -372,7 +373,7 @@ fn a_broker_of_the_first_release_that_takes_over_has_no_key_and_none_of_the_new_
         (broker.internal, broker.operator, broker.features.clone())
     };
     assert_eq!(seen(&told), (Some(endpoint('b')), Some(endpoint('c').key), Features::own()));
-    // The old release keeps annotations that it does not know.
+    // The broker is rolled back to an old release, which keeps the Lease annotations that it does not know.
     told.spec.as_mut().unwrap().lease_transitions = Some(2);
     assert_eq!(seen(&told), (None, None, Features::default()));
 }

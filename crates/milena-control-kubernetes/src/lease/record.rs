@@ -29,7 +29,7 @@ pub const DURATION: Duration = Duration::from_secs(3);
 pub struct Incarnation {
     /// The broker's identity.
     pub place: BrokerIdentity,
-    /// Generation of the data directory.
+    /// The log generation of the broker's data.
     pub generation: Generation,
     /// `holderIdentity`: the pod name and a unique suffix.
     pub identity: String,
@@ -64,10 +64,11 @@ pub struct LeaseReport {
     pub to_send: u64,
     /// The state of bucket access, if a bucket is configured.
     pub object_storage: Option<String>,
-    /// Its bucket ownership tokens. If there are none, the Lease keeps those of the previous process, whose volume may be gone.
+    /// This broker's bucket ownership tokens. If there are none, the Lease keeps the tokens of the previous
+    /// process, whose volume may be gone.
     pub owner_tokens: Vec<Uuid>,
-    /// The number of etcd restores as of the last comparison of the API server's states with the cache;
-    /// `None` before the first comparison.
+    /// Number of etcd restores that had been seen when the API server's partition states were last compared
+    /// with the cache; `None` before the first comparison.
     pub compared: Option<u32>,
 }
 
@@ -80,9 +81,9 @@ pub enum Holder {
     Free,
     /// Another process.
     Other {
-        /// Its `holderIdentity`.
+        /// The other process's `holderIdentity`.
         identity: String,
-        /// Its broker epoch.
+        /// The other process's broker epoch.
         epoch: i32,
     },
 }

@@ -11,18 +11,20 @@ use milena_storage::{
 
 use super::record::{epoch, is_released, later_incarnation};
 
-/// Annotation of a broker's Lease: the broker epoch, the mark of its data directories, and the UID of the
-/// Lease.
+/// Annotation of a broker's Lease: the broker epoch, the log mark, and the UID of the Lease. The log mark is
+/// a counter in the data directories that increases while records are written.
 const MARK: &str = "milena.dev/log-mark";
-/// 2026-01-01, in seconds since the Unix epoch.
+/// 2026-01-01 in seconds since the Unix epoch. Seconds since this date replace an unknown count of unclean
+/// starts.
 const COUNTED_FROM: i64 = 1_767_225_600;
 
-/// The evidence that startup found in the data directories.
+/// What startup found in the data directories, for deciding whether they were restored from a volume
+/// snapshot.
 #[derive(Clone, Copy, Debug)]
 pub struct StartupEvidence {
     last: LastIncarnation,
     generation: Generation,
-    /// Whether the generation was already renewed because of a [`Snapshot`].
+    /// Whether the log generation was already renewed because of a [`Snapshot`].
     is_distrusted: bool,
     witness: WitnessCheck,
 }
@@ -30,24 +32,26 @@ pub struct StartupEvidence {
 /// The finding that the data may be stale and needs a new log generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// The highest epoch, mark and count of unclean starts that later incarnations may have used.
+    /// The highest broker epoch, log mark and count of unclean starts that later incarnations may have used.
     pub since: SnapshotRestore,
     evidence: Evidence,
 }
 
-/// Why data needs a new generation.
+/// Why a broker's data needs a new log generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Evidence {
-    /// The Lease or the witness shows that the broker wrote newer data.
+    /// The Lease or the witness file, which records the log ends outside the volume, shows that the broker
+    /// wrote newer data.
     Older,
     /// No Lease shows that the data is the newest.
     Unconfirmed,
-    /// The data matches the Lease, but the Lease was not released and the witness is gone, as after a kill in another pod.
+    /// The data matches the Lease, but the Lease was not released and the witness file with the log ends is
+    /// gone. This happens when a killed broker restarts in a new pod.
     Unwitnessed,
 }
 
 impl Snapshot {
-    /// Makes the next start use a generation that no partition state names.
+    /// Makes the next start use a log generation that no partition state refers to.
     ///
     /// # Errors
     /// A file cannot be written.
@@ -79,12 +83,12 @@ impl fmt::Display for Snapshot {
     }
 }
 
-/// The parsed mark annotation. It is valid only for the Lease's current epoch, because earlier releases do
-/// not update it.
+/// The parsed `milena.dev/log-mark` annotation. It is valid only for the Lease's current broker epoch,
+/// because earlier releases do not update it.
 struct LeaseMark {
     mark: u64,
-    /// Whether it was written to a Lease with another UID, which means that this Lease was restored from a
-    /// backup.
+    /// Whether the annotation was written to a Lease with another UID, which means that this Lease was
+    /// restored from a backup.
     is_restored: bool,
 }
 
@@ -104,7 +108,7 @@ fn annotation<'a>(lease: &'a Lease, name: &str) -> Option<&'a str> {
     lease.metadata.annotations.as_ref()?.get(name).map(String::as_str)
 }
 
-/// Annotates the Lease with the lowest mark that the directories have persisted.
+/// Annotates the Lease with the lowest `log-mark` counter that the data directories have persisted.
 pub fn marked(lease: Lease, dirs: &[Arc<LogDir>]) -> Lease {
     with_mark(lease, dirs.iter().map(|dir| dir.mark()).min().unwrap_or(0))
 }
@@ -116,23 +120,25 @@ fn with_mark(mut lease: Lease, mark: u64) -> Lease {
 }
 
 impl StartupEvidence {
-    /// Collects the evidence from directories that have the given generation.
+    /// Collects the evidence from data directories that have the given log generation.
     pub fn new(dirs: &LogDirs, generation: Generation) -> StartupEvidence {
         let last = dirs.last_incarnation();
         let witness = match dirs.check_witnesses() {
-            // The process of an earlier release kept no witness, and an upgrade must not take a killed broker out of the ISR.
+            // Earlier releases kept no witness file. Assume that the data is complete, so that an upgrade
+            // does not take a killed broker out of the ISR.
             WitnessCheck::NeverUsed if !last.clean => WitnessCheck::Complete,
             witness => witness,
         };
         StartupEvidence { last, generation, is_distrusted: dirs.were_restored(), witness }
     }
 
-    /// Returns whether the witness shows that the data is complete.
+    /// Returns whether the witness file, which records the log ends outside the volume, shows that the data
+    /// is complete.
     pub fn is_witnessed(&self) -> bool {
         self.has_past() && self.witness == WitnessCheck::Complete
     }
 
-    /// Whether a broker was registered with this data before.
+    /// Returns whether a broker was registered with this data before.
     pub fn has_past(&self) -> bool {
         self.last.epoch > 0
     }
@@ -142,8 +148,8 @@ impl StartupEvidence {
         self.last.whereabouts == VolumeContinuity::Copied
     }
 
-    /// Compares the data with the Lease of earlier incarnations, if any. Returns a finding if the data needs
-    /// a new generation.
+    /// Compares the data with the Lease of earlier incarnations, if any. Returns a finding if the data may be
+    /// stale and needs a new log generation.
     pub fn judge(&self, lease: Option<&Lease>, now: Timestamp) -> Option<Snapshot> {
         let LastIncarnation { epoch: last_epoch, mark: last_mark, clean, whereabouts } = self.last;
         let noted = lease.and_then(LeaseMark::of);
@@ -152,20 +158,23 @@ impl StartupEvidence {
         let later = lease.and_then(|lease| later_incarnation(lease, last_epoch));
         let is_older = later.is_some() || (is_of_last_life && mark > Some(last_mark));
         let own = lease.filter(|_| !noted.as_ref().is_some_and(|noted| noted.is_restored));
-        // A killed process may have raised its mark without reporting it.
+        // A killed process may have raised its log mark without publishing it, so the marks must match only
+        // after a clean shutdown.
         let vouches =
             own.is_some() && is_of_last_life && (!clean || mark.is_none_or(|mark| mark == last_mark));
         let is_doubtful = match whereabouts {
             VolumeContinuity::Stayed => false,
             VolumeContinuity::Unknown => !vouches,
-            // The copy may date from the last second, which the Lease does not cover.
+            // After an unclean stop, the files may have been copied during the last second, which the Lease
+            // does not cover.
             VolumeContinuity::Copied => !vouches || !clean,
         };
         let named =
             own.and_then(|lease| annotation(lease, names::LOG_GENERATION)?.parse::<Generation>().ok());
         let named = named.filter(|named| named.disk == self.generation.disk);
         let is_current = own.is_some() && is_of_last_life;
-        // No partition state names a generation that is higher than the last one that was registered.
+        // A log generation above the one in the Lease is already new, because no partition state can refer to
+        // it yet.
         let is_renewed =
             is_current && named.is_some_and(|named| named.unclean_starts < self.generation.unclean_starts);
         // The Lease lags behind the last appends, and knows nothing of a process that never reached the API server. Only a
@@ -185,8 +194,9 @@ impl StartupEvidence {
         };
         let unclean_starts = match named.filter(|_| is_older || vouches) {
             Some(named) => named.unclean_starts,
-            // Partition states may name any count that a later incarnation used, even one started from this
-            // same snapshot. No count grows by one per second, so the elapsed seconds exceed them all.
+            // The new log generation needs a count of unclean starts that no later incarnation has used, even
+            // one started from this same snapshot. No count grows by one per second, so the seconds since
+            // `COUNTED_FROM` exceed all earlier counts.
             None => now
                 .as_second()
                 .saturating_sub(COUNTED_FROM)
@@ -219,14 +229,15 @@ mod tests {
         with_mark(lease, mark)
     }
 
-    /// Returns evidence with broker epoch 4 and mark 10.
+    /// Returns startup evidence with broker epoch 4 and log mark 10.
     fn found(clean: bool, whereabouts: VolumeContinuity) -> StartupEvidence {
         let last = LastIncarnation { epoch: 4, mark: 10, clean, whereabouts };
         let generation = Generation { disk: 10, unclean_starts: 5 };
         StartupEvidence { last, generation, is_distrusted: false, witness: WitnessCheck::Complete }
     }
 
-    /// Returns whether the data is certainly stale, and the count that the new generation must exceed.
+    /// Returns whether the data is certainly stale, and the count of unclean starts that the new log
+    /// generation must exceed.
     fn judge(found: StartupEvidence, lease: Option<&Lease>) -> Option<(bool, u32)> {
         let now = Timestamp::from_second(COUNTED_FROM + i64::from(SECONDS)).unwrap();
         found

@@ -16,7 +16,7 @@ use super::{
 
 /// Name of the file in a log directory.
 const NAME: &str = "last-known-state";
-/// Number of copies to keep.
+/// Number of log directories that hold a copy of the metadata cache.
 const COPIES: usize = 2;
 
 /// A possible location of a cache file.
@@ -55,14 +55,15 @@ impl CacheLocation {
 struct Copy {
     home: CacheLocation,
     file: File,
-    /// Whether the copy may lack a write, because it failed, was skipped, or is from a previous incarnation.
+    /// Whether this cache file may lack a write, because the write failed or was skipped, or the file is from
+    /// a previous incarnation.
     stale: bool,
     outage: Outage,
 }
 
 /// All copies of the cache.
 pub struct Copies {
-    /// The copies, in order of preference.
+    /// The cache files, in order of preference.
     copies: Vec<Copy>,
     /// Sequence number of the last write.
     number: u64,
@@ -149,13 +150,13 @@ impl Copies {
         Ok(())
     }
 
-    /// Makes further writes to a copy fail as on a full disk.
+    /// Makes further writes to one cache file fail as on a full disk.
     #[cfg(test)]
     pub(super) fn let_writes_fail(&mut self, copy: usize) {
         self.copies[copy].file.let_writes_fail("/dev/full");
     }
 
-    /// Makes further writes to a copy fail with an I/O error.
+    /// Makes further writes to one cache file fail with an I/O error.
     #[cfg(test)]
     pub(super) fn let_writes_be_refused(&mut self, copy: usize) {
         self.copies[copy].file.let_writes_fail("/proc/self/mem");

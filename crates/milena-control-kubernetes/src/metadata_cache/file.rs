@@ -49,14 +49,14 @@ pub enum FileError {
         /// The operating system's error.
         source: io::Error,
     },
-    /// Another version of Milena wrote it.
+    /// The file has the format of another version of Milena.
     #[error(
         "{path} has format {version}, and this version of Milena reads {VERSION}: move the file away to start with an empty metadata cache"
     )]
     Version {
         /// The file.
         path: PathBuf,
-        /// Its version.
+        /// The file's format version.
         version: u32,
     },
     /// All log directories are offline.
@@ -121,13 +121,13 @@ pub enum Record {
         replicas: i32,
         /// Partition states by partition index.
         partitions: Vec<Option<String>>,
-        /// Remote states by partition number.
+        /// Whether each partition has records in the bucket, by partition number.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         remote: BTreeMap<i32, String>,
-        /// The KafkaMirror that it belongs to.
+        /// The KafkaMirror that the topic belongs to.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         mirror: Option<String>,
-        /// The source topic that it mirrors.
+        /// The topic at the mirror's source that this topic copies.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         origin: Option<String>,
     },
@@ -165,7 +165,7 @@ struct Header {
 /// The content of a cache file.
 #[derive(Debug, Default)]
 pub struct Content {
-    /// The data directory's generation when the file was written; `None` if there was no file.
+    /// The data directory's log generation when the file was written; `None` if there was no file.
     pub generation: Option<Generation>,
     /// Sequence number of the last complete write.
     pub number: u64,

@@ -198,7 +198,7 @@ fn stale_states_are_reported_until_a_newer_state_arrives() {
             memory.remember(&image(&[topic(1, "a", &[Some(state(leader_epoch, partition_epoch)), None])]));
         assert_eq!((shown.older, memory.older()), (1, Offline::named([key].into())));
     }
-    // A held partition has no visible state, but its cached state is kept.
+    // A partition that is on hold after an etcd restore has no visible state, but its cached state is kept.
     let shown = memory.remember(&image(&[topic(1, "a", &[None, None])]));
     assert_eq!((shown.older, shown.topic("a").unwrap().partition(0)), (1, None));
     assert_eq!(memory.shared().load().state(&key), Some(&state(5, 8)));

@@ -1,4 +1,5 @@
-//! Verifies the brokers of an image against the cluster's members object.
+//! Verifies the brokers of a metadata image against the members object: the KafkaPartitions object whose
+//! annotations register each broker's address and public key.
 //!
 //! This applies once the KafkaCluster reports that the members are known. Until then the operator is of an
 //! earlier release, and the Leases are trusted.
@@ -18,12 +19,12 @@ use super::super::{
 
 type Brokers = OrdMap<i32, BrokerInfo>;
 
-/// The cluster's members, as last seen.
+/// The registered addresses and keys of the cluster's brokers and operator, as last seen.
 pub struct Members {
     place: BrokerIdentity,
     /// Whether the KafkaCluster reports that the members are known.
     are_known: bool,
-    /// The content of the members object; `None` until it has been seen.
+    /// The registrations in the annotations of the members object; `None` until it has been seen.
     named: Option<members::Members>,
     /// The last input and output of `confirm`: the brokers according to the Leases, and the verified brokers.
     shown: Option<(Brokers, Brokers)>,

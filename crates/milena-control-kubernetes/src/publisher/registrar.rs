@@ -1,4 +1,5 @@
-//! Registers this broker's address and key in an annotation of the members object, once per incarnation.
+//! Registers this broker's address and public key once per incarnation, in an annotation of the
+//! KafkaPartitions object that lists the cluster's members.
 
 use std::time::Duration;
 
@@ -20,10 +21,11 @@ use super::super::{MANAGER, broker_identity::BrokerIdentity};
 
 /// Timeout for a write.
 static PATIENCE: WriteTimeout = WriteTimeout::new(Duration::from_secs(5));
-/// Pause after a write. A successful write arrives through the watch meanwhile; a failed one is then retried.
+/// Pause after writing the registration. The watch delivers a successful write meanwhile; a failed write is
+/// then retried.
 const REGISTRATION_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Writes the registration, with at most one request in flight.
+/// Writes this broker's address and public key to the API server, with at most one request in flight.
 pub struct Registrar {
     api: Api<KafkaPartitions>,
     object: String,

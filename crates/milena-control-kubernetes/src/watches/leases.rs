@@ -1,10 +1,10 @@
 //! Watches the brokers' Leases without their renewals, whose traffic would grow with the square of the broker
 //! count.
 //!
-//! A plain renewal carries a label that this watch excludes. The operator sees all writes and marks the
-//! Leases of dead brokers. Operator 0.1.0 leaves the label on when it does so, and therefore all writes are
-//! watched until the KafkaCluster shows that a later operator is running. Brokers of version 0.1.0 set no
-//! label and watch all writes.
+//! A renewal that changes nothing else carries a label that this watch excludes. The operator sees all writes
+//! and marks the Leases of dead brokers. Operator 0.1.0 leaves the label on when it does so, and therefore
+//! all writes are watched until the KafkaCluster shows that a later operator is running. Brokers of
+//! version 0.1.0 set no label and watch all writes.
 
 use std::time::Duration;
 
@@ -31,7 +31,8 @@ const LIST_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Returns whether the cluster's operator marks dead brokers in a way that a watch without renewals receives.
 pub fn operator_detects_failures(cluster: &KafkaCluster) -> bool {
-    // Earlier operators drop this condition with their first status update.
+    // Earlier operators drop the membership condition with their first status update, so it implies a later
+    // operator.
     members::are_known(cluster)
 }
 
@@ -90,7 +91,7 @@ impl Leases {
         events.take_until(Box::pin(is_over)).boxed()
     }
 
-    /// Translates an event of the filtered watch into events about all Leases.
+    /// Translates an event of the watch that excludes renewals into events about all Leases.
     async fn widen(
         self,
         event: watcher::Result<Event<Guarded<Lease>>>,
@@ -102,7 +103,8 @@ impl Leases {
                 let all = self.list_all().await.into_iter().map(Event::InitApply);
                 [Event::Init].into_iter().chain(all).chain([Event::InitDone]).map(Ok).collect()
             }
-            // The Lease only got the renewal label. If it was really deleted, its broker re-creates it.
+            // The watch reports a Lease that got the renewal label as deleted, so ignore the event. If the
+            // Lease was really deleted, its broker re-creates it.
             Ok(Event::Delete(Guarded(Ok(lease)))) if !record::is_holder_gone(&lease) => Vec::new(),
             event => vec![event],
         }

@@ -119,7 +119,7 @@ fn held_partitions_have_no_state() {
         (sample.partition(0).is_some(), sample.partition(1).is_some(), sample.partition_count(), held)
     };
     assert_eq!(known(&assembler), (true, true, 2, 0));
-    // A restore is declared, and the object has not acknowledged it.
+    // An etcd restore is declared, and the KafkaPartitions object has not acknowledged it.
     assembler.set_declared(Some("true".to_owned()));
     assert_eq!(known(&assembler), (false, false, 2, 2));
     object.spec.restored = "true".to_owned();
@@ -130,7 +130,7 @@ fn held_partitions_have_no_state() {
     assembler.apply_partitions(&object);
     assembler.set_declared(None);
     assert_eq!(known(&assembler), (true, true, 2, 0));
-    // A hold that a broker's report has caused.
+    // The partition is on hold because a broker reported a newer state.
     object.spec.held = [(key(ID, 0), "broker 2".to_owned())].into();
     assembler.apply_partitions(&object);
     assert_eq!(known(&assembler), (false, true, 2, 1));

@@ -16,14 +16,15 @@ const OWN: &[(&str, i16)] = &[
 
 /// Enables share groups at level 1, and their dead-letter topics at level 2.
 pub const SHARE_VERSION: &str = "share.version";
-/// Streams groups.
+/// The feature that enables Streams groups.
 pub const STREAMS_VERSION: &str = "streams.version";
 
 /// Lets followers serve consumers that did not request follower fetching. Not advertised to clients.
 pub const NEARBY_READS: &str = "milena.nearby.reads.version";
 
-/// The feature of a broker that reads its cluster's bucket. Records leave the disks only once every broker has it.
-/// From level 2 on, the broker takes part in consistent restore points and keeps their objects (rule 23).
+/// The feature of a broker that reads its cluster's bucket. Tiered records are removed from local disks only
+/// once every broker has this feature. From level 2 on, the broker takes part in consistent restore points
+/// and keeps their objects (rule 23).
 pub const OBJECT_STORAGE: &str = "milena.object.storage.version";
 static HAS_OBJECT_STORAGE: AtomicBool = AtomicBool::new(false);
 

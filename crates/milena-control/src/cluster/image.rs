@@ -30,7 +30,7 @@ pub struct ClusterImage {
     pub brokers: OrdMap<i32, BrokerInfo>,
     /// Topics that have partitions, by Kafka name. Topics refused by the control plane are not here.
     pub topics: OrdMap<Arc<str>, Arc<Topic>>,
-    /// The names of the topics above, by topic id (KIP-516).
+    /// The names of the topics in `topics`, by topic id (KIP-516).
     pub names: HashMap<Uuid, Arc<str>>,
     /// Ids of topics whose deletion is recorded. Their data may be removed.
     pub deleted: HashSet<Uuid>,
@@ -44,8 +44,8 @@ pub struct ClusterImage {
     pub held: HashSet<PartitionKey>,
     /// Number of partitions for which this broker remembers a newer state than the API server has.
     pub older: usize,
-    /// Whether the image was saved by the broker's previous incarnation, and is used because the control
-    /// plane is unreachable (rule 10).
+    /// Whether this image comes from the broker's on-disk cache, because the control plane is unreachable
+    /// (rule 10).
     pub from_memory: bool,
     /// Whether the broker failed to save this image to disk.
     pub unkept: bool,
@@ -87,7 +87,7 @@ pub struct Settings {
     /// Group configs, by group id.
     #[serde(default)]
     pub groups: BTreeMap<String, Config>,
-    /// Defaults for keys that are set nowhere else.
+    /// The cluster's own defaults, for config keys that are set nowhere else.
     #[serde(default)]
     pub usual: Config,
     /// Desired number of brokers, or 0 if unknown.
@@ -145,7 +145,7 @@ pub struct BrokerInfo {
     pub features: Features,
     /// Internal port and public key. `None` if the broker runs the first release or is the only one.
     pub internal: Option<Endpoint>,
-    /// The operator key that this broker trusts.
+    /// The operator's public key that this broker trusts.
     pub operator: Option<PublicKey>,
 }
 
@@ -188,7 +188,8 @@ impl Topic {
         self.origin.is_some() && self.partitions.iter().flatten().any(|state| state.mirror.is_none())
     }
 
-    /// Returns whether all partitions are known to follow the mirror with this name.
+    /// Returns whether all partitions are known to be copied from the source of the KafkaMirror with this
+    /// name.
     pub fn follows(&self, mirror: &str) -> bool {
         self.partitions
             .iter()

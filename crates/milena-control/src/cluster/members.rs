@@ -8,7 +8,7 @@ use milena_internal::{Member, PublicKey};
 use super::{BrokerInfo, ClusterImage};
 
 impl ClusterImage {
-    /// Returns the key that broker `me` expects from `member`.
+    /// Returns the public key with which `member` must authenticate to broker `me`.
     pub fn key_of(&self, member: Member, me: i32) -> Option<PublicKey> {
         match member {
             Member::Broker(id) => self.brokers.get(&id)?.internal.map(|endpoint| endpoint.key),

@@ -26,7 +26,7 @@ pub struct Users {
     pub credentials: OrdMap<Arc<str>, Arc<UserCredentials>>,
     /// Names of each user's KafkaUsers, by Kafka user name. Most users have one.
     pub by_user: HashMap<Arc<str>, OrdSet<Arc<str>>>,
-    /// How many of the objects have quotas.
+    /// Number of KafkaUsers that have quotas.
     pub limited: usize,
 }
 

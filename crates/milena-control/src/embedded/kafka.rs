@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use quorum::{Quorum, QuorumTopic};
 
-/// The topics to adopt.
+/// The topics to adopt from data directories that Apache Kafka wrote.
 #[derive(Debug, Default)]
 pub struct Adoption {
     /// Topics with data in the directories.

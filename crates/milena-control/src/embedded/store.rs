@@ -55,7 +55,7 @@ const DEFAULT_CLUSTER: &str = "milena";
 /// Maximum number of controller rounds per run. Two are normally enough.
 const MAX_ROUNDS: usize = 16;
 
-/// A broker's epoch, which its Lease holds in Kubernetes.
+/// A stored broker epoch. In Kubernetes, the broker's Lease holds it instead.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct BrokerRecord {
     broker: i32,
@@ -388,7 +388,7 @@ impl Store {
     }
 
     /// Stores which brokers have received their share of partitions, so that brokers added at a later start
-    /// get theirs.
+    /// also get a share.
     fn store_settled_brokers(&mut self) {
         let settled = self.controller.summary().settled;
         let known = self.cluster.status.as_ref().and_then(|status| status.settled_brokers.as_ref());
@@ -431,7 +431,8 @@ impl Store {
         config.extend(self.settings.all.clone());
         let mut others = self.broker_ids.clone();
         let first_broker = others.pop_first().unwrap_or(0);
-        // Objects and logs share a directory, so one cannot be restored to an older state than the other.
+        // Declare no etcd restore: objects and logs share a data directory, so they are always restored
+        // together.
         let mut cluster = Cluster {
             deleted_kept: kept_for(&config),
             config,
@@ -442,7 +443,7 @@ impl Store {
             ..Cluster::from(&self.cluster)
         };
         if !others.is_empty() {
-            // Ids may have gaps, like those of a pool.
+            // Broker IDs may have gaps, so list the brokers after the first as if they were in a pool.
             (cluster.brokers, cluster.pooled) = (1, others);
         }
         self.controller.apply_cluster(Some(cluster));

@@ -1,4 +1,4 @@
-//! Shapes of cluster metadata and authentication requests.
+//! Wire layouts (shapes) of cluster metadata and authentication requests.
 
 use super::notation::*;
 

@@ -1,4 +1,4 @@
-//! Shapes of config, ACL, quota and SCRAM credential requests.
+//! Wire layouts (shapes) of config, ACL, quota and SCRAM credential requests.
 
 use super::notation::*;
 

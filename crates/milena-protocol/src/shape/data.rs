@@ -1,4 +1,4 @@
-//! Shapes of requests that read, write or delete records, or look up offsets.
+//! Wire layouts (shapes) of requests that read, write or delete records, or look up offsets.
 
 use super::notation::*;
 

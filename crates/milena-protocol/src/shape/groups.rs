@@ -1,4 +1,4 @@
-//! Shapes of consumer group and committed offset requests.
+//! Wire layouts (shapes) of consumer group and committed offset requests.
 
 use super::notation::*;
 

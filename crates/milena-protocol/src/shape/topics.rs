@@ -1,4 +1,4 @@
-//! Shapes of topic, partition and replica administration requests.
+//! Wire layouts (shapes) of topic, partition and replica administration requests.
 
 use super::notation::*;
 

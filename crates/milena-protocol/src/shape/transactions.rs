@@ -1,4 +1,4 @@
-//! Shapes of producer and transaction requests.
+//! Wire layouts (shapes) of producer and transaction requests.
 
 use super::notation::*;
 

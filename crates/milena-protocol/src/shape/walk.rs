@@ -1,4 +1,4 @@
-//! Traverses a request body according to its shape.
+//! Traverses a request body according to its shape, the wire layout of its fields.
 
 use milena_records::varint::{self, VarintError};
 
@@ -7,10 +7,11 @@ use super::{MAX_ELEMENTS, ShapeError, ShapeErrorKind};
 
 /// Estimated bytes per array element: the decoded element, its entry in the response, and that entry encoded.
 const ELEMENT_BYTES: usize = 512;
-/// Copies of each string of a request: responses repeat names, both as keys and in error messages.
+/// Estimated number of copies of each string in a request. Responses repeat names, both as keys and in error
+/// messages.
 const TEXT_COPIES: usize = 3;
 
-/// The state of a traversal.
+/// The state of checking a request body against its wire layout.
 pub(super) struct Walk<'a> {
     rest: &'a [u8],
     version: i16,

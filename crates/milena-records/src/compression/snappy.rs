@@ -11,7 +11,7 @@ use super::stream::{StreamError, ensure_len, truncated};
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const HEADER_LEN: usize = 16;
-/// Version, and oldest compatible version.
+/// The xerial header's version and oldest compatible version.
 const VERSIONS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
 /// Uncompressed size of a block in bytes, as in snappy-java.
 const BLOCK_LEN: usize = 32 * 1024;
@@ -43,7 +43,7 @@ impl Blocks {
     }
 
     /// Decompresses the next block into `piece` and returns its size, or 0 at the end of the data. The size
-    /// must not exceed `most`, and `claim` must grant it first.
+    /// must not exceed `most`, and `claim` must grant the memory first.
     pub(super) fn read(
         &self,
         input: &mut &[u8],

@@ -13,7 +13,7 @@ use super::snappy::Blocks;
 use super::zstd::Frames;
 use crate::{Compression, RecordsError, memory::Claim};
 
-/// Size of a piece in bytes, for codecs that do not declare a block size.
+/// Number of bytes to decompress at a time, for codecs that do not declare a block size.
 const PIECE_LEN: usize = 64 * 1024;
 /// Size of the largest buffer or Zstandard context that a thread keeps for reuse, in bytes. Equals LZ4's
 /// largest block size.
@@ -47,7 +47,7 @@ impl DecoderCache {
     }
 }
 
-/// An error from decompressing the next piece.
+/// An error from decompressing the next piece of a batch's records.
 #[derive(Debug)]
 pub(super) enum StreamError {
     /// The data declares or reaches a size above the limit.
@@ -110,9 +110,9 @@ pub(crate) struct Decompressor<'a> {
     decoder: Decoder,
     /// The input that remains to be decompressed.
     input: &'a [u8],
-    /// The current piece, if the input is uncompressed.
+    /// The current piece of output, if the input is uncompressed.
     plain: &'a [u8],
-    /// Length of the current piece, if the input is compressed.
+    /// Length of the current piece of output, if the input is compressed.
     len: usize,
     /// Number of output bytes that remain before the limit.
     left: usize,
@@ -184,7 +184,7 @@ impl<'a> Decompressor<'a> {
         }
     }
 
-    /// Returns the current piece.
+    /// Returns the piece of output that was decompressed last.
     pub(crate) fn piece(&self) -> &[u8] {
         match self.decoder {
             Decoder::Plain => self.plain,

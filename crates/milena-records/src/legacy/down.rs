@@ -99,7 +99,7 @@ impl Conversion {
             // Small records are several times larger when encoded as messages.
             claim.grow_to(inner_set.len())?;
         }
-        // A batch that compaction has emptied produces no wrapper.
+        // A batch that compaction has emptied produces no compressed wrapper message.
         let Some((_, last)) = offsets else { return Ok(()) };
         let mut value = Vec::new();
         compression::compress(codec.into(), &inner_set, &mut value, self.format.lz4_header())?;

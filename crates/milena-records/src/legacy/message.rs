@@ -13,7 +13,7 @@ const CRC_AT: usize = LOG_OVERHEAD;
 /// Position of the magic, which is the first byte that the CRC covers.
 const COVERED_FROM: usize = CRC_AT + 4;
 
-/// One message, which may be a wrapper.
+/// One legacy message. It may be a wrapper, whose value is a compressed message set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Message<'a> {
     /// The offset field. Inside a wrapper with magic 1, it is relative to the first inner message. A wrapper

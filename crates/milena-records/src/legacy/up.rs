@@ -35,7 +35,7 @@ struct Conversion {
     batch: BatchBuilder,
     /// The format of the first message, which all other messages must share.
     format: Option<MessageFormat>,
-    /// The codec of the last wrapper so far.
+    /// The codec of the last compressed wrapper message so far.
     codec: Compression,
     /// Remaining decompression budget, in bytes.
     limit: usize,

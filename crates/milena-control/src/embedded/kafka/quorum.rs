@@ -44,7 +44,8 @@ pub struct QuorumPartition {
     pub leader_epoch: i32,
 }
 
-/// Returns the base offset and size of the newest segment, which reveal whether Kafka has run since.
+/// Returns the base offset and size of the metadata log's newest segment. A later change shows that Kafka has
+/// run again.
 ///
 /// # Errors
 /// The folder cannot be read.

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use milena_records::varint;
 use uuid::Uuid;
 
-/// Types that are read, by their number in Kafka's schemas (`metadata/src/main/resources/common/metadata`).
+/// Numbers of the record types that are decoded, from Kafka's schemas
+/// (`metadata/src/main/resources/common/metadata`).
 const TOPIC: u32 = 2;
 const PARTITION: u32 = 3;
 const CONFIG: u32 = 4;
@@ -33,7 +34,7 @@ pub enum MetadataRecord {
     Config { topic: String, name: String, value: Option<String> },
     /// A topic was deleted.
     RemoveTopic { id: Uuid },
-    /// Something else.
+    /// A record that does not affect topics.
     Other,
 }
 
@@ -78,7 +79,7 @@ fn partition_change(cursor: &mut Cursor<'_>) -> Option<MetadataRecord> {
     /// Tags of the relevant fields.
     const LEADER: u32 = 1;
     const REPLICAS: u32 = 2;
-    /// `NO_LEADER_CHANGE`.
+    /// Kafka's `NO_LEADER_CHANGE`: the leader field's value if the leader stays the same.
     const UNCHANGED: i32 = -2;
     let (index, topic) = (cursor.i32()?, cursor.uuid()?);
     let mut tagged = cursor.tagged()?;

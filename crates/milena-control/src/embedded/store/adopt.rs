@@ -145,7 +145,7 @@ impl Store {
             self.controller.apply_chunk(chunk, object.spec);
         }
         if let Some(position) = &adoption.position {
-            // Write this last, so that an interrupted adoption is repeated.
+            // Write the position in Kafka's metadata log last, so that an interrupted adoption is repeated.
             self.files.put(KAFKA, "metadata", &KafkaRecord { position: position.clone() })?;
             self.kafka_position = Some(position.clone());
         }

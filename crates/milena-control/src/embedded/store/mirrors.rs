@@ -33,7 +33,7 @@ pub struct StoredMirrors {
     all: BTreeMap<String, StoredMirror>,
     records: MirrorRecords,
     rounds: Mirrors,
-    /// Time of the first step.
+    /// Time of the first call to `step_mirrors`.
     begun: Option<Instant>,
 }
 
@@ -45,7 +45,7 @@ struct StoredMirror {
     written: Option<(KafkaMirrorStatus, Instant)>,
 }
 
-/// The values from the manifests that were applied last.
+/// A mirror's client properties and cutover fields from the manifests that were applied last.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Applied {
@@ -191,8 +191,8 @@ fn desired_serving(object: &KafkaMirror) -> (Serving, bool) {
     (object.spec.serving, note.is_some_and(|value| value == "true"))
 }
 
-/// Sets the spec and the cutover annotation. Both raise the generation, because an older status reflects
-/// neither.
+/// Sets the spec and the annotation for a cutover without the source. A change of either raises
+/// `metadata.generation`, which marks the existing status as outdated.
 fn set_spec(object: &mut KafkaMirror, spec: KafkaMirrorSpec, without_source: bool) {
     let is_new = spec != object.spec || without_source != desired_serving(object).1;
     object.metadata.generation = object.metadata.generation.map(|generation| generation + i64::from(is_new));

@@ -132,7 +132,7 @@ impl Store {
         self.publish_purged();
     }
 
-    /// Clears the permanent deletions once they are recorded.
+    /// Clears the list of pending permanent deletions once the controller has recorded them.
     pub(super) fn forget_purged(&mut self) {
         if !std::mem::take(&mut self.purged.0).is_empty() {
             self.publish_purged();

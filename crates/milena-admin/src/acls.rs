@@ -167,7 +167,8 @@ impl Cluster {
         let mut rights = Vec::new();
         for resource in &response.resources {
             for acl in &resource.acls {
-                // Skip ACLs with codes from a newer Kafka version.
+                // Skip ACLs whose resource type, pattern type or operation is unknown because it comes from a
+                // newer Kafka version.
                 let kind = ResourceKind::from_code(resource.resource_type);
                 let pattern = Pattern::from_code(resource.pattern_type);
                 let operation = Operation::from_code(acl.operation);

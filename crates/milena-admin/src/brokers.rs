@@ -38,7 +38,8 @@ impl Cluster {
     /// not in `running`.
     pub async fn down_brokers(&self, topics: &[Topic], running: &[Broker]) -> Vec<i32> {
         let request = DescribeClusterRequest::default().with_include_fenced_brokers(true);
-        // Kafka before 4.0 cannot list fenced brokers, so only the replica assignments reveal them.
+        // Kafka before 4.0 cannot list fenced brokers, so there only the replica assignments reveal brokers
+        // that are down.
         let known =
             self.ask_any(&request, i16::MAX).await.map(|response| response.brokers).unwrap_or_default();
         let fenced = known.iter().filter(|broker| broker.is_fenced).map(|broker| broker.broker_id.0);

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Cluster, Resource, Result};
 
-/// The read-only broker config that lists the connections.
+/// The read-only broker config in which Milena lists a broker's client connections.
 const CONNECTIONS_CONFIG: &str = "milena.connections";
 
 /// A client connection to a broker.
@@ -23,7 +23,7 @@ pub struct ConnectedClient {
     pub login: String,
     /// The name of the listener.
     pub listener: String,
-    /// The connection time, in milliseconds since the Unix epoch.
+    /// The time when the client connected, in milliseconds since the Unix epoch.
     pub since: i64,
 }
 

@@ -178,7 +178,7 @@ impl Cluster {
         loop {
             match attempt().await {
                 // Kafka marks an unknown topic as retriable for producers, because it may be about to be
-                // created. Here it is final.
+                // created. For an admin request, the error is final.
                 Err(error) if error.is_retriable() && !error.is_unknown_topic() => {
                     backoff.pause(error).await?
                 }
@@ -240,7 +240,8 @@ impl Cluster {
     }
 
     async fn connection(&self, endpoint: &Endpoint) -> Result<Connection> {
-        // Pool by address alone, because a bootstrap address is usually also a broker's advertised address.
+        // Key the connection pool by address without the broker id, because a bootstrap address is usually
+        // also a broker's advertised address.
         let place = Endpoint { broker: None, ..endpoint.clone() };
         let slot = self.with_brokers(|known| Arc::clone(known.connections.entry(place).or_default()));
         let mut slot = slot.lock().await;
@@ -273,7 +274,7 @@ impl Backoff<'_> {
         if self.begin.elapsed() >= self.cluster.0.config.patience {
             return Err(error);
         }
-        // The controller may have changed.
+        // Forget the cached controller, because it may have changed.
         self.cluster.with_brokers(|known| known.controller = None);
         sleep(self.waits.next().unwrap_or_default()).await;
         Ok(())

@@ -16,7 +16,7 @@ pub const CONDITIONS_TAG: i32 = 0x4d01;
 /// Time to wait for each broker, so that an unreachable broker does not hold up the report.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A status condition that is false for one broker.
+/// A problem that one broker reports about itself, in the form of a status condition that is false.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerCondition {
     /// The broker's id.

@@ -121,7 +121,7 @@ impl Connection {
         self.0.pipe.is_closed() || self.0.login_ends.get().is_some_and(|end| *end <= Instant::now())
     }
 
-    /// Closes the connection for all of its users.
+    /// Closes the connection, including for all clones of this handle.
     pub(crate) fn close(&self, reason: &str) {
         self.0.pipe.close(reason);
     }
@@ -276,7 +276,7 @@ impl Inner {
 
     /// Requests the API versions that the broker supports.
     async fn fetch_api_versions(&self) -> Result<Versions> {
-        /// The version that Kafka supports since 2.4. An older broker responds with version 0.
+        /// The ApiVersions version that Kafka supports since 2.4. An older broker responds with version 0.
         const API_VERSIONS_VERSION: i16 = 3;
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("milena"))
@@ -312,7 +312,8 @@ impl Inner {
                 return Err(refused(error.to_string()));
             }
             if let Ok(lifetime_ms @ 1..) = u64::try_from(response.session_lifetime_ms) {
-                // Stop early, to leave time for in-flight requests.
+                // Stop using the connection before its SASL session expires, to leave time for in-flight
+                // requests.
                 let usable = Duration::from_millis(lifetime_ms - lifetime_ms / 8);
                 let _ = Instant::now().checked_add(usable).map(|end| self.login_ends.set(end));
             }

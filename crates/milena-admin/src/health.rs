@@ -142,7 +142,7 @@ impl Cluster {
         if request.topics.is_empty() {
             return Vec::new();
         }
-        // A broker that does not respond shows up in the replicas of its partitions.
+        // Ignore a broker that does not respond, because the report already shows the state of its replicas.
         let Ok(response) = self.ask(broker, &request, i16::MAX).await else { return Vec::new() };
         let failures = response.topics.iter().flat_map(|topic| {
             topic.partitions.iter().filter_map(|partition| {
@@ -171,8 +171,8 @@ impl Cluster {
         Ok(settings.into_iter().filter_map(minimum).collect())
     }
 
-    /// Returns the adding replicas of each ongoing reassignment. The map is empty if the user may not list
-    /// reassignments.
+    /// Returns the replicas that each ongoing reassignment adds, by topic and partition. The map is empty if
+    /// the user may not list reassignments.
     async fn moving(&self) -> HashMap<(String, i32), Vec<i32>> {
         let request = ListPartitionReassignmentsRequest::default().with_timeout_ms(10_000).with_topics(None);
         let Ok(response) = self.ask_controller(&request, i16::MAX).await else { return HashMap::new() };

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Cluster, Error, Resource, Result};
 
-/// The read-only broker config that lists the mirrors.
+/// The read-only broker config in which Milena lists the KafkaMirrors and their status.
 const MIRRORS_CONFIG: &str = "milena.mirrors";
 
 /// A KafkaMirror and its status.
@@ -27,7 +27,7 @@ pub struct Mirror {
     pub is_current: bool,
     /// Whether records are replicated back to the source after cutover, which makes failback possible.
     pub keep_source_in_step: bool,
-    /// The number of records that only the source has.
+    /// The number of records that the source cluster has and that are not mirrored yet.
     pub records_behind: i64,
     /// The largest time lag of any topic, in seconds.
     pub seconds_behind: i64,
@@ -37,7 +37,7 @@ pub struct Mirror {
     pub topics: Vec<MirroredTopic>,
     /// The status conditions.
     pub conditions: Vec<MirrorCondition>,
-    /// The records that a cutover without the source may have left behind.
+    /// The records that may be missing here after a cutover that did not wait for the source cluster.
     pub may_be_missing: Vec<PossiblyMissingRecords>,
 }
 
@@ -47,7 +47,7 @@ pub struct Mirror {
 pub struct MirroredTopic {
     /// The topic name.
     pub name: String,
-    /// The number of records that only the source has.
+    /// The number of records that the source cluster has and that are not mirrored yet.
     pub records_behind: i64,
     /// The time since the topic was last caught up, in seconds.
     pub seconds_behind: i64,
@@ -70,7 +70,7 @@ pub struct MirrorCondition {
     pub last_transition_time: String,
 }
 
-/// Records of one topic that only the source may have.
+/// Records of one topic that only the source cluster may have, after a cutover that did not wait for it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PossiblyMissingRecords {
@@ -148,7 +148,8 @@ impl Cluster {
     /// # Errors
     /// Fails if the mirror does not exist, or the user may not alter broker configs.
     pub async fn switch_mirror(&self, name: &str, order: MirrorSwitch) -> Result<()> {
-        // Check first, because Apache Kafka would store the config and do nothing.
+        // Check first that the mirror exists. The request is sent as a config change, which Apache Kafka
+        // would store without acting on it.
         if !self.mirrors().await?.iter().any(|mirror| mirror.name == name) {
             return Err(Error::Missing(format!("mirror {name}")));
         }

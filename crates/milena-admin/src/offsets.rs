@@ -67,7 +67,7 @@ impl Cluster {
             let mut failed = None;
             for (place, outcome) in join_all(shares.into_iter().map(ask)).await.into_iter().flatten() {
                 match outcome {
-                    // No record is that recent, so use the latest offset.
+                    // The lookup by timestamp found no record that recent, so use the latest offset.
                     Ok(offset) if offset < 0 => wanted.push((place.0, place.1, OffsetSpec::Latest)),
                     Ok(offset) => {
                         found.insert((place.0, place.1), offset);

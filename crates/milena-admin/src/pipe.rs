@@ -14,7 +14,8 @@ use tokio::{
 
 use crate::Stream;
 
-/// Maximum response size, in bytes. The first bytes of other protocols exceed it when read as a length.
+/// Maximum response size, in bytes. If the server speaks another protocol, its first bytes read as a larger
+/// length.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 /// Size of a read when the response length is not yet known, in bytes.
 const READ_BUFFER_BYTES: usize = 64 << 10;
@@ -30,7 +31,7 @@ pub struct Pipe {
 
 struct Request {
     frame: Bytes,
-    /// None if the broker sends no response.
+    /// The caller that waits for the response, or `None` if the broker sends no response.
     waiter: Option<Waiter>,
 }
 
@@ -86,7 +87,8 @@ impl Pipe {
 async fn run(stream: Box<dyn Stream>, queue: mpsc::Receiver<Request>, end: Arc<OnceLock<String>>) {
     let (read, write) = tokio::io::split(stream);
     let (waiters, waiting) = mpsc::unbounded_channel();
-    // Keep both futures alive until the reason is stored, so that a caller whose request fails can read it.
+    // Keep the read and write futures alive until the close reason is stored, so that a caller whose request
+    // fails can read the reason.
     tokio::pin! {
         let writing = write_requests(write, queue, waiters);
         let reading = read_responses(read, waiting);
@@ -155,7 +157,7 @@ fn frame_length(first: &[u8; 4]) -> io::Result<usize> {
     match usize::try_from(i32::from_be_bytes(*first)) {
         Ok(length) if (4..=MAX_RESPONSE_BYTES).contains(&length) => Ok(length),
         _ if first == b"HTTP" => Err(invalid("the port speaks HTTP, not Kafka")),
-        // A TLS alert.
+        // These bytes are the start of a TLS alert.
         _ if matches!(first, [21, 3, 0..=4, _]) => Err(invalid("the port expects TLS")),
         _ => Err(invalid("the port does not speak Kafka")),
     }

@@ -28,7 +28,8 @@ impl FromStr for QuotaEntity {
             let (kind, _) = ENTITY_TYPES.iter().find(|(kafkas, ours)| [*kafkas, *ours].contains(&kind))?;
             Some(((*kind).to_owned(), (name != "*").then(|| name.to_owned())))
         };
-        // Other commas are part of a name, as in `user/CN=alice,O=Shop`.
+        // Split only at commas that precede an entity type. Other commas are part of a name, as in
+        // `user/CN=alice,O=Shop`.
         let mut cuts =
             text.match_indices(',').filter_map(|(at, _)| Some((text.get(..at)?, text.get(at + 1..)?)));
         let parts = match cuts.find_map(|(one, other)| part(one).zip(part(other))) {

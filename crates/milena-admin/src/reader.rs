@@ -97,7 +97,7 @@ pub struct Reader {
     /// Leaders with a fetch in flight.
     busy: BTreeSet<i32>,
     answers: FuturesUnordered<BoxFuture<'static, FetchOutcome>>,
-    /// The last fetch error, which the next iteration handles.
+    /// The last fetch error, which the next iteration of [`Reader::next`] handles.
     trouble: Option<Error>,
     /// The time when records last arrived.
     progress: Instant,
@@ -141,7 +141,7 @@ impl Cluster {
     }
 
     /// Returns the newest records, up to the query's limit, and a reader that continues after them. Unless
-    /// the query follows, that reader is already at its end.
+    /// `query.follow` is set, that reader is already at its end.
     ///
     /// # Errors
     /// See [`Cluster::read`].
@@ -334,8 +334,8 @@ impl Reader {
             });
             match read {
                 Ok(next) => {
-                    // A response can extend past the end offset. Stop there, so that a later `follow` misses
-                    // nothing.
+                    // A response can extend past the end offset. Keep the position at the end offset, so that
+                    // a later `follow` does not skip the records after it.
                     position.next = position.end.map_or(next, |end| next.min(end));
                     position.away = None;
                 }

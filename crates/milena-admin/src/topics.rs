@@ -132,13 +132,14 @@ impl Cluster {
 
     /// Returns true if ACLs hide topics from this user, so that an empty list may not mean an empty cluster.
     pub async fn hides_topics(&self) -> bool {
-        // Brokers report a topic as unknown only to users who would be allowed to describe it.
+        // Ask for an arbitrary topic name. Brokers check authorization before existence, so a restricted user
+        // gets an authorization error.
         let answer = self.metadata(&Topics::Named(&["milena-any-topic"])).await;
         let refused = ResponseError::TopicAuthorizationFailed.code();
         answer.is_ok_and(|answer| answer.topics.iter().any(|topic| topic.error_code == refused))
     }
 
-    /// Returns those of the named topics that exist.
+    /// Returns the topics in `names` that exist.
     pub(crate) async fn topics_that_exist(&self, names: &[&str]) -> Result<Vec<Topic>> {
         if names.is_empty() {
             return Ok(Vec::new());

@@ -10,7 +10,7 @@ use crate::{Cluster, Resource, Result};
 /// The read-only broker config that lists the traffic counters.
 const TRAFFIC_CONFIG: &str = "milena.traffic";
 
-/// Byte counts for one direction.
+/// The bytes produced or consumed, split by whether they crossed zones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ZoneBytes {
@@ -50,12 +50,12 @@ pub enum TrafficBy {
     Topic,
 }
 
-/// Each broker's counters since it started.
+/// Each broker's traffic counters since the broker started.
 #[derive(Clone, Debug, Default)]
 pub struct TrafficCounts(BTreeMap<i32, Vec<TrafficRow>>);
 
 impl ZoneBytes {
-    /// Returns the sum of all three counts.
+    /// Returns the sum of the same-zone, cross-zone and unknown-zone bytes.
     #[must_use]
     pub fn total(self) -> i64 {
         self.within_zone.saturating_add(self.across_zones).saturating_add(self.unknown)
@@ -127,7 +127,7 @@ fn add_up<'a>(rows: impl Iterator<Item = &'a TrafficRow>, by: TrafficBy) -> Vec<
 }
 
 impl Cluster {
-    /// Returns the counters of all live brokers, or `None` if no broker reports any.
+    /// Returns the traffic counters of all live brokers, or `None` if no broker reports any.
     ///
     /// # Errors
     /// Fails if a broker does not respond, or the user may not describe broker configs.

@@ -114,7 +114,7 @@ pub fn bytes(bytes: i64) -> String {
     if bytes < 1024 {
         return format!("{bytes} B");
     }
-    // In tenths of the unit.
+    // Compute in tenths of the unit, to show one decimal place.
     let (mut tenths, mut unit) = (bytes.saturating_mul(10) / 1024, "KiB");
     for larger in BINARY_UNITS.into_iter().skip(1) {
         if tenths < 10_240 {

@@ -81,7 +81,7 @@ fn parse_time_at(text: &str, now: &Zoned) -> Option<i64> {
     if text == "now" {
         return Some(milliseconds(now.clone()));
     }
-    // The output of `date +@%s`.
+    // `@SECONDS` is a Unix time, as printed by `date +@%s`.
     if let Some(seconds) = text.strip_prefix('@') {
         return Timestamp::from_second(seconds.parse().ok()?).ok().map(Timestamp::as_millisecond);
     }
@@ -101,7 +101,7 @@ fn parse_time_at(text: &str, now: &Zoned) -> Option<i64> {
         };
         return date.to_datetime(time).to_zoned(zone.clone()).ok().map(milliseconds);
     }
-    // Logs and `date -u` spell out the zone.
+    // Accept a trailing `UTC` or `GMT`, as printed in logs and by `date -u`.
     let text = match text.strip_suffix(" utc").or_else(|| text.strip_suffix(" gmt")) {
         Some(time) => format!("{time}z"),
         None => text,

@@ -52,7 +52,7 @@ pub struct Options {
     pub codec: Codec,
 }
 
-/// A range of records that was written.
+/// A range of records that was written to one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Written {
@@ -82,7 +82,7 @@ pub struct Writer {
     written: Vec<Written>,
 }
 
-/// A finished batch.
+/// An encoded record batch that is ready to send.
 #[derive(Clone)]
 struct Batch {
     partition: i32,
@@ -199,8 +199,8 @@ impl Writer {
                         *sequence = increment_sequence(*sequence, records);
                         self.written.push(Written { partition, offset, records });
                     }
-                    // After a lost response the batch may already be written. Sequence numbers prevent
-                    // duplicates.
+                    // After a lost response, the batch may already be written. Resending is safe if it has a
+                    // producer id, because sequence numbers prevent duplicates.
                     Err(error)
                         if error.is_retriable() || (error.is_transient() && self.producer.is_some()) =>
                     {

@@ -16,7 +16,7 @@ pub use keys::Jwks;
 /// Maximum token size in bytes. Tokens from large identity providers are a few kilobytes.
 const MAX_TOKEN: usize = 64 * 1024;
 
-/// A parsed token that has not been verified.
+/// A parsed JWT whose signature and claims have not been verified.
 #[derive(Debug)]
 pub struct Jwt<'a> {
     header: Header,
@@ -36,7 +36,7 @@ struct Header {
     crit: Option<Value>,
 }
 
-/// The reason a token is rejected.
+/// The reason a JWT is rejected.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum TokenError {
     /// The token cannot be parsed.

@@ -68,7 +68,8 @@ impl Authority {
         let wrong = |why: &dyn std::fmt::Display| Error::Authority(why.to_string());
         let mut all = read_all(certificates).map_err(|why| wrong(&why))?;
         let pair = KeyPair::from_pem(key).map_err(|why| wrong(&why))?;
-        // Skip the certificates of parent CAs, which also sign for others.
+        // Keep only the certificates for this CA's own key. Parent CAs in the chain also sign certificates
+        // that must not be trusted.
         all.retain(|one| one.public_key == pair.public_key_raw());
         let newest = newest(&all).ok_or_else(|| wrong(&"its private key does not match its certificate"))?;
         if !newest.is_authority {
@@ -116,7 +117,7 @@ impl Authority {
         &self.key
     }
 
-    /// Returns the validity period of the newest certificate.
+    /// Returns the validity period of the CA's newest certificate.
     #[must_use]
     pub fn validity(&self) -> Validity {
         self.validity

@@ -1,5 +1,5 @@
-//! Verifies server certificates. Accepts everything that webpki accepts, and some more that Kafka clients
-//! accept.
+//! Verifies server certificates. Accepts every certificate that webpki accepts, and also some that webpki
+//! rejects but Kafka clients accept.
 
 use std::sync::Arc;
 

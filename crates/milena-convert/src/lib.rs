@@ -43,7 +43,7 @@ const MAX_CLUSTER_NAME: usize = 48;
 /// An input file.
 #[derive(Clone)]
 pub struct Input {
-    /// The file name to show in notes.
+    /// The file name to show in the notes about dropped or changed fields.
     pub name: String,
     /// The file content, in any common text encoding.
     pub bytes: Vec<u8>,
@@ -148,13 +148,15 @@ fn check(options: &Options) -> Result<(), Unreadable> {
 }
 
 impl<'a> Conversion<'a> {
-    /// Returns the target KafkaCluster. The options override `name` and `namespace`.
+    /// Returns the KafkaCluster that generated resources belong to. The conversion options override `name`
+    /// and `namespace`.
     fn target(&self, name: String, namespace: Option<&'a str>) -> Target<'a> {
         let Options { cluster, namespace: wanted, .. } = self.options;
         Target { name: cluster.clone().unwrap_or(name), namespace: wanted.as_deref().or(namespace) }
     }
 
-    /// Adds a mirror for a source of which only the address is known, such as a managed Kafka service.
+    /// Adds a KafkaMirror for a source cluster of which only the address is known, such as a managed Kafka
+    /// service.
     fn add_mirror_from_options(&mut self) -> Result<(), Unreadable> {
         let of_others = self.objects.iter().find_map(|object| object.pointer("/spec/cluster")?.as_str());
         let cluster = self.target(of_others.unwrap_or(DEFAULT_CLUSTER).to_owned(), None);
@@ -168,12 +170,14 @@ impl<'a> Conversion<'a> {
         Ok(())
     }
 
-    /// Returns a source without TLS or authentication. The options override `address`.
+    /// Returns a mirror's connection config without TLS or authentication. The conversion options override
+    /// `address`.
     fn source_at(&self, address: String) -> Source {
         Source { address: self.options.source.clone().unwrap_or(address), ..Source::default() }
     }
 
-    /// Returns the source described by the client config in the options, if there is one.
+    /// Returns a mirror's connection config from the client config files in the conversion options, if there
+    /// are any.
     fn source_from_options(&self, address: String) -> Option<Source> {
         if self.client.is_empty() {
             return None;

@@ -9,7 +9,7 @@ const MAX_LISTENERS: usize = 16;
 const MAX_NAME: usize = 11;
 /// Ports reserved by the brokers.
 const TAKEN_PORTS: [u16; 2] = [INTERNAL_PORT, HTTP_PORT];
-/// Allowed listener ports. An external listener also uses the following ports, one per broker.
+/// Allowed listener ports. An external listener also uses the ports after its own, one per broker.
 const PORTS: std::ops::RangeInclusive<u16> = 1024..=64_000;
 /// Names reserved for the cluster's Services.
 const TAKEN_NAMES: [&str; 3] = ["bootstrap", "broker", "zookeeper"];

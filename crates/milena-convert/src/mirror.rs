@@ -19,19 +19,19 @@ const PROTOCOLS: &[&str] = &["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 /// Pairs of Secret keys that a mirror treats as equivalent.
 const SAME_KEYS: &[(&str, &str)] = &[("tls.crt", "user.crt"), ("tls.key", "user.key")];
 
-/// Where a client config entry goes in the output.
+/// Where a Kafka client config entry goes in the generated KafkaMirror or its Secret.
 #[derive(Clone, Copy)]
 enum Destination {
     Address,
-    /// `source.config` under this key, if the value is one of the allowed values.
+    /// Goes to `source.config` under this key, if the value is in the given list.
     Word(&'static str, &'static [&'static str]),
-    /// `source.config`.
+    /// Goes to `source.config`.
     Config,
-    /// The mirror's Secret, under this key.
+    /// Goes to the mirror's Secret, under this key.
     Key(&'static str),
     /// The value is a path. The file's content goes into the mirror's Secret under these keys.
     File(&'static [&'static str]),
-    /// The `client.properties` key of the mirror's Secret.
+    /// Goes to the `client.properties` key of the mirror's Secret.
     Properties,
     /// Dropped, because other entries imply it.
     Nowhere,
@@ -92,8 +92,8 @@ impl Source {
     }
 
     /// Provides a Secret key to the mirror under the name `wanted`. Copies the value if the Secret is in the
-    /// input, and references the Secret otherwise. Adds a note to `field` if a reference would have the wrong
-    /// key name.
+    /// input, and references the Secret otherwise. A referenced key cannot be renamed, so this adds a note to
+    /// `field` if its name is not `wanted`.
     pub fn take_key(
         &mut self,
         secrets: &Secrets<'_>,

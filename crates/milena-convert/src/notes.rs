@@ -7,7 +7,7 @@ use crate::{
     tree::{Content, Field, Node, Visit},
 };
 
-/// A message about one line of the input.
+/// A message to the user about an input field that the conversion dropped or changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
     /// The file name.
@@ -32,7 +32,8 @@ impl fmt::Display for Note {
     }
 }
 
-/// Reasons for dropping unconsumed fields, by space-separated field names.
+/// Reasons for dropping input fields that no converter handled. Each applies to a space-separated list of
+/// field names.
 const REASONS: &[(&str, &str)] = &[
     ("version metadataVersion", "Milena has no Kafka version to select; it supports old and new clients"),
     ("image brokerRackInitImage clientRackInitImage", "brokers run Milena's own image"),

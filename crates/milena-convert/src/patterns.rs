@@ -12,7 +12,8 @@ const MAX_NESTING: usize = 8;
 pub fn convert(taken: Field<'_>, left_out: Field<'_>) -> Option<Vec<String>> {
     let mut patterns = if taken.is_given() { of_list(taken) } else { vec!["*".to_owned()] };
     let exceptions = of_list(left_out);
-    // A list with only exclusions would match all other names.
+    // Add the exclusions only if something is included. A mirror reads a list with only exclusions as "all
+    // other names".
     if !patterns.is_empty() {
         patterns.extend(exceptions.into_iter().map(|pattern| format!("!{pattern}")));
     }

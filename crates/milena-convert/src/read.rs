@@ -56,8 +56,8 @@ pub fn documents(input: &Input) -> Result<Vec<Document<'_>>, Unreadable> {
     Ok(vec![Document { file, is_properties: true, root: map(first, fields) }])
 }
 
-/// Detects YAML and JSON by content as well as by name, because stdin has no name and copies may have any
-/// name.
+/// Detects YAML and JSON by content as well as by file name, because stdin has no name and a copied file may
+/// have any name.
 fn is_yaml(file: &str, text: &str) -> bool {
     let begins = |line: &str| {
         let line = line.trim_start().trim_start_matches(['-', '{', '[', '"', ' ']);

@@ -31,8 +31,8 @@ const RENAMED: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Key prefixes that are always dropped, even if the tables know them, with a more specific reason than the
-/// tables give.
+/// Prefixes of config keys that are always dropped, even if Milena's config tables know them. Each has a more
+/// specific reason than those tables give.
 const LEFT_OUT: &[(&str, &str)] = &[
     (
         "inter.broker.protocol.version log.message.format.version message.format.version",

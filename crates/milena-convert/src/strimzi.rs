@@ -51,8 +51,8 @@ const WRITTEN_METADATA: &[&str] = &[
     "ownerReferences",
     "generateName",
 ];
-/// Prefixes of the labels and annotations by which tools track a resource. If they were copied, the tools
-/// would claim the new resource.
+/// Prefixes of the labels and annotations by which deployment tools track a resource. If they were copied,
+/// the tools would treat the new resource as their own.
 const TRACKING_PREFIXES: &[&str] = &[
     "kubectl.kubernetes.io/",
     "meta.helm.sh/",
@@ -114,8 +114,8 @@ impl<'a> Object<'a> {
         self.field.at("metadata.labels").get("strimzi.io/cluster").text()
     }
 
-    /// Returns the index in `kafkas` of the resource that this one belongs to. It may be in another
-    /// namespace, because Strimzi's operators can watch other namespaces.
+    /// Returns the index in `kafkas` of the Strimzi Kafka that this resource belongs to. The Kafka may be in
+    /// another namespace, because Strimzi's operators can watch other namespaces.
     fn kafka(&self, kafkas: &[&Object<'_>]) -> Option<usize> {
         let Some(name) = self.cluster() else { return (kafkas.len() == 1).then_some(0) };
         let named = || kafkas.iter().enumerate().filter(|(_, kafka)| kafka.name == name);
@@ -200,8 +200,8 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> 
     Ok(())
 }
 
-/// Returns the cluster for a topic or user whose Kafka is not in the input. `--cluster` applies unless the
-/// input has another Kafka that it refers to.
+/// Returns the KafkaCluster for a topic or user whose Strimzi Kafka is not in the input. `--cluster`
+/// overrides the name from the resource's `strimzi.io/cluster` label, unless the input has some other Kafka.
 fn target_without_kafka<'a>(
     conversion: &Conversion<'a>,
     member: &Object<'a>,

@@ -33,7 +33,7 @@ pub enum Content {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Visit {
     Unseen,
-    /// The node's children are tracked individually.
+    /// A converter has looked inside the node, so its children are tracked individually.
     Opened,
     /// The node was converted or is irrelevant.
     Taken,
@@ -60,8 +60,8 @@ impl Node {
     }
 }
 
-/// A reference to a node that may be absent. Reading a value marks it as consumed. A value of the wrong type
-/// is dropped with a reason.
+/// A reference to an input node that may be absent. Reading a value marks it as consumed, so that it is not
+/// reported as dropped. A value of the wrong type is dropped with a reason.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Field<'a>(Option<&'a Node>);
 
@@ -189,19 +189,19 @@ impl<'a> Field<'a> {
         self.entries().into_iter().filter_map(|(name, field)| Some((name, field.text()?))).collect()
     }
 
-    /// Marks the field as consumed, so that it produces no note.
+    /// Marks the field as consumed, so that it is not reported as dropped.
     pub fn take(self) {
         self.mark(Visit::Taken);
     }
 
-    /// Drops the field. Only the first reason is kept.
+    /// Reports the field as dropped from the output. Only the first reason is kept.
     pub fn leave_out(self, why: impl Into<String>) {
         if let Some(node) = self.0 {
             node.left_out.get_or_init(|| why.into());
         }
     }
 
-    /// Drops the field and returns `None`.
+    /// Reports the field as dropped from the output, and returns `None`.
     pub fn reject<T>(self, why: impl Into<String>) -> Option<T> {
         self.leave_out(why);
         None

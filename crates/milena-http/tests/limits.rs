@@ -1,4 +1,4 @@
-//! The client against the server.
+//! Tests the limits of this crate's HTTP client and server against each other.
 #![allow(clippy::unwrap_used)]
 
 use std::time::Duration;

@@ -12,7 +12,8 @@ use crate::{Credentials, answer::ApiError};
 
 /// Maximum body size in bytes. Fits a record of the default `max.message.bytes` with every byte JSON-escaped.
 const MAX_BODY: usize = 8 << 20;
-/// Maximum number of JSON tokens in a body. Parsed, a token takes up to a hundred times its length.
+/// Maximum number of JSON tokens in a request body. After parsing, a token takes up to 100 times its length
+/// in memory.
 const MAX_BODY_TOKENS: usize = 20_000;
 
 /// A fully read API request.
@@ -50,8 +51,8 @@ impl ApiRequest {
         match (scheme, value.trim()) {
             (_, "") => None,
             ("Bearer", token) => Some(Credentials::Token(token.to_owned())),
-            // Not `Basic`, because an authenticating proxy may use that scheme, and usernames may contain
-            // colons.
+            // The scheme is `Password` instead of `Basic`, because an authenticating proxy may use `Basic`,
+            // and usernames may contain colons.
             ("Password", encoded) => {
                 let (username, password) = serde_json::from_slice(&STANDARD.decode(encoded).ok()?).ok()?;
                 Some(Credentials::Password { username, password })

@@ -48,7 +48,7 @@ struct AddPartitions {
 struct ChangeSetting {
     topic: String,
     name: String,
-    /// `None` reverts to the cluster default.
+    /// The new config value, or `None` to revert to the cluster default.
     value: Option<String>,
 }
 
@@ -78,9 +78,9 @@ struct SkipRecord {
     group: String,
     topic: String,
     partition: i32,
-    /// Committed offset that the user saw. The request fails if it has changed.
+    /// The group's committed offset that the user saw. The request fails if it has changed.
     committed: i64,
-    /// The offset of the record.
+    /// The offset of the record to skip.
     offset: i64,
 }
 
@@ -88,19 +88,19 @@ struct SkipRecord {
 struct ChangeQuota {
     of: String,
     name: String,
-    /// `None` removes the limit.
+    /// The new quota value, or `None` to remove the quota.
     value: Option<String>,
 }
 
 #[derive(Deserialize)]
 struct ResetOffsets {
     group: String,
-    /// `None` means all topics of the group.
+    /// The topic to reset, or `None` for all topics of the group.
     topic: Option<String>,
-    /// `None` means all partitions of the topic.
+    /// The partition to reset, or `None` for all partitions of the topic.
     partition: Option<i32>,
     to: ResetTo,
-    /// A time or an offset.
+    /// The timestamp or offset to reset to, depending on `to`.
     at: Option<i64>,
     /// Whether this is a dry run.
     preview: bool,
@@ -206,7 +206,8 @@ async fn produce(session: &Session, asked: Produce) -> ApiResult {
     write_record(session, &asked.topic, &record).await
 }
 
-/// Copies a record byte for byte on the server, because the browser may have only a truncated version.
+/// Produces an existing record again, byte for byte. The server reads the record itself, because the browser
+/// may have only a truncated version.
 async fn send_again(session: &Session, asked: SendAgain) -> ApiResult {
     let old = record_at(session, &asked.topic, asked.partition, asked.offset).await?;
     // Keep the partition, because the original producer may use a different partitioner.

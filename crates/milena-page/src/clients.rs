@@ -9,7 +9,7 @@ use crate::{
     sessions::Session,
 };
 
-/// Answers `/api/clients`: one page of the connections.
+/// Handles `/api/clients`: one page of the client connections.
 pub async fn connected(session: &Session, call: &ApiRequest) -> ApiResult {
     let (from, count) = call.window()?;
     let wanted = call.get("search").unwrap_or_default().trim().to_lowercase();
@@ -33,13 +33,13 @@ pub async fn connected(session: &Session, call: &ApiRequest) -> ApiResult {
     answer::json(&json!({ "found": clients.len(), "clients": shown }))
 }
 
-/// Answers `/api/transactions`.
+/// Handles `/api/transactions`: the open transactions.
 pub async fn transactions(session: &Session) -> ApiResult {
     let transactions = session.cluster().await?.open_transactions().await?;
     answer::json(&json!({ "transactions": transactions }))
 }
 
-/// Answers `/api/quotas`.
+/// Handles `/api/quotas`: the client quotas.
 pub async fn quotas(session: &Session) -> ApiResult {
     let quotas = session.cluster().await?.quotas().await?;
     answer::json(&json!({ "quotas": quotas }))

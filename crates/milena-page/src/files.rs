@@ -93,7 +93,7 @@ mod tests {
             std::str::from_utf8(content).unwrap()
         };
         for (name, ..) in FILES {
-            // `from "./x.js"`, `src="x.js"`, `href="x.css"`.
+            // Check the file names in `from "./x.js"`, `src="x.js"` and `href="x.css"`.
             for part in text(name).split('"').filter(|part| part.ends_with(".js") || part.ends_with(".css")) {
                 let path = format!("/{}", part.trim_start_matches("./"));
                 assert_eq!(answer(&path, &HeaderMap::new()).status(), StatusCode::OK, "{path} in {name}");

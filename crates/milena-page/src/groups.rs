@@ -12,10 +12,10 @@ use crate::{
     sessions::Session,
 };
 
-/// Maximum number of groups on the overview.
+/// Maximum number of lagging groups on the console's overview page.
 const OVERVIEW_GROUPS: usize = 8;
 
-/// All groups with their progress, sorted by name.
+/// All groups with their offsets and lag, sorted by name.
 pub type Lags = Vec<GroupDetails>;
 
 #[derive(Serialize)]
@@ -55,7 +55,7 @@ async fn ask_lags(session: &Session) -> Result<Lags> {
     Ok(groups)
 }
 
-/// Answers `/api/groups`: one page of them.
+/// Handles `/api/groups`: one page of the consumer groups.
 pub async fn answer(session: &Session, call: &ApiRequest) -> ApiResult {
     let (from, count) = call.window()?;
     let groups = lags(session).await?;
@@ -78,12 +78,13 @@ pub async fn answer(session: &Session, call: &ApiRequest) -> ApiResult {
     answer::json(&json!({ "all": groups.len(), "found": found.len(), "groups": shown, "hidden": hidden }))
 }
 
-/// Answers `/api/lagging`: stalled groups first, then other groups that are not advancing.
+/// Handles `/api/lagging`: stalled groups first, then other groups that are not advancing.
 pub async fn lagging(session: &Session) -> ApiResult {
     let groups = lags(session).await?;
     let mut rows: Vec<_> =
         groups.iter().map(GroupRow::of).filter(|row| row.standing.reason.is_some()).collect();
-    // A group with members is stuck; one without may just be retired.
+    // List groups with members first. A stalled group with members is stuck, whereas an empty group may just
+    // be unused.
     rows.sort_by_key(|row| Reverse((row.standing.stands_still, row.members > 0, row.standing.lag)));
     let (all, still) = (rows.len(), rows.iter().filter(|row| row.standing.stands_still).count());
     // Only these are in the headline, because consumers are often stopped on purpose.
@@ -92,7 +93,7 @@ pub async fn lagging(session: &Session) -> ApiResult {
     answer::json(&json!({ "all": all, "still": still, "stuck": stuck, "groups": rows }))
 }
 
-/// Answers `/api/group`: the group's partitions, consumers and next unconsumed records.
+/// Handles `/api/group`: the group's partitions, consumers and next unconsumed records.
 pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
     #[derive(Serialize)]
     struct OneGroup<'a> {
@@ -108,7 +109,7 @@ pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
     )
 }
 
-/// Answers `/api/readers`: the groups that consume a topic, with their lag on it.
+/// Handles `/api/readers`: the groups that consume a topic, with their lag on it.
 pub async fn readers(session: &Session, call: &ApiRequest) -> ApiResult {
     let topic = call.need("topic")?;
     let groups = lags(session).await?;

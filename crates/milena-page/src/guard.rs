@@ -6,8 +6,8 @@ use hyper::{HeaderMap, Request, StatusCode, header};
 
 use crate::answer::ApiError;
 
-/// Checks that `Host` names this broker. Otherwise a site that resolves its own name to the broker could read
-/// the API.
+/// Checks that the `Host` header names this broker. Otherwise a malicious site could resolve its own DNS name
+/// to the broker and read the API (DNS rebinding).
 pub fn check_host<B>(request: &Request<B>, names: &[String]) -> Result<(), ApiError> {
     let given = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
     // HTTP/2 and absolute-form requests carry the host in the URI.

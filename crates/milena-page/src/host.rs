@@ -24,7 +24,8 @@ pub trait Host: Send + Sync + 'static {
     /// Returns the memory that one response may use, in bytes.
     fn memory_bytes(&self) -> usize;
 
-    /// Returns the allowed host names. IP addresses and `localhost` are always allowed.
+    /// Returns the host names that the `Host` header may contain. IP addresses and `localhost` are always
+    /// allowed.
     fn names(&self) -> Vec<String>;
 
     /// Returns the recent throughput of all brokers.
@@ -38,7 +39,7 @@ pub enum Credentials {
     Token(String),
     /// A user's name and password.
     Password {
-        /// The name.
+        /// The username.
         username: String,
         /// The password.
         password: String,
@@ -48,13 +49,13 @@ pub enum Credentials {
 /// The kinds of credentials that a cluster's listeners accept.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct LoginWays {
-    /// Tokens.
+    /// Whether a listener accepts ServiceAccount or OAuth tokens.
     pub token: bool,
-    /// Names and passwords.
+    /// Whether a listener accepts a username and password.
     pub password: bool,
 }
 
-/// The error that authentication is required.
+/// An error that means the user must log in.
 #[derive(Clone, Copy, Debug)]
 pub struct LogIn;
 

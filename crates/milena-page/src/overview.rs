@@ -55,7 +55,7 @@ struct DownBroker {
 struct Load {
     leads: usize,
     replicas: usize,
-    /// Bytes of its logs.
+    /// Total size of the broker's logs, in bytes.
     size: Option<i64>,
 }
 
@@ -73,7 +73,7 @@ struct Cause {
     partitions: usize,
 }
 
-/// Answers `/api/overview`.
+/// Handles `/api/overview`: cluster health and broker load.
 pub async fn answer(session: &Session) -> ApiResult {
     let cluster = session.cluster().await?;
     let (seen, topics, health, disks, moves) = futures::join!(
@@ -128,7 +128,7 @@ fn without_moves<'a>(ailing: &'a [Ailing], moves: &[Move]) -> Vec<&'a Ailing> {
     ailing.iter().filter(is_ill).collect()
 }
 
-/// Returns the reasons, ordered by the number of affected partitions.
+/// Returns the reasons why partitions are unhealthy, ordered by the number of affected partitions.
 fn causes(troubles: &[&Ailing]) -> Vec<Cause> {
     let mut causes: BTreeMap<&str, usize> = BTreeMap::new();
     for reason in troubles.iter().flat_map(|ailing| &ailing.reasons) {

@@ -8,9 +8,10 @@ use std::{
 use milena_admin::{Cluster, Place, Result, Topic};
 use tokio::sync::Mutex;
 
-/// Shortest measurement window. In a shorter one, a single record would look like a high rate.
+/// Shortest window over which a produce rate is measured. In a shorter window, a single record would look
+/// like a high rate.
 const MIN_SAMPLE_AGE: Duration = Duration::from_secs(2);
-/// Age at which a sample is discarded as stale.
+/// Age at which a sample of a topic's end offsets is discarded as stale.
 const MAX_SAMPLE_AGE: Duration = Duration::from_secs(30);
 /// Pause between samples of all topics, as a multiple of the time that sampling took.
 const SAMPLING_REST_FACTOR: u32 = 20;

@@ -28,15 +28,16 @@ pub use export::export;
 use filter::Filter;
 use walk::{Found, PageCursor, PartitionCursor, Walk};
 
-/// Bytes of a key or value in a list, enough for one line on a wide screen.
+/// Maximum bytes of a key or value shown in the record list, enough for one line on a wide screen.
 const LISTED_VALUE_BYTES: usize = 1024;
-/// Bytes of a key or value in the detail view. The rest can be downloaded.
+/// Maximum bytes of a key or value shown in the detail view. The rest can be downloaded.
 const OPENED_VALUE_BYTES: usize = 256 << 10;
 /// Number of records after which a search pauses until the user continues it.
 const SEARCHED_RECORDS: usize = 50_000;
 /// Bytes of keys and values after which a search pauses.
 const SEARCHED_BYTES: usize = 64 << 20;
-/// Maximum number of reads of the same records. They are read again after missing schemas were fetched.
+/// Maximum number of times that one request reads the same records. They are read again after their missing
+/// schemas were fetched.
 const MAX_READINGS: usize = 3;
 
 #[derive(Serialize)]
@@ -61,7 +62,7 @@ struct Records {
     more: Option<String>,
 }
 
-/// Answers `/api/records`.
+/// Handles `/api/records`: one page of a topic's records that match the search.
 pub async fn answer(session: &Session, call: &ApiRequest) -> ApiResult {
     let count = call.count()?;
     let filter = Filter::new(call.get("key"), call.get("value"), call.get("header"))?;
@@ -212,7 +213,7 @@ async fn decode<'a>(session: &Session, call: &ApiRequest, record: &'a Record) ->
     })
 }
 
-/// Answers `/api/record`: one record in full.
+/// Handles `/api/record`: one record in full.
 pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
     let record = find(session, call).await?;
     let decoded = decode(session, call, &record).await?;
@@ -234,7 +235,7 @@ pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
     }))
 }
 
-/// Answers `/api/bytes`: the raw key or value as a download, or with `decoded` the schema-decoded form.
+/// Handles `/api/bytes`: the raw key or value as a download, or with `decoded` the schema-decoded form.
 pub async fn bytes(session: &Session, call: &ApiRequest) -> ApiResult {
     let mut record = find(session, call).await?;
     if call.get("decoded").is_some() {

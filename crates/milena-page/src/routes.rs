@@ -74,8 +74,8 @@ async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
     }
 }
 
-/// Turns the failure of an overview section into data. Sections fail during outages, when the rest is needed
-/// most.
+/// Returns the error of one section of the overview page as a normal JSON response, so that the other
+/// sections still appear. Sections fail during outages, when the overview is needed most.
 fn missing_part(refusal: ApiError) -> ApiResult {
     match refusal.status {
         StatusCode::UNAUTHORIZED => Err(refusal),

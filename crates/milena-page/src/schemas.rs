@@ -20,7 +20,7 @@ async fn registry(session: &Session) -> Result<Registry, ApiError> {
     session.cluster().await?.registry().await?.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, text))
 }
 
-/// Answers `/api/subjects`: one page of them.
+/// Handles `/api/subjects`: one page of the schema registry's subjects.
 pub async fn subjects(session: &Session, call: &ApiRequest) -> ApiResult {
     let (from, count) = call.window()?;
     let registry = registry(session).await?;
@@ -33,7 +33,8 @@ pub async fn subjects(session: &Session, call: &ApiRequest) -> ApiResult {
     answer::json(&json!({ "all": all, "found": found, "subjects": subjects }))
 }
 
-/// Answers `/api/subject`: its versions, their usage, and a diff of two versions, by default the last two.
+/// Handles `/api/subject`: a subject's versions, their usage, and a diff of two versions, by default the last
+/// two.
 pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
     let (name, registry) = (call.need("subject")?, registry(session).await?);
     let mut uses = registry.uses(name, LISTED_VERSIONS).await?;
@@ -64,7 +65,7 @@ pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
     }))
 }
 
-/// Answers `/api/schema`: the subject and version for a schema ID, preferring the topic's own subject.
+/// Handles `/api/schema`: the subject and version for a schema ID, preferring the topic's own subject.
 pub async fn by_id(session: &Session, call: &ApiRequest) -> ApiResult {
     let id: i32 = call.number("id")?.ok_or_else(|| ApiError::bad_request("id is missing"))?;
     let found = registry(session).await?.versions_with_id(id).await?;

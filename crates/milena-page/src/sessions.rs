@@ -68,7 +68,8 @@ impl Sessions {
         Ok(session)
     }
 
-    /// Closes idle sessions. Exits after the last one, so that an unused console costs nothing.
+    /// Closes idle sessions periodically. Returns when no session is left, so that an unused console costs
+    /// nothing.
     async fn close_idle_sessions(self) {
         loop {
             tokio::time::sleep(SESSION_IDLE_TIMEOUT / 2).await;
@@ -109,8 +110,8 @@ impl Session {
         self.topics.get(|| cluster.topics()).await
     }
 
-    /// Returns whether ACLs hide topics from this user. Checked only once, because each denial is written to
-    /// the audit log.
+    /// Returns whether ACLs hide topics from this user. Checked only once per session, because the check
+    /// sends a request whose denial is written to the audit log.
     pub async fn hides_topics(&self) -> Result<bool> {
         let cluster = self.cluster().await?;
         Ok(*self.hides_topics.get_or_init(|| cluster.hides_topics()).await)

@@ -25,7 +25,7 @@ struct PartitionRow<'a> {
     reasons: &'a [String],
 }
 
-/// Answers `/api/topic`.
+/// Handles `/api/topic`: the partitions of one topic.
 pub async fn partitions(session: &Session, call: &ApiRequest) -> ApiResult {
     let cluster = session.cluster().await?;
     let topic = cluster.topic(call.need("topic")?).await?;
@@ -78,7 +78,8 @@ struct SettingRow {
     setting: Setting,
 }
 
-/// Answers `/api/settings`: topic-level overrides first, then other non-default values.
+/// Handles `/api/settings`: a topic's configs, with topic-level overrides first and other non-default values
+/// next.
 pub async fn settings(session: &Session, call: &ApiRequest) -> ApiResult {
     let topic = Resource::Topic(call.need("topic")?.to_owned());
     let mut settings = session.cluster().await?.settings_with_defaults(&topic).await?;

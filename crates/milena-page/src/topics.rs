@@ -30,9 +30,9 @@ struct TopicRow {
     name: String,
     partitions: usize,
     replicas: usize,
-    /// Bytes of one replica of each partition.
+    /// The topic's size in bytes, counting one replica of each partition.
     size: Option<i64>,
-    /// Records per second.
+    /// The produce rate, in records per second.
     rate: Option<f64>,
     offline: usize,
     behind: usize,
@@ -41,7 +41,7 @@ struct TopicRow {
 /// Maximum number of soft-deleted topics shown. A search finds the others.
 const MAX_DELETED_TOPICS: usize = 50;
 
-/// Answers `/api/topics`: one page of them.
+/// Handles `/api/topics`: one page of the topics.
 pub async fn answer(session: &Session, call: &ApiRequest) -> ApiResult {
     let (from, count) = call.window()?;
     let cluster = session.cluster().await?;
@@ -117,10 +117,10 @@ fn sizes(disks: &[LogDir]) -> HashMap<&str, i64> {
     sizes
 }
 
-/// Maximum number of topics on the overview.
+/// Maximum number of busiest topics on the console's overview page.
 const BUSIEST_TOPICS: usize = 5;
 
-/// Answers `/api/busiest`: the topics with the highest produce rate.
+/// Handles `/api/busiest`: the topics with the highest produce rate.
 pub async fn busiest(session: &Session) -> ApiResult {
     let (cluster, topics) = (session.cluster().await?, session.topics().await?);
     let own: Vec<&Topic> = topics.iter().filter(|topic| !topic.internal).collect();

@@ -9,7 +9,8 @@ use crate::{
     sessions::Session,
 };
 
-/// Answers `/api/applications`: one page of the rows, and the sum of all that were found.
+/// Handles `/api/applications`: one page of the traffic by application and topic, and the total over all rows
+/// that match the search.
 pub async fn by_application(session: &Session, call: &ApiRequest) -> ApiResult {
     let (from, count) = call.window()?;
     let wanted = call.get("search").unwrap_or_default().trim().to_lowercase();

@@ -9,7 +9,7 @@ use crate::{
     request::{boolean, field, text},
 };
 
-/// Field name of the compatibility level in the topic and in GET responses. PUT uses [`LEVEL_IN_UPDATES`].
+/// Field name of the compatibility level in `_schemas` and in GET responses. PUT uses [`LEVEL_IN_UPDATES`].
 pub const LEVEL: &str = "compatibilityLevel";
 /// Field name of the compatibility level in a PUT request and its response.
 pub const LEVEL_IN_UPDATES: &str = "compatibility";
@@ -41,7 +41,7 @@ const FIELDS: [(&str, Kind); 13] = [
     ("overrideRuleSet", Kind::Rules),
 ];
 
-/// The fields of a CONFIG record, including fields that only a newer registry supports.
+/// The fields of a CONFIG record in `_schemas`, including fields that only a newer registry supports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Config(pub Map<String, Value>);
 
@@ -122,7 +122,7 @@ fn invalid_level() -> Error {
     Error::new(Error::INVALID_LEVEL, message)
 }
 
-/// The changes that a subject accepts.
+/// The mode of a subject or context, which decides what changes it accepts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
     /// Accepts all changes.
@@ -137,7 +137,7 @@ pub enum Mode {
 }
 
 impl Mode {
-    /// Returns the name used in the topic and in the REST API.
+    /// Returns the mode's name in `_schemas` and in the REST API.
     pub fn name(self) -> &'static str {
         match self {
             Mode::ReadWrite => "READWRITE",

@@ -57,7 +57,7 @@ fn read_rule(given: &Value) -> Result<Value> {
     Ok(without_empty(rule.into()))
 }
 
-/// Rejects rules that no client could run.
+/// Rejects data contract rules that no client could run.
 pub fn check_rules(rules: &Value) -> Result<()> {
     let mut names = std::collections::BTreeSet::new();
     for (group, modes) in RULE_LISTS {
@@ -128,7 +128,8 @@ pub fn without_version(metadata: Option<&Value>) -> Value {
     without_empty(metadata)
 }
 
-/// Adds metadata and rules to a GUID's digest, with the same bytes as Confluent's registry.
+/// Adds metadata and rules to the MD5 digest that becomes a schema's GUID, with the same bytes as Confluent's
+/// registry.
 pub fn hash(digest: &mut Md5, metadata: Option<&Value>, rules: Option<&Value>) {
     if let Some(metadata) = metadata {
         digest.update([1]);

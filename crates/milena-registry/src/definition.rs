@@ -1,4 +1,5 @@
-//! Schema definitions as clients send them and the topic stores them, and the resolution of their references.
+//! Schema definitions as clients send them and `_schemas` stores them, and the resolution of their
+//! references.
 
 use std::{collections::BTreeSet, sync::OnceLock};
 
@@ -34,7 +35,7 @@ pub struct Reference {
     pub version: i32,
 }
 
-/// The content that a schema ID identifies.
+/// The content that a schema ID identifies: the schema's type, text, references, metadata and rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Definition {
     /// The `schemaType`. A topic migrated from another registry may contain types that a plugin added.
@@ -155,7 +156,7 @@ struct Resolver<'a> {
     seen: BTreeSet<&'a str>,
     found: Vec<milena_schemas::Reference>,
     format: Format,
-    /// Estimated bytes for parsing `found`.
+    /// Estimated memory for parsing the schemas in `found`, in bytes.
     memory: usize,
 }
 
@@ -172,7 +173,8 @@ impl<'a> Resolver<'a> {
             let found = found.ok_or_else(|| missing_reference(&subject, reference.version))?;
             if self.seen.insert(&reference.name) {
                 self.resolve(&subject, &found.definition.references, depth + 1)?;
-                // Checked before the copy, because thousands of names can lead to one large schema.
+                // Check the memory limit before copying the text, because thousands of reference names can
+                // lead to the same large schema.
                 self.memory =
                     self.memory.saturating_add(estimate_memory(self.format, &found.definition.text));
                 check_memory(self.memory)
@@ -196,7 +198,8 @@ pub struct Version {
     pub is_deleted: bool,
     /// Timestamp of the version's record in milliseconds, or 0 if it has not been written yet.
     pub timestamp: i64,
-    /// Computed on first use. Parsed schemas are not cached, because they use many times the memory of their text.
+    /// Facts derived by parsing the schema on first use. The parsed schema itself is not cached, because it
+    /// uses many times the memory of its text.
     pub summary: OnceLock<Summary>,
 }
 

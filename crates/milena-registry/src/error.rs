@@ -35,23 +35,24 @@ impl Error {
     pub(crate) const VERSION_NOT_SOFT_DELETED: u32 = 40407;
     pub(crate) const NO_CONFIG: u32 = 40408;
     pub(crate) const NO_MODE: u32 = 40409;
-    /// Recent Confluent releases use a five-digit code here, which clients such as franz-go do not recognize.
+    /// The schema is incompatible with an earlier version. Recent Confluent releases use a five-digit code
+    /// here, which clients such as franz-go do not recognize.
     pub(crate) const INCOMPATIBLE: u32 = 409;
     pub(crate) const INVALID_SCHEMA: u32 = 42201;
     pub(crate) const INVALID_VERSION: u32 = 42202;
     pub(crate) const INVALID_LEVEL: u32 = 42203;
     pub(crate) const INVALID_MODE: u32 = 42204;
-    /// The mode or an active mirror forbids the change.
+    /// The subject's mode or an active KafkaMirror forbids the change.
     pub const NOT_PERMITTED: u32 = 42205;
     pub(crate) const REFERENCED: u32 = 42206;
     pub(crate) const INVALID_SUBJECT: u32 = 42208;
-    /// The record exceeds the topic's maximum message size.
+    /// The record exceeds the maximum message size of `_schemas`.
     pub const TOO_LARGE: u32 = 42209;
     pub(crate) const INVALID_RULES: u32 = 42210;
     pub(crate) const CONTEXT_NOT_EMPTY: u32 = 42211;
-    /// The topic cannot be read or written. Nothing was changed.
+    /// The `_schemas` topic cannot be read or written. Nothing was changed.
     pub const STORE: u32 = 50001;
-    /// The change may or may not have been made.
+    /// The request timed out. The change may or may not have been made.
     pub const TIMEOUT: u32 = 50002;
 
     /// Creates an error with the given `error_code`.

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::request::{number, text};
 
-/// A record to append to the topic.
+/// A record to append to `_schemas`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// The key as JSON.
@@ -14,7 +14,7 @@ pub struct Record {
     pub value: Option<String>,
 }
 
-/// A parsed record key. An empty subject means the default context.
+/// The parsed key of a `_schemas` record. An empty subject means the default context.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Key<'a> {
     Schema(&'a str, i32),
@@ -25,8 +25,8 @@ pub(crate) enum Key<'a> {
     /// Removes soft-deleted versions.
     ClearSubject(&'a str),
     Context(&'a str),
-    /// Stores the highest IDs, which would otherwise be compacted away with the records of hard-deleted schemas. Other
-    /// registries ignore the value.
+    /// Stores the highest schema IDs ever assigned, which would otherwise be compacted away with the records
+    /// of hard-deleted schemas. Other registries ignore the value.
     Noop,
 }
 
@@ -46,7 +46,7 @@ impl<'a> Key<'a> {
         })
     }
 
-    /// Serializes the key for the topic.
+    /// Serializes the key for `_schemas`.
     pub fn serialize(self) -> String {
         let of_subject = |kind: &str, subject: &str| match subject {
             "" => format!(r#"{{"keytype":"{kind}","magic":0}}"#),

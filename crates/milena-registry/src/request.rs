@@ -29,7 +29,7 @@ pub enum Method {
 pub struct Request {
     /// The HTTP method.
     pub method: Method,
-    /// The context, if the path starts with `/contexts/NAME`.
+    /// The schema context, if the path starts with `/contexts/NAME`.
     pub(crate) context: Option<String>,
     /// The remaining path segments, percent-decoded.
     pub(crate) path: Vec<String>,

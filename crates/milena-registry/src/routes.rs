@@ -46,7 +46,8 @@ pub struct Reply {
 pub struct Outcome {
     /// The response to send after the records are committed.
     pub reply: Reply,
-    /// Records to append together, directly after the last record that the registry applied. Empty for most requests.
+    /// Records to append to `_schemas` together, directly after the last record that the registry applied.
+    /// Empty for most requests.
     pub records: Vec<Record>,
 }
 
@@ -169,8 +170,8 @@ impl Handler<'_> {
         }
     }
 
-    /// Returns `name`. If it is in the default context, also returns the subjects of that name in other contexts that
-    /// the client may read.
+    /// Returns the subject `name`. If it is in the default context, also returns the subjects of the same
+    /// name in other contexts, if the client may read them.
     fn subjects_across_contexts(&self, name: &str) -> Vec<String> {
         let others =
             self.registry.contexts().skip(1).filter(|_| context_of(name) == subject::DEFAULT_CONTEXT);

@@ -18,7 +18,8 @@ use crate::{
     subject::{self, ALL_CONTEXTS, DEFAULT_CONTEXT, context_of, covers, qualify},
 };
 
-/// Subjects, versions, configs and modes at one offset of the topic. Clones are cheap and share unchanged data.
+/// Subjects, versions, configs and modes at one offset of `_schemas`. Clones are cheap and share unchanged
+/// data.
 #[derive(Clone, Debug, Default)]
 pub struct Registry {
     /// Subjects by qualified name. Contexts that have a config or a mode also have an entry.
@@ -29,10 +30,10 @@ pub struct Registry {
     by_reference: Index,
     /// All contexts except the default context.
     contexts: Arc<BTreeSet<String>>,
-    /// The highest ID ever assigned in each context.
+    /// The highest schema ID ever assigned in each context.
     highest_ids: Arc<BTreeMap<String, i32>>,
-    /// Pairs of our serialization of a key and a different one written by another registry. Each serialization needs
-    /// its own tombstone, or deleted entries would reappear after compaction.
+    /// Record keys that another registry serialized differently, as pairs of Milena's form and the other
+    /// form. Each form needs its own tombstone, or deleted entries would reappear after compaction.
     key_variants: Arc<BTreeSet<(String, String)>>,
     /// Estimated memory of all versions, in bytes.
     version_bytes: usize,
@@ -77,7 +78,7 @@ fn reference_key(subject: &str, version: i32) -> u128 {
 }
 
 impl Registry {
-    /// Applies the next record of the topic. Records with an unknown key type are ignored.
+    /// Applies the next record of `_schemas`. Records with an unknown key type are ignored.
     ///
     /// # Errors
     /// Returns the reason if the record is malformed and was skipped. The registry remains usable.
@@ -149,10 +150,12 @@ impl Registry {
     ) -> crate::error::Result<()> {
         let id = number(value, "id")?.ok_or_else(|| crate::Error::wrong_type("id", "an integer"))?;
         let context = context_of(subject);
-        // Record the ID first, because it is taken even if the rest of the value is malformed.
+        // Record the schema ID first, because it must never be reused, even if the rest of the value is
+        // malformed.
         self.record_id(context, id);
         let definition = Definition::read(value)?;
-        // Confluent's registry stores the hash if it has encrypted the metadata.
+        // Prefer the record's `md5` field as the GUID. Confluent's registry stores it if it has encrypted the
+        // metadata, from which the GUID can then not be computed.
         let kept = text(value, "md5")?.and_then(|text| STANDARD.decode(text).ok()?.try_into().ok());
         let guid = kept.map_or_else(|| definition.guid(), u128::from_be_bytes);
         let is_deleted = boolean(value, "deleted")?.unwrap_or(false);
@@ -318,7 +321,8 @@ impl Registry {
             .unwrap_or_default()
     }
 
-    /// Returns a tombstone for each serialization of `key`.
+    /// Returns a tombstone for `key`, and one for each different serialization of it that another registry
+    /// wrote.
     pub(crate) fn tombstones(&self, key: Key<'_>) -> Vec<Record> {
         let ours = key.serialize();
         let others =

@@ -5,7 +5,7 @@ use crate::error::{Error, Result};
 
 /// The context of names without a prefix.
 pub const DEFAULT_CONTEXT: &str = ".";
-/// The name under which the global config and mode are stored.
+/// The reserved subject name under which the registry-wide config and mode are stored.
 pub const ALL_CONTEXTS: &str = ":.__GLOBAL:";
 /// The prefix that matches every context in a search.
 pub const ANY_CONTEXT: &str = ":*:";

@@ -25,8 +25,8 @@ pub enum Strategy {
 }
 
 impl Registry {
-    /// Returns whether the schema is a version, not soft-deleted, of the subject that `strategy` selects. `part` is
-    /// `key` or `value`.
+    /// Returns whether the schema is registered, and not soft-deleted, under the subject that `strategy`
+    /// selects. `part` is `key` or `value`.
     pub fn knows(&self, schema: SchemaId, topic: &str, part: &str, strategy: Strategy) -> bool {
         let prefix = match strategy {
             Strategy::TopicName => {

@@ -20,7 +20,8 @@ type Id = usize;
 #[derive(Debug)]
 pub struct Schema {
     types: Vec<Type>,
-    /// ID of the first type that does not come from a reference.
+    /// ID of the first type that this schema defines itself. Types with lower IDs come from referenced
+    /// schemas.
     first_own: Id,
     root: Id,
 }
@@ -68,7 +69,7 @@ struct Field {
     of: Id,
     doc: Option<String>,
     default: Option<Json>,
-    /// `None` for the default, `ascending`.
+    /// The field's sort order, or `None` for the default, `ascending`.
     order: Option<String>,
     aliases: Vec<String>,
     properties: Members,

@@ -189,7 +189,7 @@ impl Findings {
         }
     }
 
-    /// Adds the findings of the part at `path`.
+    /// Adds the incompatibilities of a nested part of the schema, and prefixes their paths with `path`.
     pub fn add_below(&mut self, path: &str, inner: Self) {
         for finding in inner.0 {
             let slash = if path.is_empty() || finding.path.is_empty() { "" } else { "/" };

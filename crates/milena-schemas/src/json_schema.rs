@@ -41,7 +41,7 @@ pub struct Schema {
     references: Members,
     nodes: Vec<Node>,
     root: Id,
-    /// Compiled for the first record that is encoded.
+    /// The validator, which is compiled when the first record is encoded.
     validator: OnceLock<Result<Box<jsonschema::Validator>, Error>>,
 }
 
@@ -80,7 +80,7 @@ enum Combination {
     One,
 }
 
-/// The keywords of one type.
+/// The keywords of a schema that apply to one JSON type, such as `string` or `object`.
 #[derive(Debug, Default)]
 struct Typed {
     /// The type name. Integers also use `number`.
@@ -144,8 +144,9 @@ impl Pattern {
     }
 }
 
-/// Calls `build` with growing size limits until it succeeds. The result is kept, so its size counts against the budget: a
-/// pattern of a few bytes can compile to a megabyte.
+/// Compiles a regular expression by calling `build` with growing size limits until it succeeds. The result
+/// stays in memory, so its size counts against the work budget: a pattern of a few bytes can compile to a
+/// megabyte.
 fn compile_pattern<T>(
     text: &str,
     budget: &mut Budget,

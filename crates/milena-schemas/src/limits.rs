@@ -9,7 +9,7 @@ pub const MAX_NAME: usize = 1024;
 /// Maximum number of steps in one traversal of a schema or a record.
 const MAX_STEPS: usize = 2_000_000;
 
-/// The number of steps that a traversal has left.
+/// A work limit: the number of steps that a traversal of a schema or a record has left.
 pub struct Budget(usize);
 
 impl Budget {

@@ -8,15 +8,15 @@ use std::sync::OnceLock;
 use crate::limits::MAX_NAME;
 use crate::{Error, Format};
 
-/// The limit in bytes if [`limit_memory`] is not called.
+/// The memory limit in bytes if [`limit_memory`] is not called.
 const DEFAULT_LIMIT: usize = 512 << 20;
-/// Estimated bytes per byte of text.
+/// Estimated bytes of memory per byte of schema text.
 const PER_BYTE: usize = 10;
-/// Estimated bytes per JSON token.
+/// Estimated bytes of memory per JSON token.
 const PER_JSON_TOKEN: usize = 320;
-/// Estimated bytes per token of a `.proto` file.
+/// Estimated bytes of memory per token of a `.proto` file.
 const PER_PROTO_TOKEN: usize = 600;
-/// Estimated bytes per Base64 character of a descriptor.
+/// Estimated bytes of memory per Base64 character of a Protobuf descriptor.
 const PER_DESCRIPTOR_BYTE: usize = 160;
 /// Copies of a Protobuf type's full name that a schema holds.
 const COPIES_PER_NAME: usize = 4;
@@ -83,7 +83,8 @@ pub fn count_json_tokens(text: &[u8]) -> usize {
     tokens
 }
 
-/// Estimates the full names of a `.proto` file's types, each of which repeats the package, in bytes.
+/// Estimates the bytes of memory for the full names of a `.proto` file's types. Each full name repeats the
+/// package name.
 fn estimate_full_names(text: &str) -> usize {
     let names =
         text.split(|character: char| !character.is_ascii_alphanumeric() && !"_.-".contains(character));

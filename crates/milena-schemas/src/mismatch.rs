@@ -5,7 +5,8 @@ use crate::json::Json;
 use crate::limits::shorten;
 
 pub struct Mismatch {
-    /// The location, such as `.items[0].price`. Segments are prepended as the error propagates.
+    /// The location of the mismatch in the value, such as `.items[0].price`. Segments are prepended as the
+    /// error propagates.
     path: String,
     problem: String,
 }

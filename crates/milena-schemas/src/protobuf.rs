@@ -38,7 +38,7 @@ pub struct Schema {
     extensions: HashMap<String, bool>,
     /// Referenced files by import path. `file` may re-export one with `import public`.
     others: Vec<(String, File)>,
-    /// One codec per entry of `messages`, built for the first record.
+    /// One codec per entry of `messages`, built when the first record is encoded or decoded.
     codecs: OnceLock<Result<Vec<Codec>, Error>>,
 }
 

@@ -1,8 +1,8 @@
 //! The wire format of a schema identifier: a zero byte and a 4-byte ID before the payload, or a GUID in a header.
 
-/// The header that identifies the schema of a key without a prefix.
+/// The record header that identifies the schema of a key that has no schema ID prefix.
 pub const KEY_HEADER: &str = "__key_schema_id";
-/// The header that identifies the schema of a value without a prefix.
+/// The record header that identifies the schema of a value that has no schema ID prefix.
 pub const VALUE_HEADER: &str = "__value_schema_id";
 
 const MAGIC_ID: u8 = 0;
@@ -21,7 +21,7 @@ pub fn split_guid(header: &[u8]) -> Option<([u8; 16], &[u8])> {
     Some((*guid, indexes))
 }
 
-/// Returns the prefix for a payload with the schema `id`.
+/// Returns the bytes that precede a payload with the schema `id`: a zero byte and the ID.
 pub fn prefix(id: i32) -> [u8; 5] {
     let [a, b, c, d] = id.to_be_bytes();
     [MAGIC_ID, a, b, c, d]

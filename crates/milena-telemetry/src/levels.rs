@@ -38,7 +38,8 @@ impl Filter {
     }
 }
 
-/// Returns `given` plus the same levels for the modules that its entries name through an alias.
+/// Returns the log levels in `given`. For each entry that names an alias, also sets that level for the module
+/// behind the alias.
 pub fn expand(given: &Levels, aliases: Aliases) -> Levels {
     let mut levels = Levels::new();
     for (module, level) in given.iter().filter(|(module, _)| !module.is_empty()) {
@@ -85,7 +86,7 @@ pub fn change(edit: impl FnOnce(&mut Levels)) {
     }
 }
 
-/// Returns the effective levels.
+/// Returns the effective log levels: the startup levels with the runtime overrides applied.
 pub fn in_force() -> Levels {
     FILTER.lock().as_ref().map(Filter::in_force).unwrap_or_default()
 }

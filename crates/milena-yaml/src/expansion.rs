@@ -1,4 +1,5 @@
-//! Measures what aliases expand to. It uses the parser that deserializes the text afterwards, so that both see the same nodes.
+//! Measures the memory that YAML aliases expand to. It uses the parser that deserializes the text afterwards,
+//! so that both see the same nodes.
 
 use std::fmt;
 

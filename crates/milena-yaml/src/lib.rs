@@ -13,7 +13,7 @@ use serde_yaml::Error;
 
 pub use events::{Event, Events, SyntaxError};
 
-/// Bytes that any file may expand to.
+/// Bytes of memory that any YAML file may expand to, regardless of its length.
 const BASE_ALLOWANCE: usize = 32 << 20;
 /// Further bytes that a file may expand to per byte of its text. No text without aliases needs more.
 const ALLOWANCE_PER_BYTE: usize = 256;
@@ -32,7 +32,7 @@ pub fn memory_limit() -> usize {
     LIMIT.get().copied().unwrap_or(usize::MAX)
 }
 
-/// Checks a whole file.
+/// Checks that a whole YAML file can be deserialized within its memory budget.
 ///
 /// # Errors
 /// As [`Budget::check`].
@@ -86,12 +86,13 @@ impl Budget {
         let prefix = text.split("%TAG").skip(1).filter_map(|rest| rest.lines().next()).map(str::len).max();
         let tags = prefix.map_or(0, |length| length.saturating_mul(text.matches('!').count()));
         let max_nodes = self.limit.saturating_sub(tags).saturating_sub(text.len()) / BYTES_PER_NODE;
-        // An indicator starts up to three nodes: a mapping, its key and its value.
+        // Each YAML indicator character starts up to three nodes: a mapping, its key and its value.
         let indicators = text.bytes().filter(|byte| b":,-?[{".contains(byte)).count();
         if indicators.saturating_mul(3) < max_nodes {
             return true;
         }
-        // That estimate is far too high for a schema inside a string, so count exactly with a streaming parser.
+        // Counting indicator characters overestimates a text with a schema inside a string, so count the
+        // nodes exactly with a streaming parser.
         let mut nodes = 0;
         Events::new(text).all(|event| {
             match event {

@@ -8,7 +8,8 @@ pub type Config = BTreeMap<String, String>;
 /// Replica broker IDs by partition.
 pub type Assignment = BTreeMap<i32, Vec<i32>>;
 
-/// A snapshot of cluster metadata, from which Kafka's nodes are generated on demand.
+/// A snapshot of cluster metadata, from which Kafka's znodes, such as `/brokers/topics`, are generated on
+/// demand.
 pub trait Cluster {
     /// Returns the Kafka cluster ID.
     fn id(&self) -> String;
@@ -90,8 +91,8 @@ pub struct PartitionState {
     pub isr: Vec<i32>,
 }
 
-/// A change that a client requests by writing to one of Kafka's nodes. The response waits until the cluster
-/// accepts or rejects it.
+/// A change that a client requests by writing to one of Kafka's znodes. The response waits until the cluster
+/// accepts or rejects the change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClusterChange {
     /// Creates a topic with this assignment and config.

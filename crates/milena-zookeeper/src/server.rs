@@ -78,7 +78,7 @@ pub(crate) struct Connection {
     names: Vec<Id>,
 }
 
-/// Statistics for the monitoring commands.
+/// Statistics for ZooKeeper's four-letter monitoring commands.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Counts {
     pub received: u64,
@@ -116,7 +116,7 @@ impl<C: Cluster> Server<C> {
     pub fn new(cluster: C, limits: Limits, sessions: usize, now: Now) -> Server<C> {
         let zxid = (now.unix_ms / 1000).saturating_sub(EPOCH).max(0) << 32;
         let mut tree = Tree::new(limits, zxid, now.unix_ms);
-        // Old Kafka consumers expect this node to exist.
+        // Create `/consumers`, because old Kafka consumers expect it to exist.
         let change = Change { client: &[], zxid, ms: now.unix_ms };
         let _ = tree.create("/consumers", None, acl::open(), (0, false), change);
         tree.commit();
@@ -162,8 +162,8 @@ impl<C: Cluster> Server<C> {
         };
         self.counts.received += 1;
         let Some((id, session)) = id.and_then(|id| Some((id, self.sessions.get_mut(id)?))) else {
-            // Report an expired session. If the session limit is reached, just close the connection so that
-            // the client retries.
+            // No session was granted. If the client tried to resume a session, report it as expired. If the
+            // session limit is reached, just close the connection so that the client retries.
             if asked.session != 0 {
                 self.output.push(Output::Send(connection, reply::connected(None, asked.knows_read_only)));
             }
@@ -229,8 +229,8 @@ impl<C: Cluster> Server<C> {
         Ok(None)
     }
 
-    /// Completes a pending request. On success, the server's metadata snapshot must already include the
-    /// change.
+    /// Responds to a request that was waiting for a cluster change. On success, the server's metadata
+    /// snapshot must already include the change.
     pub fn answer(&mut self, asked: PendingRequest, outcome: Result<(), Code>, now: Now) {
         let waited = now.uptime.saturating_sub(asked.since);
         self.counts.answers = self.counts.answers.saturating_add(1);
@@ -329,7 +329,7 @@ impl<C: Cluster> Server<C> {
         Ok(())
     }
 
-    /// Checks the byte limit, which nodes and watches share.
+    /// Checks the memory limit that client-created znodes and watches share.
     fn check_byte_limit(&self) -> Result<(), Code> {
         let used = self.tree.bytes().saturating_add(self.watches.bytes());
         if used > self.limits.bytes { Err(Code::SystemError) } else { Ok(()) }

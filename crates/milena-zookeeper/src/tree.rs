@@ -39,7 +39,7 @@ pub enum Event {
     Children,
 }
 
-/// The context of a write.
+/// The client, zxid and time of a write to a znode.
 #[derive(Clone, Copy, Debug)]
 pub struct Change<'a> {
     /// The client's identities.
@@ -68,7 +68,7 @@ struct Node {
     children: BTreeSet<Arc<str>>,
 }
 
-/// An undo log entry.
+/// An undo log entry, which reverses one change if a transaction fails.
 #[derive(Debug)]
 enum Undo {
     Created(Arc<str>),
@@ -312,7 +312,7 @@ impl Tree {
         self.bytes = self.bytes.saturating_sub(before) + size(path, &node.content);
     }
 
-    /// Inserts a node into all tables.
+    /// Inserts a znode into the tree and its indexes.
     fn put(&mut self, path: Arc<str>, node: Node) {
         let (parent, name) = path::split(&path);
         if !name.is_empty()
@@ -327,7 +327,7 @@ impl Tree {
         self.nodes.insert(path, node);
     }
 
-    /// Removes a node from all tables.
+    /// Removes a znode from the tree and its indexes.
     fn take(&mut self, path: &str) -> Option<(Arc<str>, Node)> {
         let (path, node) = self.nodes.remove_entry(path)?;
         let (parent, name) = path::split(&path);

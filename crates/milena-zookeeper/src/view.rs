@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::cluster::{Assignment, Broker, Client, Cluster, Config, Endpoint, Partition, PartitionState};
 
-/// What a path refers to.
+/// The kind of znode that a path refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeKind<'a> {
     /// `/`, which has both generated and client-created children.
@@ -46,9 +46,9 @@ pub enum NodeKind<'a> {
     /// `/config/changes/config_change_`. Clients create it to announce a config change, which Milena brokers
     /// already know about.
     ConfigChange,
-    /// Any other path under Kafka's nodes.
+    /// Any other path below one of Kafka's top-level znodes.
     Reserved,
-    /// A path for client-created nodes.
+    /// A path outside Kafka's znodes, where clients can create their own znodes.
     ClientNode,
 }
 
@@ -120,7 +120,7 @@ fn number(text: &str) -> Option<i32> {
     text.parse().ok().filter(|number: &i32| number.to_string() == text)
 }
 
-/// A generated node.
+/// A znode that is generated from Kafka metadata instead of stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GeneratedNode {
     /// The data, if any.
@@ -239,7 +239,8 @@ pub fn children(cluster: &impl Cluster, place: NodeKind<'_>) -> Option<Vec<Strin
     })
 }
 
-/// Returns the first live broker. Any broker can handle the requests meant for Kafka's controller.
+/// Returns the broker to report as the controller, which is the first live broker. Any broker can handle the
+/// requests meant for Kafka's controller.
 fn controller(cluster: &impl Cluster) -> Option<i32> {
     cluster.brokers().first().copied()
 }

@@ -1,4 +1,4 @@
-//! Translates writes to Kafka's nodes into cluster changes.
+//! Translates writes to Kafka's znodes into cluster changes, such as creating a topic.
 
 use serde::Deserialize;
 
@@ -10,10 +10,10 @@ use crate::{
 
 /// Maximum size in bytes of the config of a topic that does not exist yet.
 const MAX_PENDING_CONFIG_BYTES: usize = 64 * 1024;
-/// Maximum number of such configs.
+/// Maximum number of stored configs of topics that do not exist yet.
 const MAX_PENDING_CONFIGS: usize = 100;
 
-/// The effect of a write.
+/// The effect of a write to one of Kafka's znodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// The cluster must apply a change.
@@ -91,7 +91,8 @@ pub fn set(
             let assignment = read_assignment(data)?;
             let now = cluster.partitions(topic).ok_or(Code::NoNode)?.len();
             match assignment.len() {
-                // Kafka only considers added partitions.
+                // Kafka acts only on partitions that are added to a topic's assignment, so there is nothing
+                // to do if none is added.
                 same if same == now => Ok(Effect::Done),
                 fewer if fewer < now => Err(Code::BadArguments),
                 _ => Ok(Effect::ClusterChange(ClusterChange::GrowTopic(topic.to_owned(), assignment))),

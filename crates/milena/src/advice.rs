@@ -113,8 +113,8 @@ fn for_kafka_error(what: &str, error: &KafkaError) -> Option<String> {
         .and_then(|rest| rest.split_once(" of "))
         .map_or(what, |(_, topic)| topic);
     let (kind, name) = whole.split_once(' ').unwrap_or((whole, ""));
-    // The resource as `milena configs` and `milena acls` spell it. For all brokers, a cluster lists only the
-    // configs that were set, so point to a single broker.
+    // Spell the resource as `milena configs` and `milena acls` do. For the cluster-wide broker defaults,
+    // Kafka lists only the configs that were set, so point to a single broker instead.
     let place = if kind == "all" { "broker/ID".to_owned() } else { shell_word(&format!("{kind}/{name}")) };
     let name = shell_word(name);
     let text = match error.name().as_str() {

@@ -92,8 +92,8 @@ pub async fn connect_with(args: &Connect, properties: Properties) -> Result<Clus
     Ok(Cluster::connect(config).await?)
 }
 
-/// Returns the pod's hostname as the bootstrap address when running in a pod. Connecting to localhost would
-/// make the broker assume port-forwards and advertise all brokers on localhost.
+/// Returns the pod's hostname as the bootstrap address when running in a pod. If the client connected to
+/// localhost, the broker would assume a port-forward and advertise all brokers on localhost.
 fn pod_address() -> Option<String> {
     env::var_os("KUBERNETES_SERVICE_HOST")?;
     let host = env::var("HOSTNAME").ok().filter(|host| !host.is_empty())?;

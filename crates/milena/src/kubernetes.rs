@@ -127,15 +127,16 @@ pub async fn find(mut properties: Properties, args: &Connect) -> Result<(Config,
     {
         properties.set("ssl.truststore.certificates", shown.certificates.join("\n"));
     }
-    // From a pod in another Kubernetes cluster, the Service name would lead to a local KafkaCluster of the same name.
+    // Connect directly only from inside the same Kubernetes cluster. In another Kubernetes cluster, the
+    // Service name would lead to a local KafkaCluster of the same name.
     if access.is_own_cluster() {
         let service = || format!("{name}-bootstrap.{namespace}.svc:{}", listener.port);
         properties
             .set("bootstrap.servers", shown.map_or_else(service, |shown| shown.bootstrap_servers.clone()));
         return Ok((Config::from_properties(&properties)?, found));
     }
-    // The API server authenticates the pod. The broker's certificate lists other hostnames, so skip hostname
-    // verification.
+    // Skip hostname verification, because the broker's certificate does not list the name used for the
+    // port-forward. The API server already ensures that the connection reaches the right pod.
     properties.set("ssl.endpoint.identification.algorithm", "");
     let mut config = Config::from_properties(&properties)?;
     let port = listener.port;

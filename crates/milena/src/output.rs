@@ -55,7 +55,7 @@ impl Out {
         Out { to: BufWriter::with_capacity(64 << 10, io::stdout()), terminal, colors, format, sort }
     }
 
-    /// Waits until the reader closes standard output.
+    /// Waits until the program that reads standard output, such as `head`, closes the pipe.
     pub async fn closed(&self) {
         let is_closed = || {
             let stdout = io::stdout();

@@ -1,4 +1,5 @@
-//! The program against real brokers behind a mock API server, which stands in for the kubelet's port-forwarding.
+//! Runs `milena` against real brokers behind a mock API server, which stands in for the kubelet's
+//! port-forwarding.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 use std::{

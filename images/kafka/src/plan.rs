@@ -27,12 +27,12 @@ use tls::Stores;
 const IMAGES_VOLUME: &str = "/var/lib/kafka/data";
 /// Other data directories that Kafka images use. Bitnami's must be first.
 const OTHER_DATA_DIRS: [&str; 3] = ["/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs"];
-/// If the user mounts a volume here, the image's volume hides its `data` subdirectory, so a sibling directory
-/// is used.
+/// The parent directory of the image's volume. If the user mounts a volume here, the image's volume hides its
+/// `data` subdirectory, so the broker uses `milena-data` in it instead.
 const ABOVE_IMAGES_VOLUME: &str = "/var/lib/kafka";
 
-/// Marker file in a guest's data directory. It holds the ID of the data directory of the host that ran its
-/// broker.
+/// File in the data directory of a guest, which is a container whose broker runs in another container, the
+/// host. The file holds the ID of the host's data directory.
 pub const GUEST_MARKER: &str = "milena-guest";
 
 /// Suffixes of config keys that name a Java class for authenticating clients or building principals.
@@ -58,10 +58,10 @@ impl FileSystem<'_> {
     }
 }
 
-/// What a container's volume shows about earlier runs.
+/// What a container's volume shows about earlier starts of the container.
 #[derive(Debug, PartialEq)]
 pub enum VolumeHistory {
-    /// There was no earlier run.
+    /// The volume has no trace of an earlier start.
     None,
     /// This directory holds broker data.
     Data(String),
@@ -69,7 +69,7 @@ pub enum VolumeHistory {
     Guest(String),
 }
 
-/// Everything derived from the configuration.
+/// A container's startup plan: everything that is derived from its Kafka configuration.
 pub struct Plan {
     /// The broker ID.
     pub id: i32,
@@ -79,7 +79,7 @@ pub struct Plan {
     pub rack: String,
     /// The container's role in a multi-container cluster.
     pub quorum: Quorum,
-    /// What the volume shows about earlier runs.
+    /// What the volume shows about earlier starts of the container.
     pub past: VolumeHistory,
     /// The client listeners, with the inter-broker listener first.
     pub listeners: Vec<Listener>,
@@ -91,7 +91,8 @@ pub struct Plan {
     pub has_zookeeper: bool,
     /// Passwords by user.
     pub users: BTreeMap<String, String>,
-    /// The credentials that are set only once. They come from scripts, so the caller adds them.
+    /// SCRAM credentials that are set only once. They come from scripts such as `kafka-storage format`, so
+    /// the caller adds them.
     pub initial_credentials: Vec<InitialCredential>,
     /// The generated part of Bitnami's `producer.properties` and `consumer.properties`.
     pub client_properties: String,
@@ -99,14 +100,14 @@ pub struct Plan {
     pub stores: Stores,
     /// The data directories.
     pub data_dirs: Vec<String>,
-    /// The remaining broker config.
+    /// The broker config entries that no other field covers.
     pub config: BTreeMap<String, String>,
     /// Messages to log at startup.
     pub notes: Vec<String>,
 }
 
 impl Plan {
-    /// Builds the plan. An error describes the unsupported configuration and an alternative.
+    /// Builds the startup plan. An error describes the unsupported configuration and an alternative.
     pub fn new(mut settings: Settings, file_system: &FileSystem<'_>) -> Result<Plan, String> {
         let (mut notes, mut config) = (Vec::new(), BTreeMap::new());
         let original = settings.clone();
@@ -206,8 +207,9 @@ fn node_id(settings: &mut Settings) -> Result<Option<i32>, String> {
     }
 }
 
-/// Returns the configured data directories, or chooses one by the mounted volumes. Other volumes take
-/// precedence over the image's volume, because an anonymous volume there looks like a user's.
+/// Returns the configured data directories, or else chooses a directory based on the mounted volumes. Other
+/// volumes take precedence over the image's volume, because Docker's anonymous volume there cannot be told
+/// from a volume that the user mounted.
 fn data_dirs(settings: &mut Settings, file_system: &FileSystem<'_>, notes: &mut Vec<String>) -> Vec<String> {
     if let Some(dirs) = settings.take_first(&["log.dirs", "log.dir"]) {
         return list(&dirs).map(str::to_owned).collect();

@@ -62,8 +62,9 @@ pub fn save(added: Vec<InitialCredential>) -> Result<(), String> {
     state::write(STATE_FILE, &all.iter().map(|one| format!("{one}\n")).collect::<String>()).map(drop)
 }
 
-/// Moves the configured passwords of users who have a saved credential into `saved`, for the mechanisms that
-/// have none. Left in `configured`, they would overwrite a changed password at every start.
+/// For each user who has a saved SCRAM credential, removes the password from `configured` and saves it for
+/// the mechanisms that have no credential yet. A password left in `configured` is set at every start, which
+/// would overwrite a changed password.
 pub fn merge_configured(
     saved: &mut Vec<InitialCredential>,
     configured: &mut BTreeMap<String, String>,

@@ -138,16 +138,16 @@ pub enum Event {
     ControlRequest(ControlRequest),
     /// Another container asks this container to run its broker.
     Joins {
-        /// The guest's configured broker ID, if any.
+        /// The joining container's configured broker ID, if any.
         id: Option<i32>,
-        /// The guest's per-broker configuration.
+        /// The joining container's broker configuration.
         guest: Guest,
-        /// The address at which the guest reached this container.
+        /// The address at which the joining container reached this container.
         reached: IpAddr,
         /// Receives the broker ID or the reason for rejection.
         answer: oneshot::Sender<Result<i32, String>>,
     },
-    /// The container of this broker has disconnected.
+    /// The container for which this container runs the broker with this ID has disconnected.
     Leaves(i32),
 }
 
@@ -238,8 +238,8 @@ fn write_client_files(plan: &Plan, mounts: &[String]) {
     }
 }
 
-/// Handles control requests while no broker runs here, and returns on `stop`. Join requests get no response,
-/// so those containers look for the host again.
+/// Handles control socket requests while no broker runs in this container, and returns on `stop`. Containers
+/// that ask this container to run their broker get no response, so they look for the host container again.
 async fn handle_requests_without_broker(plan: &Plan, happened: &mut mpsc::UnboundedReceiver<Event>) {
     while let Some(event) = happened.recv().await {
         let Event::ControlRequest(order) = event else { continue };

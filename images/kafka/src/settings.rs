@@ -17,8 +17,8 @@ struct Entry {
     written: String,
 }
 
-/// Config values by key. Each part of the plan removes the keys that it handles. The rest are passed to the
-/// broker or ignored.
+/// A container's Kafka config values by key. Each module in `plan` removes the keys that it handles. The rest
+/// are passed to the broker or ignored.
 #[derive(Clone, Default)]
 pub struct Settings {
     all: BTreeMap<String, Entry>,

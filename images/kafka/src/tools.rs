@@ -207,7 +207,8 @@ fn open_stores(properties: &mut Properties) -> CliResult {
         let bytes = std::fs::read(name).map_err(|error| format!("{name} cannot be read: {error}"))?;
         properties
             .set(setting, keystore::to_pem(&Store { name: name.to_owned(), bytes, password, key_password })?);
-        // Otherwise the original file would also be read.
+        // Replace the store's location, because the original file would otherwise be read in addition to the
+        // inline PEM.
         properties.set(&format!("ssl.{kind}.location"), "/dev/null");
         properties.set(&format!("ssl.{kind}.type"), "PEM");
         properties.set("ssl.key.password", "");

@@ -1,4 +1,5 @@
-//! The JSON objects in a bucket, and the file in which a data directory keeps its ownership tokens.
+//! Fuzz targets for the JSON objects in a bucket, and for the file in a data directory with the tokens that
+//! prove a cluster's ownership of its bucket prefix.
 
 #![allow(clippy::expect_used)]
 
@@ -14,7 +15,7 @@ use uuid::Uuid;
 
 use crate::files;
 
-/// Name of the restore point of time 0.
+/// Object name of the restore point at Unix time 0.
 const CATALOG: &str = "catalog/19700101T000000.000Z.json";
 
 /// Runs `read` on a bucket in memory that has one object.
@@ -27,7 +28,7 @@ fn with_object<T>(name: &str, content: &[u8], read: impl AsyncFnOnce(Bucket) -> 
     })
 }
 
-/// Checks that a manifest round-trips, and that it can be changed.
+/// Checks that a tiered storage manifest round-trips, and that changing it does not panic.
 pub fn manifest(input: &[u8]) {
     let Ok(mut manifest) = Manifest::decode(input) else { return };
     assert_eq!(Manifest::decode(&manifest.encode()).as_ref(), Ok(&manifest));
@@ -38,7 +39,7 @@ pub fn manifest(input: &[u8]) {
     manifest.cut(15, 0);
 }
 
-/// Checks that a history can be read at any restore point, extended and pruned.
+/// Checks that a partition's backup history can be read at any restore point, extended and pruned.
 pub fn history(input: &[u8]) {
     let Ok(mut history) = History::decode(input) else { return };
     let contents = [0, 1, 2, u64::MAX].map(|sequence| history.at(sequence));
@@ -49,12 +50,13 @@ pub fn history(input: &[u8]) {
     History::decode(&history.encode()).expect("a history that was written cannot be read");
 }
 
-/// Reads `owner.json` and a token file.
+/// Reads a bucket's `owner.json` and a data directory's file of ownership tokens.
 pub fn ownership(input: &[u8]) {
     acquire(input);
 }
 
-/// Returns whether the token file, which is the second part of the input, proves ownership of the `owner.json` in the first.
+/// Returns whether the file of ownership tokens in the input's second part matches the `owner.json` in its
+/// first part.
 pub fn acquire(input: &[u8]) -> bool {
     let parts = files::split(input);
     let [(_, owner), (_, file), ..] = parts.as_slice() else { return false };
@@ -127,12 +129,12 @@ fn sample_manifest() -> Manifest {
     manifest
 }
 
-/// Returns a manifest with a borrowed segment and one of its own.
+/// Returns a manifest with two segments: one stored under another cluster's prefix, and one under its own.
 pub fn manifests() -> Vec<Vec<u8>> {
     vec![sample_manifest().encode()]
 }
 
-/// Returns a history of 2 restore points.
+/// Returns a partition's backup history with 2 restore points.
 pub fn histories() -> Vec<Vec<u8>> {
     let (mut history, mut manifest) = (History::default(), sample_manifest());
     for sequence in [1, 2] {
@@ -142,7 +144,7 @@ pub fn histories() -> Vec<Vec<u8>> {
     vec![history.encode()]
 }
 
-/// Returns an `owner.json` and a token file that has its token.
+/// Returns an `owner.json` and a file that contains the matching ownership token.
 pub fn ownership_files() -> Vec<Vec<u8>> {
     let Token { series, sequence, nonce } = TOKEN;
     let owner = format!(

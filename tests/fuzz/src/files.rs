@@ -1,5 +1,5 @@
-//! Packs several files into one input. Each has a 1-byte kind, a 2-byte length, and its content. A truncated
-//! last file gets the remaining bytes.
+//! Packs several files into one fuzz input. Each file has a 1-byte kind, a 2-byte length, and its content. A
+//! truncated last file gets the remaining bytes.
 
 use std::{fs, path::Path};
 

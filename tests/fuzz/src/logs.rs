@@ -13,7 +13,7 @@ use crate::{files, repair};
 /// The fixed current time, in milliseconds since the epoch.
 pub const NOW: i64 = 1_700_000_000_000;
 
-/// A log's files, keyed by their kind in the input.
+/// The file names of a partition log, keyed by the kind byte that selects them in a fuzz input.
 pub const LOG_FILES: &[(u8, &str)] = &[
     (b'l', "00000000000000000000.log"),
     (b'L', "00000000000000000005.log"),
@@ -81,7 +81,7 @@ fn read(log: &Log, mode: OpenMode) {
         let last = milena_records::Batches::new(&slice.bytes).map_while(Result::ok).last();
         let Some(last) = last else { break };
         if last.header.next_offset() <= offset {
-            // Decreasing offsets with a valid checksum are also forged. Only full recovery detects them.
+            // Decreasing offsets can only occur with a forged checksum, and only full recovery detects them.
             assert!(mode != OpenMode::Recover, "a read at {offset} went back");
             break;
         }
@@ -126,7 +126,7 @@ fn write(log: &mut Log, mode: OpenMode) {
     }
 }
 
-/// A data directory's files, keyed by their kind in the input.
+/// The file names of a data directory, keyed by the kind byte that selects them in a fuzz input.
 pub const DIRECTORY_FILES: &[(u8, &str)] = &[
     (b'm', "meta.properties"),
     (b'g', "log-generation"),

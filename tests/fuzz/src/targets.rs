@@ -12,7 +12,7 @@ const PER_BYTE: usize = 1024;
 /// Maximum decompressed size of records, in bytes.
 pub const DECOMPRESSED: usize = 4 << 20;
 
-/// One decoder, or a few that belong together.
+/// A fuzz target, which exercises one decoder or a few that belong together.
 pub struct Target {
     /// The target's name on the command line.
     pub name: &'static str,

@@ -1,4 +1,4 @@
-//! The check that precedes every YAML reader.
+//! Fuzz target for the memory check that runs before any YAML is deserialized.
 
 pub fn check(input: &[u8]) {
     drop(milena_yaml::check(&String::from_utf8_lossy(input)));

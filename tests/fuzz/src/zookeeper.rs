@@ -8,7 +8,7 @@ use milena_zookeeper::{
 
 use crate::files;
 
-/// One broker and one topic, `sample`.
+/// A fake cluster with one broker and one topic, `sample`.
 struct Small;
 
 impl Cluster for Small {
@@ -52,8 +52,8 @@ impl Cluster for Small {
     }
 }
 
-/// Sends the input's first part as the handshake and the other parts as requests. Each part's kind selects
-/// whether a requested change is rejected.
+/// Sends the input's first part as the handshake and the other parts as requests. If a request asks for a
+/// cluster change, the part's kind byte selects whether the change is rejected.
 pub fn conversation(input: &[u8]) {
     let now = Now { unix_ms: 1_800_000_000_000, uptime: Duration::ZERO };
     let mut server = Server::new(Small, Limits { nodes: 100, bytes: 1 << 20 }, 2, now);

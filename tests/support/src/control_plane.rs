@@ -167,8 +167,9 @@ fn spawn(program: &Path, directory: &Path, flags: &[String]) -> Process {
     Process(command.spawn().unwrap_or_else(|error| panic!("{}: {error}", program.display())))
 }
 
-/// Returns three ports that are unique to this test and process. They lie below the ephemeral range and the
-/// real-client tests' range, where a port could be taken before its server binds it.
+/// Returns three ports that are unique to this test and process. They lie below the ephemeral range and below
+/// the ports of the tests with real Kafka clients. In those ranges, a port could be taken before its server
+/// binds it.
 fn free_ports() -> [u16; 3] {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let row = |_| {

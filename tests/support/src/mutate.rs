@@ -5,7 +5,7 @@
 
 #![allow(clippy::cast_possible_truncation, reason = "any part of a random number is random")]
 
-/// SplitMix64.
+/// A seeded random number generator (SplitMix64).
 pub struct Random(u64);
 
 impl Random {
@@ -33,7 +33,7 @@ impl Drop for Told {
     }
 }
 
-/// Runs `case` with `fixed` constant seeds and `fresh` new ones.
+/// Runs `case` once per seed: `fixed` times with constant seeds, and `fresh` times with new seeds.
 pub fn cases(fixed: u64, fresh: u64, case: impl Fn(&mut Random)) {
     let told = |seed| {
         let _told = Told(seed);

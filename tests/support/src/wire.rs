@@ -158,10 +158,11 @@ impl Process {
 }
 
 /// Returns the first of `count` consecutive free ports, unique to this test and process. They lie below the
-/// ephemeral range, where a port could be taken before its broker binds it.
+/// ephemeral range, because a port in that range could be taken before its broker binds it.
 pub fn free_ports(count: u16) -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
-    // Stay above the real-client tests' range. Those tests could take the port of a stopped broker.
+    // Stay above the ports of the tests with real Kafka clients, which could take the port of a stopped
+    // broker.
     let base = 20_000 + u16::try_from(std::process::id() % 700).unwrap() * 16;
     let free = |port: &u16| (*port..*port + count).all(is_free);
     let candidate = |_| base + NEXT.fetch_add(count, Ordering::Relaxed) % 1_000;

@@ -68,7 +68,7 @@ pub fn options(text: &str) -> Result<BTreeMap<String, String>> {
     };
     let mut letters = text.trim().chars().peekable();
     let mut options = BTreeMap::new();
-    // The module and `required` have no value.
+    // The class name of the login module and the flag `required` are words without a value.
     while let Some(name) = word(&mut letters) {
         if letters.next_if_eq(&'=').is_some() {
             options.insert(name, value(&mut letters).ok_or_else(wrong)?);

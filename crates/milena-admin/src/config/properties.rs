@@ -130,7 +130,7 @@ impl Properties {
     /// Returns the names that no Kafka client knows, such as typos or properties of other programs.
     pub fn unknown(&self) -> impl Iterator<Item = &str> {
         let is_known = |name: &str| {
-            // Schema registry properties can have this prefix.
+            // Schema registry properties can have the prefix `schema.registry.`.
             let name = name.strip_prefix("schema.registry.").filter(|rest| *rest != "url").unwrap_or(name);
             KNOWN_PROPERTIES.split_ascii_whitespace().any(|known| known == name)
                 || FREE_PROPERTY_PREFIXES.iter().any(|prefix| name.starts_with(prefix))

@@ -15,7 +15,7 @@ const TOKEN_HEADERS: [(&str, &str); 2] = [
     ("bearer.auth.identity.pool.id", "confluent-identity-pool-id"),
 ];
 
-/// One address of a registry.
+/// One URL of a schema registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegistryUrl {
     pub endpoint: Endpoint,
@@ -99,7 +99,7 @@ fn issued_token(properties: &Properties, url: &str) -> Result<Sasl> {
             "bearer.auth.issuer.endpoint.url requires bearer.auth.client.id and bearer.auth.client.secret";
         return Err(Error::Setting(text.to_owned()));
     }
-    // Leave out the brokers' OAuth properties, which would take precedence over these.
+    // Leave out the brokers' OAuth properties, which would take precedence over the registry's.
     let issuer = Issuer::from_properties(url, &properties.with_prefix(REGISTRY_PREFIX), &options)?;
     Ok(Sasl::Issuer(Box::new(issuer)))
 }
@@ -132,7 +132,7 @@ fn parse_url(text: &str) -> Result<(RegistryUrl, Option<Sasl>)> {
 }
 
 fn percent_decoded(text: &str) -> String {
-    // Protect these characters, which are special only in form encoding.
+    // Escape `+`, `&` and `=` first, because the form decoder would treat them as special.
     let text = text.replace('+', "%2B").replace('&', "%26").replace('=', "%3D");
     form_urlencoded::parse(text.as_bytes()).map(|(decoded, _)| decoded).collect()
 }

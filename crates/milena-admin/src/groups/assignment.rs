@@ -1,5 +1,5 @@
-//! Decodes the assignment of a classic group member. Any client library can be the group leader that wrote
-//! it.
+//! Decodes the assignment of a classic group member. The group leader writes the assignment, so the bytes can
+//! come from any client library.
 
 use bytes::{Buf as _, Bytes, TryGetError};
 

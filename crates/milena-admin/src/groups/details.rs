@@ -160,7 +160,7 @@ impl Cluster {
     }
 }
 
-/// Describes those of `names` that are KIP-848 consumer groups.
+/// Describes the groups in `names` that are KIP-848 consumer groups.
 async fn consumer_groups(
     connection: &Connection,
     coordinator: i32,
@@ -174,7 +174,7 @@ async fn consumer_groups(
     let mut found = Vec::new();
     for group in connection.ask(&request, i16::MAX).await?.groups {
         let name = group.group_id.to_string();
-        // Classic groups get one of these errors from this request.
+        // ConsumerGroupDescribe returns one of these errors for a classic group.
         let other = [ResponseError::GroupIdNotFound.code(), ResponseError::UnsupportedVersion.code()];
         if other.contains(&group.error_code) {
             continue;
@@ -222,7 +222,7 @@ fn classic_group(group: classic::DescribedGroup, coordinator: i32) -> Result<Opt
         instance: member.group_instance_id.map(|id| id.to_string()),
         client: member.client_id.to_string(),
         host: member.client_host.trim_start_matches('/').to_owned(),
-        // Other protocol types have their own assignment formats.
+        // Decode only consumer assignments. Other protocol types, such as `connect`, have their own formats.
         partitions: of_consumers
             .then(|| assignment::decode(member.member_assignment))
             .flatten()

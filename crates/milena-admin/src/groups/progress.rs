@@ -36,8 +36,8 @@ pub struct Progress {
     pub client: Option<String>,
     /// The next unconsumed record, as filled in by [`crate::GroupWatch`]. `None` if the group has caught up.
     pub waiting: Option<PendingRecord>,
-    /// For a share group, the delivered records from the start offset on. `committed` then holds the start
-    /// offset.
+    /// For a share group, the delivered records at or after the group's start offset. For such a group,
+    /// `committed` holds the start offset.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub in_flight: Vec<InFlight>,
 }
@@ -49,7 +49,7 @@ impl Progress {
         all.iter().filter_map(|progress| progress.lag).reduce(|sum, lag| sum + lag)
     }
 
-    /// Creates the entry for a partition without a committed offset.
+    /// Creates the `Progress` of a partition without a committed offset.
     pub(super) fn without_offset(topic: &str, partition: i32) -> Progress {
         let topic = topic.to_owned();
         Progress {
@@ -79,7 +79,7 @@ pub struct CommitCoverage {
 }
 
 impl CommitCoverage {
-    /// Counts the partitions of one group.
+    /// Counts one group's partitions with and without a committed offset.
     #[must_use]
     pub fn of(all: &[Progress]) -> CommitCoverage {
         let begun = all.iter().filter(|progress| progress.committed.is_some()).count();
@@ -121,7 +121,8 @@ fn add_others(progress: &mut Vec<Progress>, topics: &[Topic]) {
 }
 
 impl Cluster {
-    /// Returns the progress of each group by name. Requests are batched per coordinator and per leader.
+    /// Returns each group's offsets and lag, keyed by group id. Requests are batched per coordinator and per
+    /// leader.
     pub(super) async fn progress(
         &self,
         coordinators: &BTreeMap<i32, Vec<String>>,

@@ -71,20 +71,20 @@ pub struct DeadLetter {
     pub time: Option<i64>,
 }
 
-/// One broker's view of a share partition.
+/// The in-flight records of a share group in one partition, as one broker reports them.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct SharePartition {
     topic: String,
     partition: i32,
-    /// Whether this view is from the partition leader. The share coordinator does not know which records are
-    /// acquired.
+    /// Whether the report comes from the partition leader. The share coordinator also reports, but does not
+    /// know which records are acquired.
     live: bool,
     in_flight: Vec<InFlight>,
 }
 
 impl Cluster {
-    /// Describes those of `names` that are share groups, with their start offsets and lag.
+    /// Describes the groups in `names` that are share groups, with their start offsets and lag.
     pub(super) async fn share_groups(&self, coordinator: i32, names: &[String]) -> Result<Vec<GroupDetails>> {
         if names.is_empty() {
             return Ok(Vec::new());
@@ -120,7 +120,8 @@ impl Cluster {
         };
         match self.share_groups(coordinator, &names).await {
             Ok(mut groups) => Ok(groups.pop()),
-            // A user who may not describe a group may still be allowed to commit its offsets.
+            // Treat the group as an ordinary group, because a user who may not describe it may still be
+            // allowed to commit its offsets.
             Err(error) if error.kafka().is_some_and(|it| it.is(ResponseError::GroupAuthorizationFailed)) => {
                 Ok(None)
             }

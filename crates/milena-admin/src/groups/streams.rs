@@ -19,7 +19,7 @@ pub struct StreamsDetails {
     pub missing_topics: Vec<String>,
 }
 
-/// A task and its members, identified by client id.
+/// A Kafka Streams task and the group members that it is assigned to. Members are identified by client id.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StreamsTask {
@@ -36,7 +36,7 @@ pub struct StreamsTask {
 }
 
 impl Cluster {
-    /// Describes those of `names` that are Streams groups.
+    /// Describes the groups in `names` that are Streams groups.
     pub(super) async fn streams_groups(
         &self,
         connection: &Connection,

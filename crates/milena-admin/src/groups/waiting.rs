@@ -51,7 +51,7 @@ pub struct PendingRecord {
     pub behind_ms: Option<i64>,
     /// The time since which the group is known to be at this record, in milliseconds since the Unix epoch.
     pub since: Option<i64>,
-    /// Whether the group is stalled, which means that the record has waited longer than the threshold.
+    /// Whether the group is stalled, which means that the record has waited longer than the stall threshold.
     pub stands_still: bool,
     /// Whether an open transaction blocks the record. Skipping the record does not help in that case.
     pub in_transaction: bool,
@@ -59,11 +59,11 @@ pub struct PendingRecord {
     pub reason: Option<String>,
 }
 
-/// The observations about one partition in which a group lags.
+/// The inputs for deciding whether a group is stalled in one partition in which it lags.
 #[derive(Clone, Default)]
 pub(super) struct LagFacts<'a> {
     pub record: Option<RecordPreview>,
-    /// The time when the group first committed this offset, if the coordinator reports it.
+    /// The time when the group first committed its current offset, if the coordinator reports it.
     pub reached: Option<i64>,
     /// The usual time between the group's commits, if the coordinator reports it.
     pub interval_ms: Option<i64>,
@@ -71,7 +71,7 @@ pub(super) struct LagFacts<'a> {
     pub assumed_interval_ms: i64,
     /// Whether the group has no members, but may have consumers that assign partitions themselves.
     pub may_assign_manually: bool,
-    /// The time when an earlier poll first saw the group lagging at this offset.
+    /// The time when an earlier poll first saw the group lagging at its current offset.
     pub first_seen: Option<i64>,
     /// Whether an earlier poll saw the group at a different offset.
     pub has_moved: bool,
@@ -86,8 +86,8 @@ impl LagFacts<'_> {
     pub fn judge(self, now: i64, still_after_ms: i64) -> PendingRecord {
         let age = |time: i64| now.saturating_sub(time).max(0);
         let written = self.record.as_ref().and_then(|record| record.timestamp);
-        // A group that had caught up has waited only since the record arrived. A future timestamp does not
-        // tell when that was.
+        // A group that had caught up has waited only since the record arrived. Ignore a timestamp in the
+        // future, because it cannot be the arrival time.
         let came = self.transaction.and_then(|open| open.start).or(written).filter(|time| *time <= now);
         let since = self.reached.zip(came).map(|(reached, came)| reached.max(came)).or(self.first_seen);
         let is_unread = !self.has_reader && !self.is_rebalancing;
@@ -145,7 +145,7 @@ pub struct LagSummary {
 }
 
 impl LagSummary {
-    /// Summarizes these partitions.
+    /// Summarizes a group's lag over the partitions in `all`.
     #[must_use]
     pub fn of(all: &[Progress]) -> LagSummary {
         let waiting = || all.iter().filter_map(|progress| progress.waiting.as_ref());

@@ -30,13 +30,13 @@ struct ReachedRow(String, i32, i64, i64, #[serde(default)] i64);
 pub struct GroupWatch {
     still_after_ms: i64,
     assumed_interval_ms: i64,
-    /// The last observation, keyed by group, topic and partition.
+    /// The committed offset that the last poll observed, keyed by group, topic and partition.
     sightings: HashMap<(String, String, i32), OffsetObservation>,
     next_records: HashMap<CommittedAt, NextRecord>,
 }
 
-/// The offset at which earlier polls saw a group. Needed because Apache Kafka does not report when a group
-/// reached it.
+/// The committed offset at which earlier polls saw a group. Needed because Apache Kafka does not report when
+/// a group reached an offset.
 #[derive(Clone, Copy)]
 struct OffsetObservation {
     offset: i64,
@@ -48,7 +48,7 @@ struct OffsetObservation {
 /// The first record at or after a committed offset.
 struct NextRecord {
     topic_id: Option<String>,
-    /// `None` if the record cannot be read.
+    /// The record, or `None` if it cannot be read.
     record: Option<RecordPreview>,
     in_transaction: bool,
     read_at: i64,
@@ -87,7 +87,8 @@ impl GroupWatch {
         self.find_next_records(cluster, places).await?;
         let reached = offsets_reached(cluster, groups).await;
         let is_held = self.next_records.values().any(|next| next.in_transaction);
-        // A user who may not describe transactions still learns that one is open.
+        // Ignore a failure. For a user who may not describe transactions, the last stable offset still shows
+        // that a transaction is open.
         let transactions =
             if is_held { cluster.open_transactions().await.unwrap_or_default() } else { Vec::new() };
         let now = now_ms();
@@ -175,15 +176,16 @@ impl GroupWatch {
         Ok(())
     }
 
-    /// Finds the next record of each partition: first among committed records, then from the last stable
-    /// offset on.
+    /// Finds the next unconsumed record of each partition: first among committed records, then from the last
+    /// stable offset on.
     async fn read_next_records(&mut self, cluster: &Cluster, topic: &Topic, mut left: Vec<UnreadRange>) {
         let mut decoder = Decoder::new(cluster, &topic.name);
         for is_stable in [true, false] {
             let spans: Vec<Span> = left.iter().map(|unread| unread.part(is_stable)).collect();
             let mut found = HashMap::new();
             let mut has_failed = false;
-            // Fetch a second time if schemas were missing, because the records are too large to keep.
+            // If the records need schemas that are not cached, load the schemas and fetch the records again.
+            // The records are too large to keep in the meantime.
             for is_first in [true, false] {
                 let keep = |span: Span, record: &Record| {
                     let readable = decoder.decode_known(record).readable();

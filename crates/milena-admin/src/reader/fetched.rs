@@ -39,7 +39,7 @@ pub fn records(
             aborting.insert(producer);
         }
         if header.is_control() {
-            // The marker ends the producer's transaction.
+            // The control batch is a transaction marker, which ends the producer's transaction.
             aborting.remove(&header.producer_id);
         } else if !(header.is_transactional() && aborting.contains(&header.producer_id)) {
             batch.verify_crc()?;
@@ -78,7 +78,7 @@ fn decode_legacy_messages(
     end: Option<i64>,
     records: &mut Vec<Record>,
 ) -> Result<i64, RecordsError> {
-    // A wrapper has the offset of its last message.
+    // A compressed wrapper message has the offset of its last inner message.
     let Some(last) = entry.first_chunk().map(|offset| i64::from_be_bytes(*offset)) else { return Ok(next) };
     let batch = up_convert(entry, MAX_BATCH)?;
     let batch = Batch::parse(&batch)?;

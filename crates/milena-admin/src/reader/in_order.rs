@@ -22,12 +22,13 @@ struct TopicQueues {
 #[derive(Default)]
 struct PartitionQueue {
     records: VecDeque<Record>,
-    /// The highest timestamp returned so far. A later record with a lower timestamp is ordered by this one.
+    /// The highest timestamp returned from this partition so far. It is the sort key of any later record with
+    /// a lower timestamp.
     latest: Option<i64>,
 }
 
 impl InOrder {
-    /// Merges `readers`, none of which may be following.
+    /// Merges `readers`. Each must have end offsets, so none may be following new records.
     #[must_use]
     pub fn new(readers: Vec<Reader>) -> InOrder {
         let topic = |reader| TopicQueues { reader, partitions: BTreeMap::new() };

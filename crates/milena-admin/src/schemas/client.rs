@@ -47,7 +47,7 @@ struct RegistryState {
     dial: Arc<dyn Dial>,
     encryption: Option<TlsClient>,
     config: Config,
-    /// The index of the URL that last accepted a connection.
+    /// The index of the registry URL that last accepted a connection.
     preferred: AtomicUsize,
     idle: Mutex<Vec<HttpConnection>>,
     is_lost: AtomicBool,
@@ -137,8 +137,8 @@ impl Registry {
 
     async fn request_once(&self, method: &Method, target: &str, body: &Bytes) -> Result<(u16, Bytes)> {
         let idle = self.0.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
-        // Fall back to a new connection, because the registry may have closed the idle one, or its token may
-        // have expired.
+        // Try an idle connection first, and fall back to a new connection. The registry may have closed the
+        // idle connection, or its bearer token may have expired.
         if let Some(connection) = idle
             && let Ok(answer) = self.exchange(connection, method, target, body).await
             && answer.0 != 401

@@ -18,10 +18,10 @@ use crate::{Cluster, Error, Header, Record, Result, record::put_bytes};
 
 /// Maximum total size of the cached schema texts, in bytes. Parsed schemas take about 20 times as much.
 const MAX_CACHED_SCHEMA_BYTES: usize = 1 << 20;
-/// Number of unknown schema ids after which lookups stop. Binary numbers also start with a zero byte, and
-/// look like ids.
+/// Number of unknown schema ids after which lookups stop. Keys and values that are binary numbers often start
+/// with a zero byte, so they look as if they had a schema id.
 const MAX_FAILED_IDS: usize = 32;
-/// Maximum number of schemas to fetch in one round.
+/// Maximum number of schemas that are queued for one call of [`Decoder::fetch_wanted`].
 const MAX_QUEUED_SCHEMAS: usize = 256;
 /// Time after which failed lookups are retried.
 const FAILURE_CACHE_TTL: Duration = Duration::from_secs(30);
@@ -77,7 +77,7 @@ pub struct Decoder {
     failures: Option<Failures>,
 }
 
-/// Recently failed lookups.
+/// Schema lookups that failed recently.
 struct Failures {
     since: Instant,
     /// The error if the registry is unavailable, or `Some(None)` if there is no registry.
@@ -185,7 +185,8 @@ impl Serialize for DecodedRecord<'_> {
             let json: &RawValue = serde_json::from_str(&decoded.json).map_err(serde::ser::Error::custom)?;
             map.serialize_entry(part.name(), json)?;
             map.serialize_entry(schema, &decoded.schema)?;
-            // Include the bytes, so that a copy is identical even in a cluster without this schema.
+            // Include the raw bytes, so that producing this JSON again gives an identical record, even in a
+            // cluster without this schema.
             map.serialize_entry(base64, &BASE64_STANDARD.encode(bytes))?;
         }
         map.serialize_entry("headers", &self.record.headers)?;
@@ -211,7 +212,8 @@ impl Decoder {
     /// Decodes a record, and fetches its schemas if needed.
     pub async fn decode<'a>(&mut self, record: &'a Record) -> DecodedRecord<'a> {
         let mut decoded = self.decode_known(record);
-        // Try twice, because fetching one part's schema can evict the other's.
+        // Try twice, because fetching the key's schema can evict the value's schema from the cache, or the
+        // reverse.
         for _ in 0..2 {
             if self.wanted.is_empty() || !self.fetch_wanted().await {
                 break;

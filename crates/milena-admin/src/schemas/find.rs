@@ -12,7 +12,7 @@ use crate::{
 /// The read-only broker config in which Milena describes its built-in registry.
 const SCHEMAS_CONFIG: &str = "milena.schemas";
 
-/// A broker's description of the registry that it serves to this client.
+/// A broker's description of the built-in schema registry that it serves to this client.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct ServedRegistry {
@@ -60,7 +60,7 @@ impl Cluster {
     async fn served_registry(&self) -> Result<Option<ServedRegistry>> {
         match self.json_lists(None, vec![Resource::Brokers], SCHEMAS_CONFIG).await {
             Ok(lists) => Ok(lists.into_values().flatten().next()),
-            // Milena responds to every client, so this is another broker implementation.
+            // Milena lets every client read this config, so a rejection means that the broker is not Milena.
             Err(Error::Refused { .. } | Error::Unsupported { .. }) => Ok(None),
             Err(error) => Err(error),
         }
@@ -94,8 +94,8 @@ impl Cluster {
     }
 }
 
-/// Checks that the registry belongs to this cluster. Behind a port-forward or a container port mapping, the
-/// port may belong to another program, which must not receive the password.
+/// Checks that the schema registry belongs to this cluster. Behind a port-forward or a container port
+/// mapping, the registry's port may belong to another program, which must not receive the user's password.
 async fn check_cluster(registry: &Registry, cluster_id: Option<&str>) -> Result<()> {
     let told: Value = match registry.get("/v1/metadata/id").await {
         Err(Error::Registry { status: ..500, .. } | Error::Malformed { .. }) => Value::Null,

@@ -230,7 +230,8 @@ impl Registry {
         let missing = || Error::Missing(format!("schema with id {id}"));
         if let Some(subject) = subject {
             match self.get(&format!("/schemas/ids/{id}?subject={}", percent_encoded(subject))).await {
-                // The subject may be named after the record, not after the topic.
+                // Retry without the subject, because the schema's real subject may be named after the record
+                // type instead of the topic.
                 Err(Error::Registry { status: 403 | 404, .. }) => {}
                 found => return found,
             }
@@ -270,7 +271,8 @@ impl Registry {
                 Some(planned) => planned,
                 None => self.version(&subject, Some(version)).await?,
             };
-            // Checked before the next one is fetched, because many names can lead to one large schema.
+            // Check the memory limit before fetching the next reference, because many reference names can
+            // lead to the same large schema.
             memory =
                 memory.saturating_add(milena_schemas::estimate_memory(text.format()?, &found.text.schema));
             milena_schemas::check_memory(memory).map_err(|error| unreadable(error.to_string()))?;
@@ -341,7 +343,7 @@ impl Registry {
     pub async fn policy(&self, policy: Policy, subject: Option<&str>) -> Result<PolicyValue> {
         let field = if policy == Policy::Mode { "mode" } else { "compatibilityLevel" };
         let own = policy.target(subject);
-        // A subject can override other settings without overriding this one.
+        // A subject can have its own config without this policy in it, so fall back to the inherited value.
         let targets = [
             format!("{own}?defaultToGlobal=false"),
             format!("{own}?defaultToGlobal=true"),

@@ -105,7 +105,8 @@ impl SubjectUses {
     ) {
         let Some(latest) = self.versions.last() else { return };
         let (context, plain) = split_context(&latest.subject);
-        // Each context has its own ids, and deserializers try the default context first.
+        // Skip a subject that also exists in the default context. Each schema context has its own ids, and
+        // deserializers try the default context first.
         if !context.is_empty() && matches!(registry.find_version(plain, None).await, Ok(Some(_))) {
             return;
         }
@@ -132,7 +133,7 @@ impl SubjectUses {
     }
 }
 
-/// Returns the topic in a subject's name, and the record parts that can use the subject's schemas.
+/// Returns the topic in a subject's name, and whether keys, values or both can use the subject's schemas.
 fn topic_of<'a>(subject: &'a str, record_name: Option<&str>) -> Option<(&'a str, &'static [Part])> {
     let (topic, ending) = split_context(subject).1.rsplit_once('-')?;
     match ending {

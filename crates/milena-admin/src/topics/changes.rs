@@ -75,8 +75,8 @@ impl Cluster {
         Ok(outcomes)
     }
 
-    /// Waits until new topics appear in metadata. Apache Kafka responds before its brokers know them, so a
-    /// script's next command could miss them.
+    /// Waits until new topics appear in metadata. Apache Kafka responds to CreateTopics before its brokers
+    /// know the topics, so a script's next command could miss them.
     async fn wait_for_metadata(&self, names: &[&str]) {
         let mut backoff = self.backoff();
         while !names.is_empty()
@@ -157,7 +157,7 @@ impl Cluster {
                 };
                 done.insert(name, outcome);
             }
-            // An unknown topic is retriable only for reads.
+            // Do not retry an unknown topic. That error is retriable only for reads.
             let busy = |name: &String| match done.get(name) {
                 Some(Err(error)) if error.is_retriable() && !error.is_unknown_topic() => Some(error.clone()),
                 _ => None,

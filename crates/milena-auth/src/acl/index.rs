@@ -135,7 +135,8 @@ impl Acls {
             if upto.starts_with(&**prefix) {
                 return true;
             }
-            // Any matching prefix sorts at or before the common prefix of these two strings.
+            // `prefix` does not match. Any prefix that does match sorts at or before the common prefix of
+            // `upto` and `prefix`, so continue from there.
             upto = common_prefix(upto, prefix);
         }
     }

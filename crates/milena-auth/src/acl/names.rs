@@ -1,4 +1,4 @@
-//! Indexes the rules for one resource type by resource name.
+//! Indexes the ACL rules for one resource type by resource name.
 
 use std::{collections::HashMap, net::IpAddr};
 
@@ -60,7 +60,7 @@ struct Prefix {
     rights: ByHost,
 }
 
-/// One rule, parsed for indexing.
+/// One ACL rule, parsed for indexing.
 pub struct ParsedRule<'a> {
     /// The resource name.
     pub name: &'a str,
@@ -73,7 +73,7 @@ pub struct ParsedRule<'a> {
 }
 
 impl Names {
-    /// Builds the index from rules.
+    /// Builds the name index from ACL rules.
     pub fn new<'a>(rules: impl Iterator<Item = ParsedRule<'a>>) -> Names {
         let (mut exact, mut prefixes) = (HashMap::<&str, ByHost>::new(), HashMap::<&str, ByHost>::new());
         let mut every = ByHost::default();

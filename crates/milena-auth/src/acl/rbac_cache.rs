@@ -10,11 +10,11 @@ use milena_crds::user::{AclOperation, AclResourceType};
 
 use super::operations::implying;
 
-/// Age at which a grant is refreshed.
+/// Age at which a cached RBAC grant is checked again with the API server.
 pub const GRANT_REFRESH_AGE: Duration = Duration::from_secs(45);
-/// Age at which a denial expires.
+/// Age at which a cached RBAC denial expires.
 pub const DENIAL_TTL: Duration = Duration::from_secs(5);
-/// Idle time after which an unused grant is evicted.
+/// Idle time after which an unused RBAC grant is evicted from the cache.
 pub const IDLE_TTL: Duration = Duration::from_secs(600);
 
 /// An RBAC query: whether a user may perform an operation on a resource.
@@ -28,7 +28,7 @@ pub struct AccessReview {
     pub name: Option<Arc<str>>,
 }
 
-/// A cached decision. `since` is relative to an arbitrary fixed instant.
+/// A cached RBAC decision. `since` is the time of the decision, relative to an arbitrary fixed instant.
 #[derive(Clone, Copy, Debug)]
 struct Decision {
     allowed: bool,
@@ -66,7 +66,8 @@ impl RbacCache {
         known.then_some(false)
     }
 
-    /// Returns the uncached reviews that cover all resources of the type. Callers run these first.
+    /// Returns the access reviews without a cached decision that cover all resources of the type. Callers
+    /// send these reviews to the API server first.
     #[must_use]
     pub fn open_of_all(&self, operation: AclOperation, kind: AclResourceType) -> Vec<AccessReview> {
         let is_open = |operation: &&AclOperation| {
@@ -76,7 +77,8 @@ impl RbacCache {
         open.map(|operation| AccessReview { operation: *operation, kind, name: None }).collect()
     }
 
-    /// Returns the reviews still needed for one resource after those from [`Self::open_of_all`] have run.
+    /// Returns the access reviews still needed for one resource, after the reviews from [`Self::open_of_all`]
+    /// have run.
     #[must_use]
     pub fn open_of_one(
         &self,
@@ -102,7 +104,7 @@ impl RbacCache {
         }
     }
 
-    /// Records a decision. Returns whether it reverses a cached decision.
+    /// Caches the result of an access review. Returns whether it reverses a cached decision.
     pub fn note(&mut self, question: &AccessReview, allowed: bool, now: Duration) -> bool {
         let names = self.of.entry((question.kind, question.operation)).or_default();
         let answer = Decision { allowed, since: now };
@@ -127,7 +129,7 @@ impl RbacCache {
         refused
     }
 
-    /// Returns the grants that are due for a refresh.
+    /// Returns the access reviews whose cached grants are due for a refresh.
     #[must_use]
     pub fn due(&self, now: Duration) -> Vec<AccessReview> {
         let is_due = |answer: &Decision| answer.allowed && now >= answer.since + GRANT_REFRESH_AGE;
@@ -160,7 +162,8 @@ mod tests {
 
     const START: Duration = Duration::from_secs(1000);
 
-    /// Runs the missing reviews against a fake API server that grants only `allowed`. Returns their count.
+    /// Runs the uncached access reviews against a fake API server that grants only `allowed`. Returns the
+    /// number of reviews.
     fn ask(answers: &mut RbacCache, operation: AclOperation, name: &str, allowed: &[AccessReview]) -> usize {
         answers.need(operation, Topic, START);
         let mut asked = 0;

@@ -8,18 +8,18 @@ use serde::{Deserialize, Serialize};
 
 use super::rbac_cache::AccessReview;
 
-/// Hours for which an unconfirmed grant is kept. Age is measured against the newest decision, so grants do
-/// not expire during an outage.
+/// Hours for which an RBAC grant is kept after the API server last confirmed it. Age is measured against the
+/// newest decision instead of the clock, so grants do not expire during an outage.
 const RETENTION_HOURS: u64 = 24;
 
-/// The last known grants, by user. Denials are not stored.
+/// The last known Kubernetes RBAC grants, by user. Denials are not stored.
 #[derive(Debug, Default)]
 pub struct SavedGrants {
     of: HashMap<String, HashMap<AccessReview, u64>>,
     newest: u64,
 }
 
-/// The on-disk form of a grant.
+/// The on-disk form of a Kubernetes RBAC grant.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SavedGrant {
     user: String,
@@ -31,14 +31,14 @@ pub struct SavedGrant {
 }
 
 impl SavedGrants {
-    /// Returns whether the most recent decision on this review was a grant.
+    /// Returns whether the API server's most recent decision on this access review was a grant.
     #[must_use]
     pub fn allows(&self, user: &str, question: &AccessReview) -> bool {
         self.of.get(user).is_some_and(|known| known.contains_key(question))
     }
 
-    /// Records a decision made in `hour`. Returns whether the state changed and should be saved. Repeating
-    /// the same grant causes at most one change per hour.
+    /// Records an RBAC decision made in `hour`. Returns whether the state changed and should be saved.
+    /// Repeating the same grant causes at most one change per hour.
     pub fn note(&mut self, user: &str, question: &AccessReview, allowed: bool, hour: u64) -> bool {
         self.newest = self.newest.max(hour);
         if !allowed {

@@ -217,7 +217,8 @@ fn pieces(replacement: &str, groups: usize) -> Option<Vec<Piece>> {
                     |character: &char| character.to_digit(10).and_then(|digit| usize::try_from(digit).ok());
                 let mut number = characters.peek().and_then(digit)?;
                 if number > groups {
-                    // Kafka rejects such a reference if the pattern has no groups at all.
+                    // Keep a reference to a nonexistent group as literal text. Kafka rejects it if the
+                    // pattern has no groups at all.
                     text.push(Some('$').filter(|_| groups > 0)?);
                     continue;
                 }

@@ -43,7 +43,7 @@ struct Elements<'a>(&'a [u8]);
 pub fn subject_of(certificate: &[u8]) -> Option<String> {
     let certificate = Elements(certificate).next_of(SEQUENCE)?;
     let mut fields = Elements(Elements(certificate.content).next_of(SEQUENCE)?.content);
-    // Serial number, algorithm, issuer and validity come first.
+    // Skip the optional version, serial number, algorithm, issuer and validity, which precede the subject.
     if fields.next().filter(|field| field.tag == VERSION).is_some() {
         fields.next_of(INTEGER)?;
     }

@@ -7,7 +7,7 @@ use super::{Jwt, TokenError};
 /// Tolerated clock skew between issuer and broker, in seconds.
 const CLOCK_SKEW: u64 = 30;
 
-/// Requirements for a token's claims.
+/// Requirements for a JWT's claims.
 #[derive(Clone, Copy, Debug)]
 pub struct Expected<'a> {
     /// The required issuer, if any.
@@ -21,7 +21,7 @@ pub struct Expected<'a> {
     pub user_claim: &'a str,
 }
 
-/// The identity that a token proves.
+/// The identity that a valid JWT proves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The user name.

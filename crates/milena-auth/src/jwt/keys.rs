@@ -27,8 +27,8 @@ struct Key {
     public: DecodingKey,
 }
 
-/// The verification scheme for a key type. The curve needs no check, because `ring` rejects a point whose
-/// length belongs to another curve.
+/// The signature verification scheme for a key type. The curve of an elliptic curve key needs no check,
+/// because `ring` rejects a point whose length belongs to another curve.
 enum Scheme {
     Rsa(&'static RsaParameters),
     Curve(&'static dyn VerificationAlgorithm),
@@ -103,7 +103,7 @@ impl Key {
     fn has_signed(&self, scheme: &Scheme, message: &[u8], signature: &[u8]) -> bool {
         match (self.public.kind(), scheme) {
             (DecodingKeyKind::RsaModulusExponent { n, e }, Scheme::Rsa(parameters)) => {
-                // Some issuers add a leading zero byte, which `ring` rejects.
+                // Some issuers add a leading zero byte to the RSA modulus or exponent, which `ring` rejects.
                 let [n, e] = [n, e].map(|number| {
                     let zeros = number.iter().take_while(|byte| **byte == 0).count();
                     number.get(zeros..).unwrap_or_default()

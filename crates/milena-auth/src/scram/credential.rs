@@ -80,8 +80,8 @@ pub fn take_salted_password(
     })
 }
 
-/// Formats 130 random bits as a salt the way Kafka's tools do. All salts then look alike, whichever tool
-/// created them, including the decoy salts of nonexistent users.
+/// Formats 130 random bits as a salt the way Kafka's tools do. All salts then look alike, so a client cannot
+/// tell a real user's salt from the fake salt of a nonexistent user.
 #[must_use]
 pub fn salt_from(mut random: [u8; 17]) -> String {
     const DIGITS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";

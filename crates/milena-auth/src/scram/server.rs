@@ -78,7 +78,8 @@ impl Challenged {
         if first.authorization_id.as_ref().is_some_and(|id| *id != first.user) {
             return Err(other_authorization_id());
         }
-        // Always compute the decoy, so that timing does not reveal whether the user exists.
+        // Always compute the fake credential for nonexistent users, so that timing does not reveal whether
+        // the user exists.
         let decoy = decoys.credential(mechanism, &first.user);
         let found = find(&first.user);
         let is_known = found.is_some();

@@ -20,7 +20,7 @@ fn signed(params: &CertificateParams, key: &KeyPair, by: &CertificateParams, sig
     params.signed_by(key, &Issuer::new(by.clone(), signer)).unwrap().pem()
 }
 
-/// Bundles from public CAs contain such certificates for years, and so do many manually assembled chains.
+/// Bundles from public CAs contain expired certificates for years, and so do many manually assembled chains.
 #[test]
 fn expired_certificates_that_clients_do_not_need_are_ignored() {
     let [old, root, between, own] = [(); 4].map(|()| KeyPair::generate().unwrap());

@@ -45,9 +45,11 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, file: Field<'a>) {
     }
 }
 
-/// Adds the mirror for a flow. Returns `false` if the source has no address.
+/// Adds the KafkaMirror for the replication flow `from->to`. Returns `false` if the source cluster has no
+/// address.
 fn add_mirror<'a>(conversion: &mut Conversion<'a>, file: Field<'a>, from: &str, to: &str) -> bool {
-    // In increasing precedence: global keys, this cluster's keys, its consumer keys.
+    // The key prefixes, in increasing precedence: global keys, the source cluster's keys, and its consumer
+    // keys.
     let prefixes = [String::new(), format!("{from}."), format!("{from}.consumer.")];
     let of_prefix = |prefix: &String| {
         let own = file

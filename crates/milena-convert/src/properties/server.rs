@@ -27,10 +27,11 @@ const REPLICAS: &[&str] = &[
     "transaction.state.log.replication.factor",
     "min.insync.replicas",
 ];
-/// Maximum number of brokers that one process can run in standalone mode.
+/// Upper limit of the estimated broker count. It is the most brokers that one process can run in standalone
+/// mode.
 const MAX_GUESSED_BROKERS: usize = 100;
 
-/// Converts the first file. The other files only contribute to the broker count.
+/// Converts the first `server.properties` file. The other files only contribute to the broker count.
 pub fn convert<'a>(conversion: &mut Conversion<'a>, files: &[Field<'a>]) {
     let Some((file, others)) = files.split_first().map(|(file, others)| (*file, others)) else { return };
     let cluster = conversion.target(DEFAULT_CLUSTER.to_owned(), None);
@@ -62,8 +63,8 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, files: &[Field<'a>]) {
     conversion.add_mirror(DEFAULT_MIRROR, &cluster, source, Vec::new());
 }
 
-/// Estimates the broker count as the maximum of the distinct IDs, the voters that are brokers, and the
-/// replication factors.
+/// Estimates the broker count as the maximum of the number of distinct broker IDs, the number of KRaft voters
+/// that are also brokers, and the replication factors.
 fn count_brokers(file: Field<'_>, files: &[Field<'_>]) -> usize {
     let ids: BTreeSet<_> =
         files.iter().map(|file| file.get("broker.id").text().or(file.get("node.id").text())).collect();
@@ -149,7 +150,8 @@ fn users<'a>(
         .collect()
 }
 
-/// Builds the mirror's source. It uses the inter-broker credentials if the file has them.
+/// Builds the mirror's connection to the source cluster. It uses the inter-broker credentials if the file has
+/// them.
 fn source(
     conversion: &Conversion<'_>,
     file: Field<'_>,

@@ -166,7 +166,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Adds the bytes of a copied node to `total`, unless that exceeds the limit.
+/// Adds the bytes of a node that was copied for an anchor or alias to `total`. Fails if that exceeds
+/// `MAX_ALIAS_BYTES`.
 fn count_copy(total: &mut usize, bytes: usize, line: usize) -> Result<(), ParseError> {
     *total += bytes;
     if *total > MAX_ALIAS_BYTES {

@@ -72,7 +72,8 @@ pub fn convert(kafka: &Object<'_>, pools: &[&Object<'_>], cluster: &str) -> Valu
         set(Some(&mut only.broker_template), "brokers", only.brokers.into());
         return only.broker_template.take();
     }
-    // Every group becomes a pool, because pools would inherit unset fields from a group at the top level.
+    // Every group of brokers becomes a pool. If one group were at the top level of the spec, the pools would
+    // inherit their unset fields from it.
     let storage = groups.first().and_then(|first| first.broker_template.get("storage")).cloned();
     let has_room = groups.len() <= 10 && groups.iter().all(|group| group.brokers <= 100);
     let (mut pools, mut names, mut first_id) = (Vec::new(), Vec::new(), 0);
@@ -119,7 +120,8 @@ fn groups<'a>(kafka: &Object<'_>, pools: &[&Object<'a>], cluster: &str) -> Vec<G
     groups
 }
 
-/// Builds `storage`, `resources` and `pod`. Fields that the pool does not set come from the Kafka.
+/// Builds `storage`, `resources` and `pod`. Fields that the KafkaNodePool does not set come from the Strimzi
+/// Kafka.
 fn broker_template(own: Field<'_>, kafka: Field<'_>, cluster: &str) -> Value {
     let either = |path: &str| own.at(path).or(kafka.at(path));
     let (template, container) = (either("template.pod"), either("template.kafkaContainer"));

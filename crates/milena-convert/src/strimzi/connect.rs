@@ -169,7 +169,8 @@ fn worker_config(
         }
     }
     let mut config = settings(given, providers, connect, place);
-    // The operator provides Secrets to the workers, so these providers are not needed.
+    // The Milena operator provides Secrets to the workers, so config providers that read Secrets are not
+    // needed.
     for provider in providers {
         config.retain(|name, _| !name.starts_with(&format!("config.providers.{provider}.")));
     }

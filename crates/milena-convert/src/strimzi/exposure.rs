@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use crate::tree::Field;
 
-/// Parts of annotation keys that give one Service its own name or address. Strimzi's Services keep these while both clusters
-/// run.
+/// Parts of annotation keys that give one Service its own name or address. Strimzi's Services still use those
+/// names and addresses while both clusters run.
 const IDENTITY_KEYS: &[&str] = &[
     "external-dns.",
     "dns-label-name",
@@ -24,7 +24,7 @@ const IDENTITY_KEYS: &[&str] = &[
 /// The settings of all Services of one external listener.
 #[derive(Default)]
 pub struct Exposure<'a> {
-    /// Milena gives the same annotations to every Service of a listener.
+    /// The Service annotations. Milena gives the same annotations to every Service of a listener.
     pub annotations: BTreeMap<&'a str, &'a str>,
     pub source_ranges: Vec<&'a str>,
     has_private_address: bool,

@@ -191,7 +191,8 @@ fn configure_authentication(
             "the mirror uses this listener: unless a public CA signed the certificate in {secret}, add a Secret with its \
              ca.crt as the last entry of source.secrets"
         )),
-        // This must come last, because the `ca.crt` in a user's Secret is the clients CA.
+        // Add the cluster CA's Secret last, so that its `ca.crt` takes precedence. The `ca.crt` in a user's
+        // Secret is the clients CA, which cannot verify brokers.
         None if listener.tls => {
             let authority = format!("{}-cluster-ca-cert", kafka.name);
             source.take_key(&conversion.secrets, (kafka.namespace, &authority, "ca.crt"), "ca.crt", field);

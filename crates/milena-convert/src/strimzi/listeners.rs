@@ -31,7 +31,8 @@ pub struct Context<'a, 'b> {
 }
 
 impl<'a> Context<'a, '_> {
-    /// Returns the listeners with supported authentication. The mirror can use them even if they are marked as omitted.
+    /// Returns the Strimzi listeners with supported authentication. The mirror can connect to any of them,
+    /// even to a listener that is omitted from the new KafkaCluster.
     pub fn listeners(&mut self, all: Field<'a>) -> Vec<Listener<'a>> {
         if !all.is_list() {
             let given = FIXED.iter().filter(|(name, ..)| all.get(name).is_given());

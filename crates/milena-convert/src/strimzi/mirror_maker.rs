@@ -1,4 +1,4 @@
-//! Converts Strimzi's KafkaMirrorMaker2 to one KafkaMirror per mirror.
+//! Converts Strimzi's KafkaMirrorMaker2 to one KafkaMirror per entry of its `spec.mirrors`.
 
 use super::{Object, listeners::trusted_certificates};
 use crate::{
@@ -71,7 +71,8 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, object: &Object<'a>) {
     }
 }
 
-/// Returns the KafkaCluster name for a target, derived from its Strimzi Kafka or else from its alias.
+/// Returns the KafkaCluster name for MirrorMaker's target cluster, derived from its Strimzi Kafka or else
+/// from its alias.
 fn target_name(target: Field<'_>) -> String {
     let kafka = target
         .get("bootstrapServers")

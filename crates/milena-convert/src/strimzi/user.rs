@@ -44,7 +44,8 @@ pub fn convert<'a>(user: &Object<'a>, cluster: &Target<'a>, secrets: &mut Secret
             .field
             .reject(format!("authentication.type must be one of {}", AUTHENTICATION_TYPES.join(", ")));
     }
-    // Both operators create a Secret named after the KafkaUser, so the names must differ.
+    // Strimzi and Milena both create a Secret named after the KafkaUser, so the converted user needs a
+    // different name.
     let has_secret = matches!(login, Some("scram-sha-512" | "tls"));
     let name = object_name(&format!("{}{}", user.name, if has_secret { SUFFIX } else { "" }));
     let password = (login == Some("scram-sha-512")).then(|| password(user, cluster, secrets));
@@ -108,7 +109,7 @@ fn acls(authorization: Field<'_>) -> Vec<Value> {
     rules
 }
 
-/// Converts a rule completely or not at all, because dropping a field would change its meaning.
+/// Converts an ACL rule completely or not at all, because dropping a field would change its meaning.
 fn rule(field: Field<'_>, is_denial: bool) -> Result<Value, String> {
     let resource = field.get("resource");
     let word = |field: Field<'_>, name: &str, words: &[&'static str]| {

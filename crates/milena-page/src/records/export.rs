@@ -17,10 +17,11 @@ use crate::{
 
 /// Size limit in bytes, because an export is built in the broker's memory.
 const MAX_EXPORT_BYTES: usize = 64 << 20;
-/// Equal to the maximum page size.
+/// Maximum number of records in one export, equal to the maximum page size of the record list.
 const MAX_EXPORT_RECORDS: usize = 500;
 
-/// Answers `/api/export`: the records at `places`, such as `0:17.3:5`, in that order.
+/// Handles `/api/export`: the records that the `places` parameter lists, in that order. `0:17.3:5` means
+/// offset 17 of partition 0 and offset 5 of partition 3.
 pub async fn export(session: &Session, call: &ApiRequest, memory_bytes: usize) -> ApiResult {
     let most = memory_bytes.min(MAX_EXPORT_BYTES);
     let spans: Option<Vec<Span>> = call.need("places")?.split('.').map(span_of).collect();

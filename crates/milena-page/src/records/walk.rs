@@ -7,10 +7,10 @@ use milena_admin::Span;
 
 use crate::answer::ApiError;
 
-/// Maximum number of offsets per step, across all partitions.
+/// Maximum number of offsets that one call of [`Walk::next`] asks to read, across all partitions.
 const MAX_OFFSETS_PER_STEP: usize = 10_000;
 
-/// A scan backward from the newest records, or forward from a position.
+/// A scan of a topic's records: backward from the newest records, or forward from a position.
 pub struct Walk<R> {
     backwards: bool,
     ways: Vec<PartitionCursor>,
@@ -32,7 +32,7 @@ pub struct PartitionCursor {
     time: Option<i64>,
 }
 
-/// A matching record.
+/// A record that matches the search filter.
 pub struct Found<R> {
     partition: i32,
     offset: i64,
@@ -88,7 +88,8 @@ impl<R> Walk<R> {
         }
     }
 
-    /// Returns the page, and a cursor past its records and past all scanned records that did not match.
+    /// Returns one page of records, and the cursor for the next page. The cursor is past the returned records
+    /// and past all scanned records that did not match.
     pub fn end(mut self, wanted: usize, mut past: PageCursor) -> (Vec<Found<R>>, Option<PageCursor>) {
         self.sort();
         let left = self.found.split_off(wanted.min(self.found.len()));
@@ -106,8 +107,8 @@ impl<R> Walk<R> {
         (self.found, more.then_some(past))
     }
 
-    /// Returns the timestamp up to which every partition was scanned, or that of the furthest record if all
-    /// have ended.
+    /// Returns the timestamp up to which every partition was scanned. If all partitions were scanned to their
+    /// end, returns the timestamp of the furthest record.
     pub fn reached(&self) -> Option<i64> {
         let open = self.ways.iter().filter(|way| way.next != way.bound).filter_map(|way| way.time);
         let all = self.ways.iter().filter_map(|way| way.time);
@@ -151,7 +152,8 @@ impl PartitionCursor {
     }
 }
 
-/// Next offset per partition, encoded in the URL as `0:17.3:5`.
+/// The position at which the next page of records starts: one offset per partition, encoded in the URL as
+/// `0:17.3:5`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PageCursor(BTreeMap<i32, i64>);
 

@@ -218,7 +218,8 @@ impl<'a> Handler<'a> {
             .collect()
     }
 
-    /// Returns whether the request lists entries with this soft-delete state.
+    /// Returns whether the request's `deleted` and `deletedOnly` flags select subjects or versions with this
+    /// soft-delete state.
     pub(super) fn is_listed(&self, is_deleted: bool) -> bool {
         let only_deleted = self.request.flag("deletedOnly");
         if is_deleted { only_deleted || self.request.flag("deleted") } else { !only_deleted }

@@ -29,7 +29,8 @@ impl<'a> Handler<'a> {
         let given = self.given_definition(subject)?;
         given.rules.as_ref().map_or(Ok(()), check_rules)?;
         let config = self.registry.config_for(subject);
-        // This precedes the mode check, because serializers register on every start, even if the subject is read-only.
+        // Look for an existing version before checking the mode, because serializers register their schema on
+        // every start, even if the subject is read-only.
         if let Ok(Some(known)) = self.find_registered(subject, &given, &config, wanted_number)
             && wanted_id.map_or(wanted_number <= 0, |id| id == known.id)
             && (wanted_number <= 0 || wanted_number == known.number)
@@ -53,7 +54,8 @@ impl<'a> Handler<'a> {
             true => self.prepare_import(subject, given)?,
             false => self.prepare_version(subject, given, &config, number, wanted_number != 0)?,
         };
-        // Detect a repeated request that has only metadata or rules.
+        // A request with only metadata or rules gets its schema text from the latest version, so a repeat of
+        // such a request is detectable only now.
         let is_same = |it: &&Arc<Version>| {
             !it.is_deleted && it.definition == definition && wanted_id.is_none_or(|id| id == it.id)
         };
@@ -73,7 +75,8 @@ impl<'a> Handler<'a> {
         wanted_number: i32,
     ) -> Result<Option<&'a Arc<Version>>> {
         let latest = self.registry.version(subject, LATEST, false);
-        // A version that is older than the config's defaults lacks them, so it must not match.
+        // Add the config's default metadata and rules before the search. A version that was registered before
+        // those defaults lacks them, and must not match.
         let inherits = config.has_defaults_or_overrides() && self.registry.mode_for(subject) != Mode::Import;
         let inherited = inherits.then(|| inherit(given.clone(), latest, config));
         let wanted = inherited.as_ref().unwrap_or(given);
@@ -256,8 +259,8 @@ impl<'a> Handler<'a> {
         let mut allowed = Ok(());
         for reference in &mut given.references {
             let name = qualify(context_of(subject), &reference.subject);
-            // Check every reference even after a failure, so that the caller learns all required permissions in one
-            // pass.
+            // Check access to every reference even after a denial, so that the caller learns all required
+            // permissions in one pass.
             allowed = allowed.and(self.require(Access::Read, &name));
             if reference.version == LATEST && allowed.is_ok() {
                 let latest = self.registry.version(&name, LATEST, false);
@@ -355,8 +358,8 @@ impl<'a> Handler<'a> {
         Ok(None)
     }
 
-    /// Returns whether a version has the same schema text, ignoring formatting, because another registry may have
-    /// stored it.
+    /// Returns whether a version has the same schema text. Ignores formatting, because another registry may
+    /// have stored the text in a different format.
     fn has_text(&self, version: &Version, wanted: &Definition, text_hash: u128) -> bool {
         version.definition.text == wanted.text
             || version.summary(self.registry).is_some_and(|summary| summary.text_hash == text_hash)

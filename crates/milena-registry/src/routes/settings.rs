@@ -91,7 +91,8 @@ impl Handler<'_> {
         let mode = text(body, "mode")?.and_then(Mode::from_name).ok_or_else(invalid)?;
         let mut records = Vec::new();
         if mode == Mode::Import {
-            // An import chooses IDs, which all subjects share.
+            // Import mode requires permission on the whole registry, because an import chooses schema IDs,
+            // which all subjects share.
             self.require(Access::Configure, "")?;
             if self.registry.mode_for(scope) != Mode::Import && !self.request.flag("force") {
                 let versions: Vec<_> = self.registry.versions_in(scope).collect();

@@ -48,7 +48,8 @@ pub fn compare(reader: &Schema, writer: &Schema) -> Result<Findings, Error> {
 struct Comparison<'a> {
     reader: &'a Schema,
     writer: &'a Schema,
-    /// Results for pairs of records. A pair that is still being compared counts as compatible, which ends recursion.
+    /// Cached results for pairs of reader and writer record types. A pair that is still being compared counts
+    /// as compatible, which ends recursion.
     records: HashMap<(Id, Id), Findings>,
     budget: Budget,
 }
@@ -145,8 +146,8 @@ impl Comparison<'_> {
         }
         let detail = format!("reader union lacking writer type: {}", writer.kind.name().to_uppercase());
         let mut found = Findings::of(MISSING_UNION_BRANCH, "", &detail);
-        // Unlike Java, also report the cause inside the branch, so that users do not have to search an optional record
-        // for it.
+        // Unlike Java, also report why the union branch of the same type does not match. Otherwise users
+        // would have to search an optional record for the incompatible field.
         found.add_below("", inside);
         Ok(found)
     }

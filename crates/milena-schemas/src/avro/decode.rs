@@ -36,7 +36,7 @@ struct Decoder<'a> {
     schema: &'a Schema,
     input: Reader<'a>,
     size: usize,
-    /// Limits the work of deciding which union values need a wrapper.
+    /// Limits the work of deciding which union values must name their branch, as in `{"string": "a"}`.
     budget: Budget,
     out: String,
 }
@@ -81,21 +81,23 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
-    /// Returns whether the union value that begins at `start` in the output has to name its branch in order to be encoded
-    /// with that branch again.
+    /// Returns whether the union value that begins at `start` in the output must name its branch, as in
+    /// `{"string": "a"}`, so that encoding the JSON selects the same branch again.
     fn needs_wrapper(&mut self, union: Id, branches: &[Id], branch: Id, start: usize) -> bool {
         let (schema, json) = (self.schema, self.out.get(start..).unwrap_or_default());
         let this = schema.get(branch);
         if matches!(this.kind, Kind::Null | Kind::Boolean | Kind::Array(_)) {
             return false;
         }
-        // A wrapper is always correct, so it is also the fallback when the budget is spent.
+        // Naming the branch is always correct, so it is also the fallback when the work budget is used up.
         if self.budget.spend(branches.len() / 16).is_err() {
             return true;
         }
         let mut others = branches.iter().filter(|other| **other != branch).map(|other| schema.get(*other));
         if this.is_object() {
-            // An edit could make the value match another record, and a first field named like a branch looks like a wrapper.
+            // Name the branch if another branch is also an object, because edited JSON could match that
+            // branch. Also name it if the first field is named like a branch, because the encoder would read
+            // the field as the branch name.
             let first_name = json.split('"').nth(1).unwrap_or_default();
             return this.has_label(first_name)
                 || others.any(|other| other.is_object() || other.has_label(first_name));

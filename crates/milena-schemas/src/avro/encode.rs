@@ -198,7 +198,8 @@ impl Encoder<'_> {
             let exact = attempts.iter().find(|(_, of, _)| schema.get(*of).label() == name);
             let short = || attempts.iter().find(|(_, of, _)| schema.get(*of).has_label(name));
             if let Some((index, of, _)) = exact.or_else(short).copied() {
-                // A map would accept the wrapper itself if the named record does not match.
+                // The value names a record branch, so do not try map branches. If the record does not match,
+                // a map would accept `{"RecordName": …}` as one entry.
                 if matches!(schema.get(of).kind, Kind::Record { .. }) {
                     attempts.retain(|(_, of, _)| !matches!(schema.get(*of).kind, Kind::Map(_)));
                 }

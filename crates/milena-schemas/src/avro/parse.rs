@@ -54,7 +54,8 @@ impl Schema {
         }
         let has_forward_references = !parser.forward.is_empty();
         self.root = root;
-        // The stored text defines each type at its first use, so it can be nested more deeply than this one.
+        // Check that the text to be stored can be parsed again. It defines each type at its first use, so it
+        // can be nested more deeply than the input.
         if has_forward_references {
             Json::parse(&self.print(false))?;
         }
@@ -129,7 +130,7 @@ impl Schema {
 
 /// The first use of a name that was not defined at that point.
 struct ForwardReference<'a> {
-    /// The placeholder that the definition replaces.
+    /// The ID of the placeholder type, which the later definition replaces.
     id: Id,
     name: &'a str,
     field: Option<&'a str>,
@@ -158,7 +159,7 @@ struct Parser<'a> {
     forward: HashMap<String, ForwardReference<'a>>,
     /// Name of the innermost field that is being parsed.
     field: Option<&'a str>,
-    /// Shared by all documents.
+    /// The work budget, shared by the schema and all of its references.
     budget: &'a mut Budget,
 }
 
@@ -243,7 +244,8 @@ impl<'a> Parser<'a> {
             None => {}
         }
         let aliases = parse_aliases(json)?;
-        // Each alias gets a copy of the namespace, which the memory estimate does not cover.
+        // Charge the work budget, because each alias gets a copy of the namespace, which the memory estimate
+        // does not cover.
         self.budget.spend(aliases.len() * namespace.len() / 2)?;
         let new = Type {
             name: name.clone(),

@@ -20,7 +20,8 @@ impl Schema {
 struct Printer<'a> {
     schema: &'a Schema,
     normalize: bool,
-    /// Named types with a lower ID are printed by name only.
+    /// ID of the first named type that is printed with its definition. Types with a lower ID are printed by
+    /// name only.
     first_inline: Id,
     printed: HashSet<&'a str>,
 }

@@ -17,9 +17,10 @@ use crate::json::Json;
 use crate::limits::{Budget, check_depth};
 use crate::{Error, check_memory};
 
-/// URI of the document in the library's resource registry.
+/// URI of the bundled document in the resource registry of the `jsonschema` crate.
 pub const BUNDLE_URI: &str = "urn:milena:bundle";
-/// The custom keyword that precedes every subschema. Its value is the relative cost of the subschema.
+/// The custom keyword that is added before every subschema to enforce limits during validation. Its value is
+/// the relative cost of the subschema.
 pub const GUARD_KEYWORD: &str = "x-guard";
 /// Estimated peak memory for compiling one subschema, in bytes.
 const BYTES_PER_SUBSCHEMA: usize = 8 << 10;
@@ -27,7 +28,8 @@ const BYTES_PER_SUBSCHEMA: usize = 8 << 10;
 const IN_PLACE: &[&str] =
     &["$ref", "allOf", "anyOf", "oneOf", "not", "if", "then", "else", "dependencies", "dependentSchemas"];
 
-/// Returns library options that never fetch a document and that limit each compiled pattern to `pattern_bytes`.
+/// Returns `jsonschema` options that never fetch a document and that limit each compiled pattern to
+/// `pattern_bytes`.
 pub fn options<'a>(pattern_bytes: usize) -> ValidationOptions<'a> {
     let patterns = PatternOptions::fancy_regex().backtrack_limit(MAX_BACKTRACKS).size_limit(pattern_bytes);
     jsonschema::options().offline().with_draft(Draft::Draft202012).with_pattern_options(patterns)
@@ -72,7 +74,8 @@ fn weigh(json: &Json) -> usize {
     1 + required + members("patternProperties").len() + usize::from(json.get("pattern").is_some())
 }
 
-/// Removes duplicates, which Confluent's registry accepts and which make the library reject valid records.
+/// Removes duplicate property names from a list. Confluent's registry accepts duplicates, but they make
+/// `jsonschema` reject valid records.
 fn distinct_names(names: &[Json]) -> Value {
     BTreeSet::from_iter(names.iter().filter_map(Json::as_str)).into_iter().collect()
 }
@@ -86,7 +89,7 @@ struct Bundler<'a> {
     ids: HashMap<*const Json, usize>,
     /// For each converted subschema, the IDs that it reaches through [`IN_PLACE`] keywords.
     in_place: Vec<Vec<usize>>,
-    /// Whether the library can compile each pattern.
+    /// Whether `jsonschema` can compile each regular expression.
     patterns: HashMap<&'a str, bool>,
 }
 
@@ -134,7 +137,8 @@ impl<'a> Bundler<'a> {
         Ok(out)
     }
 
-    /// Returns `None` for a keyword that is not validated.
+    /// Converts a keyword's value for the bundled document. Returns `None` for a keyword that is not
+    /// validated.
     fn convert_keyword(
         &mut self,
         keyword: &str,
@@ -142,7 +146,8 @@ impl<'a> Bundler<'a> {
         base: &Rc<str>,
     ) -> Result<Option<Value>, Error> {
         Ok(Some(match (keyword, value) {
-            // The library names the rejected fields only if `false` is written in place.
+            // Keep a boolean inline. `jsonschema` names the rejected fields in its error only if `false` is
+            // not behind a `$ref`.
             ("additionalProperties" | "unevaluatedProperties", Json::Bool(allows)) => (*allows).into(),
             (
                 "additionalProperties"
@@ -187,7 +192,8 @@ impl<'a> Bundler<'a> {
         }))
     }
 
-    /// Returns whether the library compiles `pattern`. Other patterns, such as those with Java-only syntax, are skipped.
+    /// Returns whether `jsonschema` compiles `pattern`. Other patterns, such as those with Java-only syntax,
+    /// are not validated.
     fn is_supported(&mut self, pattern: &'a str) -> Result<bool, Error> {
         if let Some(known) = self.patterns.get(pattern) {
             return Ok(*known);
@@ -199,8 +205,8 @@ impl<'a> Bundler<'a> {
         Ok(compiled.is_some())
     }
 
-    /// Returns the length of the longest chain of subschemas that apply to one value. Fails on a `$ref` cycle, which the
-    /// library would treat as matching every value.
+    /// Returns the length of the longest chain of subschemas that apply to one value. Fails on a `$ref`
+    /// cycle, which `jsonschema` would treat as matching every value.
     fn measure_chain(
         &self,
         id: usize,

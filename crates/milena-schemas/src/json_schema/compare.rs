@@ -17,8 +17,8 @@ pub fn compare(reader: &Schema, writer: &Schema, lenient: bool) -> Result<Findin
         Comparison { lenient, known: HashMap::new(), has_assumed: false, budget: Budget::new() };
     let (reader, writer) =
         (NodeRef { schema: reader, id: reader.root }, NodeRef { schema: writer, id: writer.root });
-    // A cycle is first assumed to be compatible. If that turns out to be wrong, the results that relied on it are
-    // recomputed.
+    // Schemas in a `$ref` cycle are first assumed to be compatible. If that turns out to be wrong, the
+    // results that relied on the assumption are recomputed.
     loop {
         let refuted = comparison.known.len();
         comparison.has_assumed = false;
@@ -66,7 +66,8 @@ type TypedRef<'a> = (NodeRef<'a>, &'a Typed);
 
 struct Comparison {
     lenient: bool,
-    /// Results for pairs reached through `$ref`. `None` marks a pair that is still being compared.
+    /// Cached results for pairs of reader and writer nodes reached through `$ref`. `None` marks a pair that
+    /// is still being compared.
     known: HashMap<(*const Schema, Id, Id), Option<Findings>>,
     has_assumed: bool,
     budget: Budget,
@@ -273,7 +274,8 @@ impl Comparison {
         Ok(found)
     }
 
-    /// Checks a property or item that only the reader declares against the writer's schema for undeclared ones.
+    /// Checks a property or item that only the reader declares. It is compared with the schema that the
+    /// writer applies to undeclared properties or items.
     fn check_covered(
         &mut self,
         read: NodeRef<'_>,

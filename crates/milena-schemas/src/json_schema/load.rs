@@ -146,7 +146,7 @@ impl Schema {
         Ok(schema)
     }
 
-    /// Applies the checks that only a new schema has to pass.
+    /// Applies the keyword checks that a newly registered schema has to pass, but a stored schema does not.
     pub fn check_keywords(&self) -> Result<(), Error> {
         self.load(true).map(drop)
     }
@@ -241,8 +241,9 @@ impl<'a> Loader<'a> {
         Ok(id)
     }
 
-    /// Returns the text of an `enum` or `const` value. It counts against the budget, because a `$ref` can lead into a value
-    /// and have the same bytes copied once per level.
+    /// Returns the canonical text of an `enum` or `const` value. The text counts against the work budget,
+    /// because a `$ref` can point into such a value, so that the same bytes are copied once per nesting
+    /// level.
     fn identify(&mut self, value: &Json) -> Result<String, Error> {
         let identity = value.to_identity();
         self.budget.spend(identity.len() / 8).map(|()| identity)

@@ -14,7 +14,7 @@ pub type ScopedSchema<'a> = (&'a Json, Rc<str>);
 static EMPTY_SCHEMA: Json = Json::Object(Vec::new());
 
 pub struct Index<'a> {
-    /// `$id`, or `id` in draft 4.
+    /// The keyword that sets a schema's URL: `$id`, or `id` in draft 4.
     id_keyword: &'static str,
     /// Documents by name and by `$id`, and anchors by `URL#anchor`.
     targets: HashMap<String, ScopedSchema<'a>>,

@@ -57,7 +57,7 @@ pub const BOUNDS: [Bound; 12] = [
     lower("minContains", "MIN_CONTAINS_ADDED", "MIN_CONTAINS_INCREASED"),
 ];
 
-/// The rules that exist for both properties and items.
+/// The kinds of incompatible change that exist for both object properties and array items.
 pub struct ContentRules {
     pub additional: &'static str,
     pub additional_removed: Rule,

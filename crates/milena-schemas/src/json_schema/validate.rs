@@ -21,7 +21,8 @@ use crate::{Error, check_memory};
 const MAX_STACK_BYTES: usize = 1 << 20;
 
 thread_local! {
-    /// Usage of the validation that runs on this thread. The library passes no context to a custom keyword.
+    /// Resource usage of the validation that runs on this thread. It is thread-local because `jsonschema`
+    /// passes no context to a custom keyword.
     static USAGE: RefCell<Option<Usage>> = const { RefCell::new(None) };
 }
 

@@ -25,7 +25,7 @@ pub(super) struct Codec {
     pub descriptor: MessageDescriptor,
     /// The declared fields, followed by the extensions under their JSON names, such as `[shop.note]`.
     pub fields: Vec<Field>,
-    /// Indexes into `fields`.
+    /// Indexes into `fields`, by field number.
     by_number: HashMap<i32, usize>,
     by_name: HashMap<String, usize>,
 }
@@ -110,7 +110,8 @@ impl Schema {
         Ok(codecs.collect())
     }
 
-    /// Returns the name of a message in the pool. Well-known types keep theirs, which selects their JSON mapping.
+    /// Returns the name of a message in the `DescriptorPool`. Well-known types keep their real names, which
+    /// select their JSON mapping.
     fn descriptor_name(&self, id: usize) -> String {
         match self.messages.get(id) {
             Some(Message { name, .. })

@@ -201,8 +201,8 @@ impl<'a> Comparison<'a> {
         })
     }
 
-    /// Compares the message types of a field. Messages of the two main files are compared at their declarations
-    /// instead.
+    /// Compares the reader's and the writer's message type of a field. Types that the two schemas declare
+    /// themselves, instead of importing them, are compared at their declarations.
     fn compare_named(
         &mut self,
         reader: &'a Message,
@@ -224,8 +224,8 @@ impl<'a> Comparison<'a> {
 
 /// Checks that the fields of each oneof in the reader are also mutually exclusive in the writer.
 fn check_oneofs(reader: &Message, written: &BTreeMap<i32, &Field>, found: &mut Findings) {
-    // For each oneof: the number of its fields that the writer has outside any oneof, and the writer's oneofs of the
-    // rest.
+    // For each oneof of the reader: how many of its fields the writer has outside any oneof, and which of the
+    // writer's oneofs contain its other fields.
     let mut origins = vec![(0, HashSet::new()); reader.oneofs.len()];
     for field in &reader.fields {
         if let Some((loose, oneofs)) = field.oneof.and_then(|index| origins.get_mut(index))

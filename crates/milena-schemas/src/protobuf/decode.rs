@@ -43,7 +43,8 @@ impl Schema {
         let mut found = self.declared_ids(scope).next();
         for _ in 0..input.zigzag()?.cast_unsigned() {
             let index = usize::try_from(input.zigzag()?).map_err(|_| unknown())?;
-            // Generated code also counts map entries, which the schema text may not declare.
+            // Fall back to the list of all messages. Serializers with generated code also count map entry
+            // types in message indexes, and the schema text may not declare those.
             found = self.declared_ids(scope).nth(index).or(scope.messages.get(index).copied());
             scope = &found.and_then(|id| self.messages.get(id)).ok_or_else(unknown)?.scope;
         }
@@ -68,14 +69,15 @@ impl Decoder<'_> {
             .map_err(|error| Mismatch::new(error.to_string()))
     }
 
-    /// Checks depth, work and memory before the library allocates: a decoded message can be 500 times larger than its bytes.
+    /// Checks depth, work and memory before `prost-reflect` allocates: a decoded message can be 500 times
+    /// larger than its bytes.
     fn check_limits(&mut self, id: usize, bytes: &[u8], depth: usize) -> Result<(), Mismatch> {
         self.budget.descend(depth)?;
         let codec = self.schema.codec(id)?.1;
         self.memory += if bytes.is_empty() { 0 } else { BYTES_PER_MESSAGE };
         for (number, value) in Raw::parse(bytes)?.0 {
             let field = codec.field_by_number(number);
-            // Setting one field of a oneof clears all the others.
+            // Charge by the number of fields, because setting one field of a oneof clears all the others.
             self.budget.spend(field.and_then(|field| field.oneof).map_or(0, |_| codec.fields.len() / 64))?;
             let memory_per_byte = match field.map(|field| (field, field.kind)) {
                 Some((field, Kind::Message(inner))) => {
@@ -111,7 +113,8 @@ impl Decoder<'_> {
             name if has_special_json(name) => serde_json::to_string(message).ok(),
             _ => None,
         };
-        // A value that has no special form, such as a timestamp out of range, is shown by its fields.
+        // A well-known type that cannot be shown in its special JSON form, such as a timestamp out of range,
+        // is shown by its fields.
         match special {
             Some(json) => self.out.push_str(&json),
             None => {
@@ -123,7 +126,8 @@ impl Decoder<'_> {
         Ok(())
     }
 
-    /// Returns `false` without writing if the schema does not define the packed type.
+    /// Writes a `google.protobuf.Any` as JSON. Returns `false` without writing if the schema does not define
+    /// the packed type.
     fn write_any(&mut self, any: &DynamicMessage, depth: usize) -> Result<bool, Mismatch> {
         let [url, bytes] = [1, 2].map(|number| any.get_field_by_number(number));
         let (Some(Value::String(url)), Some(Value::Bytes(bytes))) = (url.as_deref(), bytes.as_deref()) else {
@@ -153,7 +157,8 @@ impl Decoder<'_> {
         self.budget.spend(fields.len() / 64)?;
         for field in fields {
             let number = field.number.cast_unsigned();
-            // An unset field is shown if it cannot be distinguished from its default. Extensions are not.
+            // An unset field is shown with its default if the wire format cannot tell the two apart. Unset
+            // extensions are never shown.
             let shows_default = !field.has_presence() && !field.name.starts_with('[');
             if (shows_default || message.has_field_by_number(number))
                 && let Some(value) = message.get_field_by_number(number)

@@ -34,7 +34,8 @@ impl Schema {
                 wanted.unwrap_or("to encode")
             )));
         };
-        // The first message is written as an empty list.
+        // In the wire format, the message indexes `[0]` of the file's first message are written as an empty
+        // list.
         let indexes = if indexes == &[0] { &[] } else { indexes.as_slice() };
         [indexes.len()].iter().chain(indexes).for_each(|count| put_count(out, *count));
         out.extend(
@@ -85,7 +86,8 @@ impl Encoder<'_> {
             (name, _) if has_special_json(name) => {
                 match DynamicMessage::deserialize(codec.descriptor.clone(), value.to_value()?) {
                     Ok(message) => Ok(message),
-                    // The decoder shows a value that has no special form by its fields.
+                    // Accept a well-known type as an object of its fields, which the decoder writes if the
+                    // value does not fit the special JSON form.
                     Err(_) if !value.members().is_empty() => {
                         self.read_fields(id, value.members().iter(), depth)
                     }
@@ -143,7 +145,8 @@ impl Encoder<'_> {
                 );
             }
             let value = self.read_field(field, json, depth).map_err(|error| error.in_field(&field.name))?;
-            // Generated code omits defaults. Doing the same gives equal keys equal bytes, and so the same partition.
+            // Omit default values, as generated code does. Equal record keys then have equal bytes, and go to
+            // the same partition.
             if field.has_presence() || !is_zero(&value) {
                 values.push((field.number, value));
             }

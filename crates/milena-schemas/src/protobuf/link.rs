@@ -19,7 +19,7 @@ impl Schema {
         schema.link_fields(&file.package, &mut [], &mut file.scope.extensions)?;
         let mut others = std::mem::take(&mut schema.others);
         for (_, other) in &mut others {
-            // Errors are ignored, because a reference was checked when it was registered.
+            // Errors are ignored, because a referenced schema was checked when it was registered.
             drop(schema.link_fields(&other.package, &mut [], &mut other.scope.extensions));
         }
         schema.others = others;
@@ -38,7 +38,7 @@ impl Schema {
             if let Some(message) = schema.messages.get_mut(id) {
                 (message.fields, message.scope.extensions) = (fields, extensions);
             }
-            // Errors in a reference are ignored, because it was checked when it was registered.
+            // Errors in a referenced schema are ignored, because it was checked when it was registered.
             if id >= first_own {
                 linked?;
             }

@@ -142,7 +142,8 @@ fn read_known(raw: &Raw<'_>, known: OptionTable) -> Result<Options, Error> {
                 let mut maps = Vec::new();
                 for map in raw.messages(*number)? {
                     let mut map = read_known(&map, inner)?;
-                    // Confluent's registry prints the value before the key for these two parameters.
+                    // For the `precision` and `scale` parameters, Confluent's registry prints the value
+                    // before the key.
                     if matches!(map.first(), Some((name, Constant::Text(key))) if name == "key" && (key == "precision" || key == "scale"))
                     {
                         map.reverse();

@@ -242,7 +242,7 @@ impl FileReader<'_> {
         Ok(self.group(raw.messages(list)?.iter().map(read).collect(), list, path))
     }
 
-    /// Groups the items by the statement that declared them.
+    /// Groups reserved numbers, reserved names or extension ranges by the statement that declared them.
     fn group(&self, items: Vec<Reserved>, list: i32, path: &[i32]) -> Vec<Vec<Reserved>> {
         let mut statements: Vec<Vec<Reserved>> = Vec::new();
         for (item, index) in items.into_iter().zip(0..) {

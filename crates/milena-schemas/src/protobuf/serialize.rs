@@ -68,7 +68,8 @@ impl Schema {
 
     fn put_scope(&self, out: &mut Vec<u8>, lists: [i32; 3], scope: &Scope, name: &str) {
         let [messages, enums, extensions] = lists;
-        // Write implied messages last, so that message indexes are the same as in the text.
+        // Write map entry and group messages last, so that message indexes are the same as in the text, which
+        // does not declare them.
         for message in
             self.declared(scope).chain(self.messages_of(scope).filter(|message| message.is_implied))
         {

@@ -1,4 +1,4 @@
-//! Merges client-created nodes and Kafka's generated nodes into one tree.
+//! Merges the znodes that clients created and the znodes generated from Kafka metadata into one tree.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
@@ -36,8 +36,9 @@ impl<C: Cluster> Server<C> {
         }
     }
 
-    /// Builds the `Stat` of a generated node. Unless the cluster tracks a version for it, the version is a
-    /// hash of the data, so that a conditional write succeeds only if the data is unchanged.
+    /// Builds the `Stat` of a znode that is generated from Kafka metadata. Unless the cluster tracks a
+    /// version for it, the version is a hash of the data, so that a conditional write succeeds only if the
+    /// data is unchanged.
     fn stat(&self, seen: &GeneratedNode) -> Stat {
         let (first, first_ms) = self.first;
         let version = || {
@@ -81,7 +82,8 @@ impl<C: Cluster> Server<C> {
         list.map_or(Ok(()), |list| acl::check(list, &requester.names, permission))
     }
 
-    /// Returns the events for a generated node between the snapshot `before` and the current snapshot.
+    /// Returns the watch events for a generated znode between the metadata snapshot `before` and the current
+    /// snapshot.
     pub(super) fn differences(&self, before: &C, path: &str) -> Vec<Event> {
         // Advertised addresses depend on the client, so compare both snapshots for the same placeholder
         // client.

@@ -145,7 +145,7 @@ impl<C: Cluster> Server<C> {
         })
     }
 
-    /// Runs the operations atomically.
+    /// Runs the operations of a `multi` request atomically.
     fn transaction(&mut self, requester: &Requester, steps: Vec<Request<'_>>, now: Now) -> Vec<Step> {
         self.zxid += 1;
         let all = steps.len();

@@ -8,7 +8,7 @@ use crate::{
     output::{Cell, Out, Table, template::time_and_zone},
 };
 
-/// A member of a group. Apache Kafka reports no other clients.
+/// A consumer group member, listed instead of connections because Apache Kafka reports no other clients.
 #[derive(Serialize)]
 struct GroupMember {
     group: String,

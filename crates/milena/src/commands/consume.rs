@@ -136,7 +136,8 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
         topics: &topics,
         decoders: topics.iter().filter(|_| !args.raw).map(|topic| Decoder::new(cluster, topic)).collect(),
         warnings: Vec::new(),
-        // Unfiltered records on a terminal already show progress.
+        // Show no progress line if unfiltered records go to a terminal, because the records themselves show
+        // progress.
         progress: Progress::new(!out.is_terminal() || !filter.is_empty()),
         filter,
         template: args.template,

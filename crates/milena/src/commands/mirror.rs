@@ -104,7 +104,8 @@ async fn list(name: Option<&str>, cluster: &Cluster, out: &mut Out) -> CommandRe
     if !out.writes_tables() {
         return Ok(());
     }
-    // The table has no room for warnings, and a Ready mirror can have one that blocks its cutover.
+    // Print warnings below the table, which has no room for them. Even a Ready mirror can have a warning that
+    // blocks its cutover.
     for mirror in &mirrors {
         for warning in
             mirror.conditions.iter().filter(|one| !matches!(one.kind.as_str(), "Ready" | "CaughtUp"))

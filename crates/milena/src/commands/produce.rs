@@ -138,7 +138,8 @@ impl Args {
                 Ok(None) => {}
                 Err(stop) if number == 1 => return Err(stop),
                 Err(stop) => {
-                    // Flush, so that the set of written lines does not depend on how fast the input arrived.
+                    // Write all lines before the invalid line, so that the set of written lines does not
+                    // depend on how fast the input arrived.
                     writer.flush().await?;
                     return Err(stop.with_advice("All earlier lines were written."));
                 }

@@ -255,7 +255,8 @@ async fn policy(registry: &Registry, policy: Policy, args: PolicyArgs, out: &mut
     }
     let now = registry.policy(policy, subject).await?;
     if let Some(subject) = subject.filter(|_| now.is_inherited && !changes) {
-        // Check that the subject exists, so that a mistyped value is not mistaken for a subject.
+        // Check that the subject exists. Otherwise a mistyped compatibility level or mode would be taken for
+        // a subject name.
         registry.version_numbers(subject, true).await?;
     }
     if !out.writes_tables() {

@@ -126,7 +126,8 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
                 "topic",
                 if dry_run { "can be created" } else { "created" },
             ) {
-                // The usual hint names this topic, which does not exist yet.
+                // Replace the usual hint, which suggests listing the configs of this topic, although it does
+                // not exist yet.
                 Err(stop) if is_about_setting => Err(stop.with_advice(
                     "To list the valid config keys, run `milena configs topic/NAME` on any existing topic.",
                 )),
@@ -243,7 +244,8 @@ async fn alter(
             "Pass --partitions, --set or --unset.",
         ));
     }
-    // Change the configs first, because the cluster validates them as a whole.
+    // Change the configs before adding partitions. The cluster validates the configs as a whole, so nothing
+    // has changed if it rejects them.
     if !changes.is_empty() {
         cluster.change_settings(&Resource::Topic(topic.to_owned()), &changes).await?;
     }

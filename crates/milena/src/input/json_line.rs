@@ -63,8 +63,8 @@ pub enum InputForm {
     Text(Option<i32>),
     /// Base64.
     Bytes,
-    /// Both forms, as `milena consume` prints a decoded part. The record holds the bytes, and `text` holds
-    /// the JSON.
+    /// Both base64 and JSON, as `milena consume` prints a key or value that has a schema. The record holds
+    /// the bytes, and `text` holds the JSON.
     Both { text: Option<Bytes>, schema: Option<i32> },
 }
 
@@ -81,7 +81,7 @@ impl InputForm {
         schema: Option<&RawValue>,
     ) -> Result<InputForm, String> {
         let id = match schema.map(RawValue::get) {
-            // A schema GUID, which is also in one of the record's headers.
+            // A string here is a schema GUID. Ignore it, because it is also in one of the record's headers.
             Some(guid) if has_base64 && guid.starts_with('"') => None,
             id => id
                 .map(str::parse)

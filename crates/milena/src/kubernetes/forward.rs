@@ -42,7 +42,7 @@ impl Forward {
         tokio::spawn(async move {
             if let Some(error) = error.await {
                 eprintln!("warning: the port-forward to {pod} failed: {}", escape::line(&error));
-                // kube leaves the stream open after an error.
+                // Abort the port-forward, because the `kube` crate leaves the stream open after an error.
                 forwarder.abort();
             }
         });

@@ -24,7 +24,7 @@ struct Authentication {
     audience: Option<String>,
 }
 
-/// Client properties that each provide a token. The next two lists do the same for passwords and
+/// Client properties that each provide an OAuth token. The next two lists do the same for passwords and
 /// certificates.
 const TOKEN_PROPERTIES: [&str; 2] = ["sasl.oauthbearer.token", "sasl.oauthbearer.token.endpoint.url"];
 const PASSWORD_PROPERTIES: [&str; 2] = ["sasl.username", "sasl.jaas.config"];

@@ -10,7 +10,8 @@ use crate::settings::Settings;
 const END_OF_GENERATED: &str =
     "# The lines above are generated at every start. The lines below override them.\n";
 
-/// Returns the generated properties. `settings` is the config before any key was consumed.
+/// Returns the security properties to write into Bitnami's client files. `settings` is the container's full
+/// config, before any key was removed.
 pub fn generate(
     settings: &Settings,
     listeners: &[Listener],
@@ -37,7 +38,8 @@ pub fn generate(
     all.iter().map(|(name, value)| format!("{name}={}\n", escaped(value))).collect()
 }
 
-/// Returns a file's new content: the generated properties, then its content without those of an earlier start.
+/// Returns a client file's new content: the generated properties, followed by its old content without the
+/// properties generated at an earlier start.
 pub fn merge(generated: &str, content: &str) -> String {
     let own = content.split_once(END_OF_GENERATED).map_or(content, |(_, own)| own);
     if generated.is_empty() { own.to_owned() } else { format!("{generated}{END_OF_GENERATED}{own}") }
@@ -49,7 +51,7 @@ fn jaas_config(mechanism: &str, user: &str, password: &str) -> String {
     format!(r#"org.apache.kafka.common.security.{module} required username="{user}" password="{password}";"#)
 }
 
-/// Returns the properties for the stores in Bitnami's certificate directory.
+/// Returns the client properties for the keystore and truststore in Bitnami's certificate directory.
 fn stores(
     settings: &Settings,
     listeners: &[Listener],

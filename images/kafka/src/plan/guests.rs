@@ -1,14 +1,15 @@
-//! Tracks the guests, which are the containers whose brokers run in the host, and which of them are
-//! connected. Does no I/O.
+//! Tracks the guests, and which of them are connected. One container of a cluster, the host, runs all
+//! brokers. The other broker containers are its guests. Does no I/O.
 
 use std::collections::BTreeMap;
 
 use super::listeners::{Address, endpoints};
 
-/// Maximum number of guests. One process runs at most 100 brokers, including the host's.
+/// Maximum number of guest containers, whose brokers run in the host container. One process runs at most 100
+/// brokers, including the host's own.
 const MAX_GUESTS: usize = 99;
 
-/// The per-broker configuration of a guest.
+/// The broker configuration of a guest, which is a container whose broker runs in the host container.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Guest {
     /// Advertised addresses by listener name.
@@ -32,14 +33,14 @@ impl Guest {
     }
 }
 
-/// Guests by broker ID. The value is `None` if the host has the broker's data but its container has not
-/// connected yet.
+/// Guest containers by broker ID. The value is `None` if the host container has the broker's data but the
+/// guest has not connected yet.
 pub type KnownGuests = BTreeMap<i32, Option<Guest>>;
 
-/// The guests of a host.
+/// The guest containers whose brokers this container runs.
 pub struct Guests {
     host: i32,
-    /// The host's listener names, sorted.
+    /// The host container's listener names, sorted.
     listeners: Vec<String>,
     known: KnownGuests,
     /// Number of open connections per guest. A restarted container may reconnect before its old connection is
@@ -48,14 +49,15 @@ pub struct Guests {
 }
 
 impl Guests {
-    /// Creates the registry. `with_data` lists the brokers whose data the host has from earlier runs.
+    /// Creates the list of guest containers. `with_data` lists the brokers whose data this container has from
+    /// earlier starts.
     pub fn new(host: i32, mut listeners: Vec<String>, with_data: impl IntoIterator<Item = i32>) -> Guests {
         listeners.sort();
         let known = with_data.into_iter().filter(|id| *id != host).map(|id| (id, None)).collect();
         Guests { host, listeners, known, connections: BTreeMap::new() }
     }
 
-    /// Returns all known guests.
+    /// Returns all known guest containers, whether connected or not.
     pub fn known(&self) -> &KnownGuests {
         &self.known
     }
@@ -70,8 +72,8 @@ impl Guests {
         self.connections.len() >= self.known.len().max(brokers.saturating_sub(1))
     }
 
-    /// Registers a container's connection and returns its broker ID. A container without an ID takes over the
-    /// ID of a disconnected guest if there is one.
+    /// Registers a guest container's connection and returns its broker ID. A container without an ID takes
+    /// over the ID of a disconnected guest if there is one.
     pub fn admit(&mut self, id: Option<i32>, guest: Guest) -> Result<i32, String> {
         if !guest.advertised.keys().eq(&self.listeners) {
             return Err(format!("every container needs the same listeners: {}", self.listeners.join(", ")));
@@ -92,7 +94,7 @@ impl Guests {
         Ok(id)
     }
 
-    /// Records that an admitted connection has closed.
+    /// Records that a guest container's connection, registered by `admit`, has closed.
     pub fn note_left(&mut self, id: i32) {
         if let Some(others) = self.connections.remove(&id).filter(|open| *open > 1).map(|open| open - 1) {
             self.connections.insert(id, others);

@@ -99,7 +99,7 @@ pub fn endpoints(setting: &str, text: &str) -> Result<Vec<(String, Address)>, St
     list(text).map(|text| endpoint(text).ok_or_else(|| wrong(text))).collect()
 }
 
-/// Consumes the listener config. Returns the client listeners and the controller address.
+/// Removes the listener keys from `settings`. Returns the client listeners and the controller address.
 pub fn take_from(settings: &mut Settings, role: &Role) -> Result<(Vec<Listener>, Option<Address>), String> {
     let mut advertised =
         endpoints("advertised.listeners", &settings.take("advertised.listeners").unwrap_or_default())?;

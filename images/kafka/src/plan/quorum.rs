@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::listeners::Address;
 use crate::settings::{Settings, list};
 
-/// Kafka's default for `zookeeper.connection.timeout.ms`.
+/// Default wait for ZooKeeper before a broker starts alone, as in Kafka's `zookeeper.connection.timeout.ms`.
 const ZOOKEEPER_TIMEOUT: Duration = Duration::from_secs(18);
 /// Shorter timeout for a broker that appears to be the only one. Its ZooKeeper may have been removed from the
 /// Compose file, for example.
@@ -16,25 +16,28 @@ const SINGLE_BROKER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Config keys that imply a minimum number of brokers.
 const REPLICATION_FACTORS: [&str; 2] = ["offsets.topic.replication.factor", "default.replication.factor"];
 
-/// The rendezvous point, where the containers of a cluster find out which of them is the host.
+/// The rendezvous point: the controller or ZooKeeper address at which the containers of a cluster find out
+/// which of them is the host, and so runs all brokers.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rendezvous {
     /// The address of the first controller or the first ZooKeeper server.
     pub address: Address,
     /// The ZooKeeper chroot path, which may be empty. `None` if the rendezvous point is a controller.
     pub chroot: Option<String>,
-    /// How long a broker that may be the only one waits for the rendezvous point before it starts alone.
-    /// Other brokers (`None`) wait indefinitely, so that they do not form separate clusters.
+    /// How long a broker that may be the cluster's only broker waits for the rendezvous point before it
+    /// starts alone. `None` for other brokers, which wait indefinitely so that they do not form separate
+    /// clusters.
     pub patience: Option<Duration>,
 }
 
-/// A container's role.
+/// A container's role in a multi-container cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Role {
-    /// The host. It either refers to no other container, or is the first voter, whose controller port is the
-    /// rendezvous point.
+    /// The host, which runs all brokers. Its config either refers to no other container, or makes it the
+    /// first KRaft voter, whose controller port the other containers connect to.
     Host,
-    /// The host or a guest, as decided at the rendezvous point.
+    /// Either the host, which runs all brokers, or a guest, which proxies its clients to the host. An
+    /// election at the rendezvous point decides.
     Member(Rendezvous),
     /// A controller without a broker.
     Controller,
@@ -51,7 +54,8 @@ pub struct Quorum {
 }
 
 impl Quorum {
-    /// Consumes the quorum config of a node. `given_id` is its configured ID, if any.
+    /// Removes the KRaft and ZooKeeper keys from `settings`, and derives the container's role from them.
+    /// `given_id` is its configured node ID, if any.
     pub fn take_from(settings: &mut Settings, given_id: Option<i32>) -> Result<Quorum, String> {
         let id = given_id.unwrap_or(1);
         let roles = settings.take("process.roles").unwrap_or_default();
@@ -64,7 +68,8 @@ impl Quorum {
         let controllers = voters.len().max(list(&servers).count());
         let first = voters.first().map(|(_, address)| address.clone());
         let first = first.or_else(|| list(&servers).min().and_then(Address::parse));
-        // The only server of a quorum may be listed under a name that it does not recognize as its own.
+        // Limit the wait if this node may be the only controller. It may be listed under a name that it does
+        // not recognize as its own, and would then wait for itself forever.
         let patience = (id <= 1 && has("controller") && controllers < 2).then_some(SINGLE_BROKER_TIMEOUT);
         let at_first = |address| Role::Member(Rendezvous { address, chroot: None, patience });
         let is_first = voters.first().is_some_and(|(first, _)| *first == id);

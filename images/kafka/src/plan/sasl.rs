@@ -16,7 +16,8 @@ pub fn select_mechanisms(
     listeners: &mut Vec<Listener>,
     notes: &mut Vec<String>,
 ) -> Result<Vec<String>, String> {
-    // These classes authenticate nobody, because their mechanisms are never offered.
+    // Ignore the callback handler classes of OAUTHBEARER and GSSAPI, because this image never offers those
+    // mechanisms.
     for mechanism in ["oauthbearer", "gssapi"] {
         settings.take_ending(&format!(".{mechanism}.sasl.server.callback.handler.class"));
     }
@@ -87,13 +88,13 @@ fn jaas_users(
     if named.is_some() {
         settings.take("opts");
     }
-    // Bitnami's image copies a mounted JAAS file to the second path, or else generates the file from its
-    // variables.
+    // Skip Bitnami's own JAAS paths here. Its image copies a mounted JAAS file to the second of them, or else
+    // generates that file from its variables.
     match named.filter(|file| !(settings.for_bitnami && BITNAMI_JAAS_FILES.contains(file))) {
         Some(file) => match file_system.text(file) {
             Ok(text) => texts.push((file, text)),
-            // Confluent's image requires the option even if `sasl.jaas.config` is set, in which case Kafka
-            // never opens the file.
+            // Tolerate an unreadable JAAS file. Confluent's image requires `KAFKA_OPTS` to name a file even
+            // if `sasl.jaas.config` is set, in which case Kafka never opens it.
             Err(_) if !texts.is_empty() => {}
             Err(error) => return Err(error),
         },

@@ -21,7 +21,7 @@ pub struct Store {
     pub key_password: String,
 }
 
-/// The stores for TLS listeners.
+/// The keystore and truststore for TLS listeners.
 #[derive(Default)]
 pub struct Stores {
     /// The broker's key and certificate.
@@ -101,7 +101,8 @@ fn requires_certificate(
 
 struct Finder<'a> {
     settings: &'a mut Settings,
-    /// A copy of the config before any key was consumed, because several listeners read the same keys.
+    /// A copy of the container's config before any key was removed, because several listeners read the same
+    /// keys.
     said: Settings,
     listener: &'a Listener,
     file_system: &'a FileSystem<'a>,

@@ -14,7 +14,7 @@ const SOCKET: &str = "orders";
 /// Maximum line length in bytes.
 const MAX_LINE_BYTES: u64 = 16 << 10;
 
-/// A control request that awaits its response.
+/// A request from a script on the control socket, which awaits its response.
 pub struct ControlRequest {
     /// The request line: `stop`, `address`, `zookeeper`, or `advertise LISTENERS`.
     pub text: String,

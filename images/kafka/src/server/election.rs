@@ -1,5 +1,6 @@
-//! Elects the host container. The rendezvous point stores the host's address. If no host responds at that
-//! address, an eligible container replaces it with its own by compare-and-swap.
+//! Elects the host, which is the container that runs all brokers of a cluster. The rendezvous point (the
+//! first controller or ZooKeeper server) stores the host's address in the host record. If no host responds at
+//! that address, an eligible container writes its own address by compare-and-swap.
 
 use std::{
     net::IpAddr,
@@ -25,35 +26,38 @@ const QUIET_WAIT: Duration = Duration::from_secs(3);
 /// A ZooKeeper that has not responded within this time is assumed to require authentication rather than to be
 /// electing a leader.
 const UNRESPONSIVE_ZOOKEEPER_TIMEOUT: Duration = Duration::from_secs(60);
-/// Interval at which the host checks that the rendezvous point, which may have been re-created, still has its
-/// address.
+/// Interval at which the host container checks that the controller or ZooKeeper, which may have been
+/// re-created, still stores its address.
 const RECORD_CHECK_INTERVAL: Duration = Duration::from_millis(400);
-/// Longer check interval for a real Kafka controller, which logs a warning on every check.
+/// Longer interval for checking the stored host address at a real Kafka controller, which logs a warning on
+/// every check.
 const UNRESPONSIVE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// How long a container without data waits before claiming the host role, which gives priority to a container
-/// with data and to broker 1.
+/// How long a container without data waits before it tries to become the host, which runs all brokers. The
+/// delay gives priority to a container with data and to broker 1.
 pub const CLAIM_DELAY: Duration = RECORD_CHECK_INTERVAL.saturating_mul(3);
 
-/// A connection to the rendezvous point.
+/// A connection to the controller or ZooKeeper that stores the host container's address.
 enum Connection {
     /// A session, and the path of the node that stores the host's address.
     ZooKeeper(Session, String),
     Container(Lines),
 }
 
-/// The result of reading the host record at the rendezvous point.
+/// The result of reading the host container's address from the rendezvous point (the controller or
+/// ZooKeeper).
 enum RecordState {
     /// Nothing listens at the rendezvous point.
     Absent,
     /// The rendezvous point accepts connections but does not respond.
     Unresponsive,
-    /// No host responds at the recorded address. Holds the record's version.
+    /// No host container responds at the stored address. Holds the version for a compare-and-swap of the
+    /// address.
     Vacant(i32),
     Mine,
     Host(Address),
 }
 
-/// One container's state in the host election.
+/// One container's state in the election of the host, which runs all brokers of the cluster.
 pub struct HostElection {
     point: Rendezvous,
     peers: Arc<PeerPort>,
@@ -68,8 +72,8 @@ impl HostElection {
         HostElection { point, peers, connection: None, own_ip: None }
     }
 
-    /// Returns the host's address, or `None` if this container becomes the host. The container claims the
-    /// role once it has been vacant for `claim_after`, and never if that is `None`.
+    /// Returns the host container's address, or `None` if this container becomes the host. This container
+    /// tries to become the host once there has been no host for `claim_after`, and never if that is `None`.
     pub async fn find_host(&mut self, claim_after: Option<Duration>) -> Option<Address> {
         let (begun, mut vacant_since, mut mute_since, mut has_told) = (Instant::now(), None, None, false);
         loop {
@@ -85,8 +89,8 @@ impl HostElection {
             match (finding, claim_after) {
                 (RecordState::Host(address), _) => return Some(address),
                 (RecordState::Vacant(version), Some(pause)) if lasts(vacant_since, pause) => {
-                    // Set this before the claim, because other containers probe the address as soon as they
-                    // read it.
+                    // Set `is_host` before storing this container's address, because other containers probe
+                    // the address as soon as they read it.
                     self.peers.is_host.store(true, Ordering::Relaxed);
                     if self.claim(version).await == Some(true) {
                         return None;
@@ -118,8 +122,8 @@ impl HostElection {
         }
     }
 
-    /// Keeps this container's address in the host record. Returns only if another container is also acting as
-    /// the host.
+    /// Keeps this container's address stored at the rendezvous point as the host's address. Returns only if
+    /// another container is also acting as the host.
     pub async fn stay_host(mut self) -> Failure {
         let mut replaced = 0;
         loop {
@@ -132,8 +136,8 @@ impl HostElection {
                     )
                     .into();
                 }
-                // A single lost or stale record is harmless. Repeated replacements mean that another host
-                // competes for it.
+                // Having to write the host address again once is harmless. Repeated replacements mean that
+                // another host container keeps overwriting it.
                 RecordState::Vacant(version) if self.claim(version).await == Some(true) && version > 0 => {
                     replaced += 1_u64;
                     if replaced == 3 {
@@ -176,8 +180,8 @@ impl HostElection {
         }
     }
 
-    /// Reconnects and reads the record. Falls back to the line protocol, because the configured ZooKeeper may
-    /// be a container of this image.
+    /// Reconnects and reads the stored host address with its version. Falls back from ZooKeeper's protocol to
+    /// the peer port's line protocol, because the configured ZooKeeper may be a container of this image.
     async fn connect(&mut self) -> Result<(i32, String), RecordState> {
         self.connection = None;
         for chroot in self.point.chroot.iter().map(Some).chain([None]) {
@@ -186,7 +190,7 @@ impl HostElection {
             let mut connection = match chroot {
                 Some(chroot) => {
                     let Some(session) = Session::begin(stream).await else { continue };
-                    // Store the record outside the chroot, which may not exist.
+                    // Store the host's address outside the ZooKeeper chroot, which may not exist.
                     Connection::ZooKeeper(session, format!("/milena-host{}", chroot.replace('/', "-")))
                 }
                 None => Connection::Container(stream),
@@ -198,11 +202,11 @@ impl HostElection {
         Err(RecordState::Unresponsive)
     }
 
-    /// Writes this container's address if the record still has `version`. Returns whether it did, or `None`
-    /// if there is no response.
+    /// Stores this container's address as the host's address, if the stored version is still `version`.
+    /// Returns whether it did, or `None` if there is no response.
     async fn claim(&mut self, version: i32) -> Option<bool> {
-        // If this container shares the rendezvous point's loopback interface, leave the host empty: others
-        // then use the rendezvous point's host.
+        // If this container reaches the rendezvous point over loopback, store an empty host name. Other
+        // containers then use the rendezvous point's host name.
         let host = self.own_ip.filter(|ip| !ip.is_loopback()).map(|ip| ip.to_string()).unwrap_or_default();
         let address = Address { host, port: self.peers.port }.to_string();
         let claimed = match self.connection.as_mut()? {

@@ -20,10 +20,11 @@ use crate::{
     plan::{GUEST_MARKER, Plan, VolumeHistory, guests::Guest, listeners::Address, quorum::Rendezvous},
 };
 
-/// Interval between a guest's pings to the host.
+/// Interval between the pings with which a guest container keeps its broker running in the host container.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Acts as a guest for the container's lifetime. Returns `Ok` only if this container becomes the host.
+/// Proxies clients to this container's broker in the host container, for as long as this container runs.
+/// Returns `Ok` only if this container becomes the host.
 pub async fn serve_unless_host(plan: &Plan, point: &Rendezvous, election: &mut HostElection) -> CliResult {
     let (mut claim_after, mut directory) = match &plan.past {
         VolumeHistory::Guest(directory) => (None, directory.clone()),
@@ -79,8 +80,8 @@ pub async fn serve_unless_host(plan: &Plan, point: &Rendezvous, election: &mut H
     Ok(())
 }
 
-/// Records the host's data directory ID, so that after a restart this container waits for that host instead
-/// of starting an empty cluster.
+/// Records the ID of the host container's data directory, so that after a restart this container waits for
+/// that host instead of starting an empty cluster.
 fn write_guest_marker(plan: &Plan, directory: &str) {
     let Some(dir) = plan.data_dirs.first().map(Path::new) else { return };
     if let Err(error) = fs::create_dir_all(dir).and_then(|()| fs::write(dir.join(GUEST_MARKER), directory)) {

@@ -1,5 +1,5 @@
-//! The host role: runs the broker process, which also contains the guests' brokers. The process restarts when
-//! a new guest joins.
+//! The host role: this container runs the broker process, which also contains the brokers of the cluster's
+//! other containers, the guests. The process restarts when a new guest joins.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,13 +34,13 @@ use crate::{
     },
 };
 
-/// Maximum wait for the expected guests before the first start, so that early topic creations find enough
-/// brokers.
+/// Maximum wait for the cluster's other containers to join before the broker process first starts, so that
+/// early topic creations find enough brokers.
 const GUEST_WAIT: Duration = Duration::from_secs(5);
 
 /// The state of the broker process.
 enum Phase {
-    /// Waiting for guests until this deadline.
+    /// Waiting until this deadline for other containers to join.
     Gathering(Instant),
     Starting,
     Serving,
@@ -59,7 +59,8 @@ struct Host<'a> {
     guests: Guests,
     broker: Option<Broker>,
     phase: Phase,
-    /// The guests that the process was started with. `running` is the subset whose brokers are running.
+    /// The guest containers whose brokers the process was started with. `running` is the subset whose brokers
+    /// are running.
     started: KnownGuests,
     running: BTreeSet<i32>,
     has_served: bool,
@@ -107,7 +108,8 @@ pub async fn serve(
     }
 }
 
-/// Returns the IDs of the guests with data, which the broker process stores in `broker.ID` directories.
+/// Returns the IDs of other containers' brokers that have data here. The broker process stores it in
+/// `broker.ID` directories.
 fn guests_with_data(plan: &Plan) -> Vec<i32> {
     let entries = plan.data_dirs.iter().filter_map(|dir| fs::read_dir(dir).ok()).flatten().flatten();
     entries
@@ -174,7 +176,7 @@ impl Host<'_> {
         }
     }
 
-    /// Starts and stops brokers so that exactly those of the connected containers run.
+    /// Starts and stops brokers so that a broker runs exactly while its container is connected.
     async fn adjust_brokers(&mut self) -> CliResult {
         match self.phase {
             Phase::Gathering(end)
@@ -216,8 +218,8 @@ impl Host<'_> {
                 port = port.saturating_add(brokers);
             }
         }
-        // The broker of a disconnected guest gets placeholder addresses. It is stopped before any client is
-        // admitted.
+        // The broker of a disconnected guest container gets placeholder addresses. That broker is stopped
+        // before any client is admitted.
         let own = self.launch.listeners.iter().map(|one| (one.name.clone(), one.advertised.clone()));
         let away = Guest { advertised: own.collect(), rack: self.plan.rack.clone() };
         let told = |(id, guest): (&i32, &Option<Guest>)| (*id, guest.as_ref().unwrap_or(&away).clone());
@@ -228,7 +230,7 @@ impl Host<'_> {
     }
 
     /// Binds the container's listener ports and proxies them to the brokers, which move to loopback ports
-    /// when the first guest joins.
+    /// when the first other container joins.
     async fn take_over_ports(&self) -> CliResult {
         say!("milena: this container runs the brokers of all containers, and has their data");
         if self.plan.config.contains_key("super.users") {

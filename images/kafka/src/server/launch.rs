@@ -43,7 +43,7 @@ const OTHER_PORTS: [(&str, &str); 2] =
 pub struct Launch {
     /// The listeners, with the addresses that the process binds.
     pub listeners: Vec<Listener>,
-    /// The additional brokers in the process, by ID.
+    /// The brokers that the process runs for other containers, by broker ID.
     pub guests: BTreeMap<i32, Guest>,
     /// The advertised host for listeners that specify none. If empty, clients get the address that they
     /// connected to.
@@ -159,8 +159,8 @@ pub fn free_ports(count: u16) -> CliResult<u16> {
     Ok(found.ok_or_else(|| format!("cannot find {count} consecutive free ports"))?)
 }
 
-/// Creates the data directories. When running as root, returns their owner for the broker to run as, because
-/// the Kafka images use different UIDs.
+/// Creates the data directories. When running as root, returns the UID and GID of their owner, which the
+/// broker then runs as. A fixed UID would not work, because the Kafka images use different UIDs.
 fn take_data_dirs(dirs: &[String]) -> CliResult<Option<(u32, u32)>> {
     for dir in dirs {
         fs::create_dir_all(dir)

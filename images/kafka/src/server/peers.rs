@@ -38,11 +38,12 @@ use crate::{
 /// starts.
 pub type Routes = Option<BTreeMap<i32, BTreeMap<String, u16>>>;
 
-/// The record value of a rendezvous point that is itself the host. Claims cannot replace it.
+/// The value stored instead of the host's address if the rendezvous point's own container is the host. A
+/// `claim` request cannot replace it.
 pub const HERE: &str = "here";
 
-/// The version and host address stored at a rendezvous point. Updates use compare-and-swap, so only one of
-/// two competing containers wins.
+/// The address of the host container, which runs all brokers, and its version. Updates use compare-and-swap,
+/// so only one of two competing containers wins.
 #[derive(Default)]
 pub struct HostRecord(Mutex<(i32, String)>);
 
@@ -62,13 +63,13 @@ impl HostRecord {
     }
 }
 
-/// The server for this container's peer port.
+/// The server on which this container receives requests from the cluster's other containers.
 pub struct PeerPort {
     /// The bound port, or 0 if no other container can know about this one.
     pub port: u16,
-    /// The ports of the host's brokers.
+    /// The loopback ports of the brokers that run in this container.
     pub routes: watch::Sender<Routes>,
-    /// Whether this container is the host or is about to claim the role.
+    /// Whether this container is the host, which runs all brokers, or is about to try to become the host.
     pub is_host: AtomicBool,
     /// The response to `hello` as the host. It identifies the container, which an address cannot because a
     /// container may have several.
@@ -160,8 +161,8 @@ impl PeerPort {
         relay(client, connect(&on_loopback(port)).await?).await
     }
 
-    /// Keeps a guest's broker running while the guest sends pings. Stopping the container stops the broker,
-    /// so leadership moves as in Kafka.
+    /// Keeps a guest container's broker running while that container sends pings. Stopping the container
+    /// stops the broker, so leadership moves as in Kafka.
     async fn keep_guest(&self, mut stream: Lines, id: i32) -> Option<()> {
         let mut routes = self.routes.subscribe();
         let runs = |routes: &Routes| routes.as_ref().is_some_and(|routes| routes.contains_key(&id));

@@ -16,7 +16,7 @@ pub const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 /// Time without a response after which another container is considered down.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A buffered connection for the line protocol.
+/// A buffered connection for the line-based protocol between the containers of a cluster.
 pub type Lines = BufReader<TcpStream>;
 
 /// Binds an address from `listeners`.

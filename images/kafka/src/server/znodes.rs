@@ -163,7 +163,7 @@ pub fn register_broker(point: &Rendezvous, id: i32, listeners: &[Listener]) {
     });
 }
 
-/// Maintains the registration until the session fails.
+/// Maintains the broker's znode under `/brokers/ids` until the ZooKeeper session fails.
 async fn keep_registered(stream: Lines, chroot: &str, id: i32, node: &str) -> Option<()> {
     let (mut session, path) = (Session::begin(stream).await?, format!("{chroot}/brokers/ids/{id}"));
     loop {

@@ -1,6 +1,6 @@
 //! A ZooKeeper stub for programs that wait for ZooKeeper's port. It responds to health checks and proxies
-//! sessions to this container's broker. Like a controller port, it also serves as the rendezvous point for
-//! other containers.
+//! sessions to this container's broker. Like a controller port, it also tells other containers which
+//! container runs the brokers.
 
 use std::sync::Arc;
 
@@ -42,7 +42,8 @@ pub async fn run_stub(port: &str) -> CliResult {
 async fn answer(mut client: Lines, record: Arc<HostRecord>) -> Option<()> {
     let begin = client.fill_buf().await.ok()?;
     if begin.ends_with(znodes::OWN_PASSWORD) {
-        // This is another container of this image. It reconnects and uses the line protocol.
+        // The client is another container of this image. Close the connection, so that it reconnects with the
+        // peer port's line protocol.
         return None;
     }
     if begin.starts_with(b"h") {

@@ -134,7 +134,8 @@ async fn save_passwords_for_startup(user: &str, changes: &Changes) -> CliResult<
         return Ok(false);
     }
     scram::save(credentials)?;
-    // The main process reads the file only after it has opened the control socket.
+    // The main process reads the saved credentials after it opens the control socket. If the socket is still
+    // closed, they were saved in time.
     let is_in_time = !control::is_listening().await;
     if is_in_time {
         eprintln!("The user will be created when this container's broker starts.");

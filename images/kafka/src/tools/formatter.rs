@@ -24,7 +24,8 @@ const DESERIALIZERS: [(&str, Deserialize); 11] = [
     ("Double", |bytes| text(java_float(f64::from_be_bytes(bytes.try_into().ok()?)))),
     ("Boolean", |bytes| matches!(bytes, [0 | 1]).then_some(bytes == [1]).and_then(text)),
     ("Bytes", |bytes| Some(bytes.iter().flat_map(|byte| escaped(*byte)).collect())),
-    // Java prints an object's identity or position for these two, so the content is printed instead.
+    // For byte arrays and byte buffers, Java prints the object's identity or position. Print the content
+    // instead.
     ("ByteArray", |bytes| Some(bytes.to_vec())),
     ("ByteBuffer", |bytes| Some(bytes.to_vec())),
 ];

@@ -20,8 +20,8 @@ use super::{Client, Process, TEST_TIMEOUT_MS, wait_for};
 
 const BROKERS: i32 = 3;
 
-/// Arguments that keep a slow machine from shrinking the ISR. A broker leaves it only by stopping or by
-/// request.
+/// Broker arguments that keep a slow machine from shrinking the ISR. A broker then leaves the ISR only if it
+/// stops or the test requests it.
 pub const PATIENT: [&str; 6] = [
     "--brokers",
     "3",
@@ -221,7 +221,7 @@ fn values(client: &mut Client, partition: i32, mut offset: i64, latest: i64) -> 
         let mut answer =
             <FetchResponse as kafka_protocol::protocol::Decodable>::decode(&mut body, 11).unwrap();
         let found = answer.responses.remove(0).partitions.remove(0);
-        // NOT_LEADER_OR_FOLLOWER
+        // Error code 6 is NOT_LEADER_OR_FOLLOWER.
         if found.error_code == 6 {
             return None;
         }

@@ -38,8 +38,8 @@ impl RecordSource {
         let (mut newest, mut readers) = (Vec::new(), Vec::with_capacity(queries.len()));
         for (place, query) in queries.into_iter().enumerate() {
             let (records, reader) = cluster.newest(&query).await?;
-            // Sort by the running maximum, so that a record with an earlier timestamp stays after its
-            // predecessors.
+            // Sort by the highest timestamp seen so far in the topic, so that a record with an out-of-order
+            // timestamp stays after its predecessors.
             let mut latest = None;
             for record in records {
                 latest = latest.max(record.timestamp);
@@ -73,7 +73,7 @@ impl RecordSource {
             let ((place, records), ended, _) = select_all(next).await;
             match records? {
                 Some(records) => {
-                    // Rotate, so that a busy topic cannot starve the others.
+                    // Rotate the readers, so that a busy topic cannot starve the others.
                     readers.rotate_left(1);
                     return Ok(Some(records.into_iter().map(|record| (place, record)).collect()));
                 }

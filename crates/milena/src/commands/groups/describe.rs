@@ -13,7 +13,7 @@ use crate::{
 
 /// Refresh interval of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
-/// Maximum number of pending records shown in detail. `-o wide` shows all.
+/// Maximum number of partitions whose next unconsumed record is shown in detail. `-o wide` shows all.
 const SHOWN_PENDING_RECORDS: usize = 3;
 /// Terminal lines that `--watch` needs in addition to the partition rows.
 const WATCH_HEAD_LINES: usize = 9;

@@ -60,7 +60,7 @@ fn show(mirror: &Mirror, watch: bool, out: &mut Out) -> CommandResult {
     ] {
         out.message(&format!("{name:<10}{}", escape::line(&value)))?;
     }
-    // Not a table, because a table would truncate the message, which says what to do.
+    // Print conditions as lines, because a table would truncate the message, which says what to do.
     out.message("Conditions:")?;
     for one in &mirror.conditions {
         let reason = if one.reason == one.kind { String::new() } else { format!(" ({})", one.reason) };
@@ -93,7 +93,7 @@ pub fn topics_not_listed(mirror: &Mirror) -> Option<String> {
     (more > 0).then(|| count(more, "more topic"))
 }
 
-/// Prints the records that a cutover without the source may have left behind.
+/// Prints the records that may be missing after a cutover with `--without-source`.
 pub fn show_missing(mirror: &Mirror, out: &mut Out) -> CommandResult {
     if mirror.may_be_missing.is_empty() {
         return Ok(());

@@ -28,7 +28,8 @@ impl fmt::Display for MirrorProblem {
     }
 }
 
-/// Returns the problems of all mirrors. Apache Kafka has none, and a user may lack the permission to list them.
+/// Returns the problems of all mirrors. The list is empty for Apache Kafka, which has no mirrors, and for a
+/// user who may not list mirrors.
 pub async fn find_problems(cluster: &Cluster) -> Vec<MirrorProblem> {
     let mirrors = timeout(TIMEOUT, cluster.mirrors()).await.ok().and_then(Result::ok).unwrap_or_default();
     let problem = |mirror: &Mirror| {

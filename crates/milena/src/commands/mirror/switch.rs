@@ -18,7 +18,7 @@ use crate::{
 
 /// Interval between status polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Time to wait before printing progress, so that a fast switch prints none.
+/// Time to wait before printing progress, so that a fast cutover or failback prints none.
 const PROGRESS_DELAY: Duration = Duration::from_secs(1);
 /// Minimum interval between progress messages with the same reason, whose numbers keep changing.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
@@ -81,7 +81,8 @@ pub async fn run(
     show_missing(&mirror, out)
 }
 
-/// Returns the confirmation prompt for a cutover without the source. It lists the records that may be lost.
+/// Returns the confirmation prompt for a cutover with `--without-source`. It lists the records that may be
+/// lost.
 fn question(mirror: &Mirror) -> String {
     let mut lines =
         vec![format!("Without the source {}, these records may be lost permanently:", mirror.source)];

@@ -63,8 +63,8 @@ fn part_of(record: &mut NewRecord, part: Part) -> &mut Option<Bytes> {
     if part == Part::Key { &mut record.key } else { &mut record.value }
 }
 
-/// Returns true if the texts are equal as bytes or as JSON. A tool between `consume` and `produce` may have
-/// reformatted them.
+/// Returns true if the texts are equal as bytes or as JSON. A tool between `milena consume` and `milena
+/// produce` may have reformatted the JSON.
 fn is_same(one: &[u8], other: &[u8]) -> bool {
     let json = |text| serde_json::from_slice::<Value>(text).ok();
     one == other || json(one).is_some_and(|one| Some(one) == json(other))
@@ -95,7 +95,8 @@ impl<'a> Encoding<'a> {
             let mut old_payload = None;
             let schema = match given {
                 InputForm::Bytes => continue,
-                // These bytes are already encoded, and only happen to be valid text.
+                // The input already carries a schema id, so it is encoded and only happens to be valid
+                // text.
                 InputForm::Text(None) if has_schema_id(&mut record, part) => continue,
                 InputForm::Text(schema) => schema,
                 InputForm::Both { text, schema } => {
@@ -178,7 +179,7 @@ impl<'a> Encoding<'a> {
     }
 }
 
-/// Returns a `Record` with only this part, as input for the decoder.
+/// Returns a `Record` with only the key or only the value, as `part` selects, as input for the decoder.
 fn record_with_only(record: &mut NewRecord, part: Part) -> Record {
     let bytes = part_of(record, part).clone();
     let (key, value) = if part == Part::Key { (bytes, None) } else { (None, bytes) };

@@ -109,8 +109,8 @@ fn read_paths(places: &[String]) -> Result<Vec<Candidate>, CommandError> {
     Ok(candidates)
 }
 
-/// Checks one schema. `pending` holds the versions that earlier candidates would create, and an accepted
-/// candidate is appended to it.
+/// Checks whether the registry would accept one schema. `pending` holds the versions that the schemas checked
+/// earlier would create. If this schema is accepted, its version is appended.
 async fn check_candidate(
     registry: &Registry,
     mut it: Candidate,
@@ -170,7 +170,7 @@ async fn find_reasons(
     let level_now = Level::from_name(&registry.policy(Policy::Compatibility, Some(&it.subject)).await?.value);
     if !waits_for_others && it.level.is_none_or(|level| Some(level) == level_now) {
         match registry.incompatibilities(&it.subject, &it.text, it.normalize).await {
-            // Karapace can only check against a single version.
+            // Fall back, because the Karapace registry can only check against a single version.
             Err(Error::Registry { status: 404 | 405, .. }) => {}
             reasons => return reasons.map(|reasons| verdict.reasons = reasons),
         }

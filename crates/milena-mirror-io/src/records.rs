@@ -101,7 +101,7 @@ fn fault_of(error: &milena_admin::Error) -> Fault {
 /// Converts a partition error code from the source into a fault. Returns `None` for success.
 fn fault_of_code(code: i16) -> Option<Fault> {
     use kafka_protocol::ResponseError::{UnknownTopicId, UnknownTopicOrPartition};
-    let error = milena_admin::Kafka::new(code, None)?;
+    let error = milena_admin::KafkaError::new(code, None)?;
     Some(match format!("the source returned {error}") {
         _ if error.is(UnknownTopicOrPartition) || error.is(UnknownTopicId) => Fault::Missing,
         text if error.is_retriable() => Fault::Unreachable(text),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use hyper::StatusCode;
 use milena_admin::{
-    Destination, Header, NewRecord, NewTopic, Options, Place, Resource, Writer, parse_limit,
+    Destination, Header, NewRecord, NewTopic, OffsetSpec, Options, Resource, Writer, parse_limit,
     schemas::{Encoder, Part, SchemaChoice},
     units::plain_value,
 };
@@ -229,9 +229,9 @@ async fn write_record(session: &Session, topic: &str, record: &NewRecord) -> Api
 async fn reset_offsets(session: &Session, asked: ResetOffsets) -> ApiResult {
     let at = || asked.at.ok_or_else(|| ApiError::bad_request("at is missing"));
     let destination = match asked.to {
-        ResetTo::Earliest => Destination::Place(Place::Earliest),
-        ResetTo::Latest => Destination::Place(Place::Latest),
-        ResetTo::Time => Destination::Place(Place::Time(at()?)),
+        ResetTo::Earliest => Destination::Place(OffsetSpec::Earliest),
+        ResetTo::Latest => Destination::Place(OffsetSpec::Latest),
+        ResetTo::Time => Destination::Place(OffsetSpec::Time(at()?)),
         ResetTo::Offset => Destination::Offset(at()?),
     };
     let cluster = session.cluster().await?;

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
 
-use milena_admin::{GroupDetails, Progress, Result, Standing};
+use milena_admin::{GroupDetails, LagSummary, Progress, Result};
 use serde::Serialize;
 use serde_json::json;
 
@@ -26,7 +26,7 @@ struct GroupRow<'a> {
     members: usize,
     topics: usize,
     #[serde(flatten)]
-    standing: Standing,
+    standing: LagSummary,
 }
 
 impl GroupRow<'_> {
@@ -37,7 +37,7 @@ impl GroupRow<'_> {
             kind: &group.kind,
             members: group.members.len(),
             topics: group.progress.iter().map(|progress| &progress.topic).collect::<BTreeSet<_>>().len(),
-            standing: Standing::of(&group.progress),
+            standing: LagSummary::of(&group.progress),
         }
     }
 }
@@ -99,13 +99,13 @@ pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
     struct OneGroup<'a> {
         #[serde(flatten)]
         details: &'a GroupDetails,
-        standing: Standing,
+        standing: LagSummary,
     }
     let (name, cluster) = (call.need("group")?.to_owned(), session.cluster().await?);
     let mut found = cluster.describe_groups(&[name]).await?;
     session.group_watch.lock().await.explain(cluster, &mut found).await?;
     answer::json(
-        &found.first().map(|details| OneGroup { details, standing: Standing::of(&details.progress) }),
+        &found.first().map(|details| OneGroup { details, standing: LagSummary::of(&details.progress) }),
     )
 }
 
@@ -115,7 +115,7 @@ pub async fn readers(session: &Session, call: &ApiRequest) -> ApiResult {
     let groups = lags(session).await?;
     let readers = groups.iter().filter_map(|group| {
         let read: Vec<Progress> = group.progress.iter().filter(|it| it.topic == topic).cloned().collect();
-        (!read.is_empty()).then(|| GroupRow { standing: Standing::of(&read), ..GroupRow::of(group) })
+        (!read.is_empty()).then(|| GroupRow { standing: LagSummary::of(&read), ..GroupRow::of(group) })
     });
     answer::json(&json!({ "groups": readers.collect::<Vec<_>>() }))
 }

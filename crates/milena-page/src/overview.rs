@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use milena_admin::{Ailing, Broker, Condition, LogDir, Move, Topic};
+use milena_admin::{Broker, Condition, LogDir, Reassignment, Topic, UnhealthyPartition};
 use serde::Serialize;
 
 use crate::{
@@ -29,8 +29,8 @@ struct Overview<'a> {
     /// Number of log directories that are offline or full.
     full: usize,
     causes: Vec<Cause>,
-    troubles: Vec<&'a Ailing>,
-    moves: &'a [Move],
+    troubles: Vec<&'a UnhealthyPartition>,
+    moves: &'a [Reassignment],
     moving: usize,
 }
 
@@ -81,7 +81,7 @@ pub async fn answer(session: &Session) -> ApiResult {
         session.topics(),
         session.health(),
         session.disks(),
-        cluster.moves()
+        cluster.reassignments()
     );
     let (seen, topics, health) = (seen?, topics?, health?);
     let topics_hidden = topics.is_empty() && session.hides_topics().await?;
@@ -113,12 +113,15 @@ pub async fn answer(session: &Session) -> ApiResult {
 }
 
 /// Returns the unhealthy partitions, except those that only wait for replicas added by a reassignment.
-fn without_moves<'a>(ailing: &'a [Ailing], moves: &[Move]) -> Vec<&'a Ailing> {
+fn without_moves<'a>(
+    ailing: &'a [UnhealthyPartition],
+    moves: &[Reassignment],
+) -> Vec<&'a UnhealthyPartition> {
     let coming: HashSet<(&str, i32, i32)> = moves
         .iter()
         .flat_map(|one| one.adding.iter().map(|broker| (one.topic.as_str(), one.partition, *broker)))
         .collect();
-    let is_ill = |ailing: &&Ailing| {
+    let is_ill = |ailing: &&UnhealthyPartition| {
         let partition = &ailing.partition;
         let missing = |id: &i32| !partition.isr.contains(id);
         let comes = |id: &i32| coming.contains(&(ailing.topic.as_str(), partition.partition, *id));
@@ -129,7 +132,7 @@ fn without_moves<'a>(ailing: &'a [Ailing], moves: &[Move]) -> Vec<&'a Ailing> {
 }
 
 /// Returns the reasons why partitions are unhealthy, ordered by the number of affected partitions.
-fn causes(troubles: &[&Ailing]) -> Vec<Cause> {
+fn causes(troubles: &[&UnhealthyPartition]) -> Vec<Cause> {
     let mut causes: BTreeMap<&str, usize> = BTreeMap::new();
     for reason in troubles.iter().flat_map(|ailing| &ailing.reasons) {
         *causes.entry(reason).or_default() += 1;
@@ -172,7 +175,7 @@ mod tests {
 
     #[test]
     fn partition_waiting_for_added_replica_is_healthy() {
-        let ailing = |isr: &[i32]| Ailing {
+        let ailing = |isr: &[i32]| UnhealthyPartition {
             topic: "t".to_owned(),
             partition: Partition {
                 partition: 0,
@@ -184,7 +187,7 @@ mod tests {
             condition: Condition::UnderReplicated,
             reasons: vec![],
         };
-        let to_two = Move {
+        let to_two = Reassignment {
             topic: "t".to_owned(),
             partition: 0,
             replicas: vec![0, 1, 2],

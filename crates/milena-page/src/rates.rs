@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use milena_admin::{Cluster, Place, Result, Topic};
+use milena_admin::{Cluster, OffsetSpec, Result, Topic};
 use tokio::sync::Mutex;
 
 /// Shortest window over which a produce rate is measured. In a shorter window, a single record would look
@@ -58,7 +58,7 @@ impl Rates {
             return Ok(());
         }
         let mut ends: HashMap<String, i64> = HashMap::new();
-        for ((topic, _), end) in cluster.offsets(&due, Place::Latest, false).await? {
+        for ((topic, _), end) in cluster.offsets(&due, OffsetSpec::Latest, false).await? {
             *ends.entry(topic).or_default() += end;
         }
         let at = Instant::now();

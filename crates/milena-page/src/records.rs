@@ -11,7 +11,7 @@ use hyper::{
     header::{CONTENT_DISPOSITION, HeaderValue},
 };
 use milena_admin::{
-    Cluster, Error, Place, Record, Result, Span, Topic,
+    Cluster, Error, OffsetSpec, Record, Result, Span, Topic,
     schemas::{DecodedRecord, Decoder, Part},
 };
 use serde::Serialize;
@@ -127,14 +127,14 @@ async fn begin(
 ) -> std::result::Result<Walk<RecordRow>, ApiError> {
     let topics = std::slice::from_ref(topic);
     let (earliest, latest) = futures::join!(
-        cluster.offsets(topics, Place::Earliest, true),
-        cluster.offsets(topics, Place::Latest, true)
+        cluster.offsets(topics, OffsetSpec::Earliest, true),
+        cluster.offsets(topics, OffsetSpec::Latest, true)
     );
     let (earliest, latest) = (earliest?, latest?);
     let at = call.number::<i64>("at")?;
     let from = call.get("from").unwrap_or("newest");
     let times = match (from, at) {
-        ("time", Some(time)) => Some(cluster.offsets(topics, Place::Time(time), true).await?),
+        ("time", Some(time)) => Some(cluster.offsets(topics, OffsetSpec::Time(time), true).await?),
         ("newest" | "oldest" | "time" | "offset", _) => None,
         _ => return Err(ApiError::bad_request("from must be newest, oldest, time or offset")),
     };

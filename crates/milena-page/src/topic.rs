@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use milena_admin::{Place, Resource, Setting, Source, Topic, units::meaning};
+use milena_admin::{OffsetSpec, Resource, Setting, Source, Topic, units::meaning};
 use serde::Serialize;
 use serde_json::json;
 
@@ -31,8 +31,8 @@ pub async fn partitions(session: &Session, call: &ApiRequest) -> ApiResult {
     let topic = cluster.topic(call.need("topic")?).await?;
     let led = [led(&topic)];
     let (earliest, latest, health, disks) = futures::join!(
-        cluster.offsets(&led, Place::Earliest, false),
-        cluster.offsets(&led, Place::Latest, false),
+        cluster.offsets(&led, OffsetSpec::Earliest, false),
+        cluster.offsets(&led, OffsetSpec::Latest, false),
         session.health(),
         session.disks()
     );

@@ -15,7 +15,7 @@ use kafka_protocol::{
     messages::{FindCoordinatorRequest, list_groups_response::ListedGroup},
     protocol::Request,
 };
-use milena_admin::{Connection, Error, Kafka};
+use milena_admin::{Connection, Error, KafkaError};
 use milena_control::cluster::{ClusterImage, Topic};
 use milena_coordinators::groups::{self, Response};
 use milena_crds::mirror::{MirrorIssue, Phase};
@@ -93,7 +93,7 @@ pub type GroupChange<'a> = Box<
 
 /// Converts a nonzero error code to an error about `what`.
 pub fn check(code: i16, what: &str) -> Result<(), Error> {
-    let refused = Error::Refused { what: what.to_owned(), error: Kafka { code, message: None } };
+    let refused = Error::Refused { what: what.to_owned(), error: KafkaError { code, message: None } };
     if code == 0 { Ok(()) } else { Err(refused) }
 }
 
@@ -181,7 +181,7 @@ impl CoordinatorLink {
             let broker = self.find_coordinator(kind, key).await?;
             let connection = match self.take_idle(broker) {
                 Some(connection) => connection,
-                None => self.mirror.source().await?.apart(broker).await?,
+                None => self.mirror.source().await?.dedicated_connection(broker).await?,
             };
             Ok(Call {
                 connection,
@@ -214,7 +214,9 @@ impl CoordinatorLink {
         self.forget_coordinator(kind, key);
         match error {
             Error::Unsupported { .. } => ResponseError::UnsupportedVersion.into(),
-            Error::Refused { error: Kafka { code, .. }, .. } if self.report_if_unauthorized(*code, key) => {
+            Error::Refused { error: KafkaError { code, .. }, .. }
+                if self.report_if_unauthorized(*code, key) =>
+            {
                 NotProxied::Failed(*code)
             }
             _ => UNAVAILABLE,

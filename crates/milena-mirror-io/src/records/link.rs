@@ -197,7 +197,7 @@ impl Fetcher {
     /// Fetches over one connection, until it fails or no partition is left.
     async fn fetch(&mut self) -> milena_admin::Result<()> {
         self.link.requested_at.store(monotonic_ms(), Ordering::Relaxed);
-        let connection = self.link.cluster.apart(self.link.broker).await?;
+        let connection = self.link.cluster.dedicated_connection(self.link.broker).await?;
         self.max_bytes = RESPONSE_BYTES.0;
         let (mut due, mut pause) = (Vec::new(), Duration::ZERO);
         loop {
@@ -285,7 +285,7 @@ impl Fetcher {
             ResponseError::InvalidFetchSessionEpoch,
             ResponseError::FetchSessionTopicIdError,
         ];
-        if let Some(error) = milena_admin::Kafka::new(answer.error_code, None)
+        if let Some(error) = milena_admin::KafkaError::new(answer.error_code, None)
             && !ends_session.into_iter().any(|code| error.is(code))
         {
             return Err(milena_admin::Error::Refused { what: "a fetch from the source".to_owned(), error });

@@ -214,7 +214,7 @@ impl ProduceProxy {
             }
             Some((_, connection)) => Ok(connection.clone()),
             None => {
-                let connection = link.cluster.apart(link.broker).await;
+                let connection = link.cluster.dedicated_connection(link.broker).await;
                 let connection = connection.map_err(|error| Admission::Wait(error.to_string().into()))?;
                 self.connections.push((link.clone(), connection.clone()));
                 Ok(connection)
@@ -349,7 +349,7 @@ impl InFlightBatch {
     fn refusal(
         &self,
         mirror: &Mirror,
-        error: &milena_admin::Kafka,
+        error: &milena_admin::KafkaError,
         response: &PartitionProduceResponse,
     ) -> PartitionError {
         use ResponseError::{
@@ -396,7 +396,7 @@ async fn await_mirrored(
         let replica = &expected.batch.replica;
         let outcome = match answer.as_ref().map(|answer| partition_response(answer, replica)) {
             Ok(Some(response)) => {
-                match milena_admin::Kafka::new(response.error_code, response.error_message.as_deref()) {
+                match milena_admin::KafkaError::new(response.error_code, response.error_message.as_deref()) {
                     None => expected.committed(response, deadline).await,
                     Some(error) => Err(expected.refusal(&mirror, &error, response)),
                 }

@@ -159,9 +159,9 @@ impl SourceTopics {
         let cluster = mirror.source().await.map_err(|error| fault_of(&error))?;
         // Connect outside the timeout. Two unresponsive addresses would use it up every time, before a
         // working one is tried.
-        cluster.entrance().await.map_err(|error| fault_of(&error))?;
+        cluster.any_broker().await.map_err(|error| fault_of(&error))?;
         let Ok(answer) = timeout(METADATA_TIMEOUT, cluster.metadata(&Topics::Named(&names))).await else {
-            cluster.leave_entrance();
+            cluster.disconnect_any_broker();
             return Err(Fault::Unreachable(format!(
                 "the source did not respond to a Metadata request within {} s",
                 METADATA_TIMEOUT.as_secs()

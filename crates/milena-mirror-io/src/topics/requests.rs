@@ -12,7 +12,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_admin::{Cluster, Error, Kafka, Result, Topics};
+use milena_admin::{Cluster, Error, KafkaError, Result, Topics};
 use milena_control::ConfigChanges;
 use milena_mirror::topics::{Listing, configs::SourceConfigs};
 
@@ -41,7 +41,8 @@ pub fn change_timeout_ms() -> i32 {
 
 /// Converts a nonzero error code to an error about `what`.
 pub fn check(code: i16, message: Option<&str>, what: &str) -> Result<()> {
-    Kafka::new(code, message).map_or(Ok(()), |error| Err(Error::Refused { what: what.to_owned(), error }))
+    KafkaError::new(code, message)
+        .map_or(Ok(()), |error| Err(Error::Refused { what: what.to_owned(), error }))
 }
 
 /// Returns whether a request may succeed if it is retried.

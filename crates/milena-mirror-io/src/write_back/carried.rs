@@ -204,7 +204,7 @@ async fn end_transaction(source: &Cluster, placeholder: &Placeholder, is_commit:
         }
         Ok::<(), Error>(())
     };
-    let is_final = |error: &milena_admin::Kafka| {
+    let is_final = |error: &milena_admin::KafkaError| {
         let ended = [InvalidTxnState, InvalidProducerEpoch, ProducerFenced, InvalidProducerIdMapping];
         ended.into_iter().any(|code| error.is(code))
             || (error.is(TransactionalIdAuthorizationFailed) && placeholder.kind == PlaceholderKind::Records)

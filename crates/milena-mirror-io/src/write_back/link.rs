@@ -228,7 +228,7 @@ async fn send_chains(
 ) -> Result<ProduceResponse> {
     let connection = match kept.take().filter(|connection| !connection.is_closed()) {
         Some(connection) => connection,
-        None => mirror.source().await?.apart(broker).await?,
+        None => mirror.source().await?.dedicated_connection(broker).await?,
     };
     let request = |remaining: usize| {
         produce_request(

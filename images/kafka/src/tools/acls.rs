@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_admin::{Operation, Pattern, ResourceKind, Right, RightFilter};
+use milena_admin::{Acl, AclFilter, Operation, Pattern, ResourceKind};
 
 use super::{connect, flags::Flags, parse};
 use crate::CliResult;
@@ -54,16 +54,16 @@ pub async fn run(words: &[String]) -> CliResult {
                     .into(),
             );
         }
-        cluster.add_rights(&named).await?;
+        cluster.create_acls(&named).await?;
         show("Adding", &named);
         return Ok(());
     }
-    let covers = |right: &Right, name: &str| match (said.as_str(), right.pattern) {
+    let covers = |right: &Acl, name: &str| match (said.as_str(), right.pattern) {
         ("match", Pattern::Prefixed) => name.starts_with(&right.name),
         ("match", Pattern::Literal) => right.name == name || right.name == "*",
         _ => right.name == name && pattern.is_none_or(|pattern| pattern == right.pattern),
     };
-    let mut found = cluster.rights(&RightFilter { principal: None, kind: None, name: None }).await?;
+    let mut found = cluster.acls(&AclFilter { principal: None, kind: None, name: None }).await?;
     found.retain(|right| {
         resources.is_empty()
             || resources.iter().any(|(kind, name)| *kind == right.kind && covers(right, name))
@@ -74,8 +74,8 @@ pub async fn run(words: &[String]) -> CliResult {
         show("Current", &found);
         return Ok(());
     }
-    let is_same = |one: &Right, other: &Right| {
-        *one == Right { pattern: one.pattern, name: one.name.clone(), ..other.clone() }
+    let is_same = |one: &Acl, other: &Acl| {
+        *one == Acl { pattern: one.pattern, name: one.name.clone(), ..other.clone() }
     };
     found.retain(|right| named.is_empty() || named.iter().any(|other| is_same(right, other)));
     if !flags.has("force") {
@@ -90,7 +90,7 @@ pub async fn run(words: &[String]) -> CliResult {
             return Ok(());
         }
     }
-    Ok(cluster.remove_rights(&found).await?)
+    Ok(cluster.delete_acls(&found).await?)
 }
 
 fn resources(flags: &Flags) -> Vec<(ResourceKind, &str)> {
@@ -121,7 +121,7 @@ fn operations(flags: &Flags, kind: ResourceKind) -> CliResult<Vec<Operation>> {
 }
 
 /// Returns all ACLs that the options specify.
-fn rights(flags: &Flags, resources: &[(ResourceKind, &str)], pattern: Pattern) -> CliResult<Vec<Right>> {
+fn rights(flags: &Flags, resources: &[(ResourceKind, &str)], pattern: Pattern) -> CliResult<Vec<Acl>> {
     let mut whose = Vec::new();
     for (allowed, verb) in [(true, "allow"), (false, "deny")] {
         let hosts = Some(flags.values(&format!("{verb}-host")))
@@ -135,7 +135,7 @@ fn rights(flags: &Flags, resources: &[(ResourceKind, &str)], pattern: Pattern) -
     for &(kind, name) in resources {
         let pattern = if kind == ResourceKind::Cluster { Pattern::Literal } else { pattern };
         for operation in operations(flags, kind)? {
-            rights.extend(whose.iter().map(|&(allowed, principal, host)| Right {
+            rights.extend(whose.iter().map(|&(allowed, principal, host)| Acl {
                 principal: principal.to_owned(),
                 kind,
                 pattern,
@@ -151,9 +151,9 @@ fn rights(flags: &Flags, resources: &[(ResourceKind, &str)], pattern: Pattern) -
     Ok(rights)
 }
 
-fn show(heading: &str, rights: &[Right]) {
+fn show(heading: &str, rights: &[Acl]) {
     let capitals = |name: &str| name.to_ascii_uppercase().replace('-', "_");
-    let mut by_resource = BTreeMap::<_, Vec<&Right>>::new();
+    let mut by_resource = BTreeMap::<_, Vec<&Acl>>::new();
     for right in rights {
         by_resource.entry((right.kind, &right.name, right.pattern)).or_default().push(right);
     }
@@ -162,7 +162,7 @@ fn show(heading: &str, rights: &[Right]) {
         say!(
             "{heading} ACLs for resource `ResourcePattern(resourceType={kind}, name={name}, patternType={pattern})`:"
         );
-        for Right { principal, host, operation, allowed, .. } in rights {
+        for Acl { principal, host, operation, allowed, .. } in rights {
             let (operation, permission) =
                 (capitals(operation.name()), if *allowed { "ALLOW" } else { "DENY" });
             say!(

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::join_all;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
-use milena_admin::{Place, Properties, host_and_port};
+use milena_admin::{OffsetSpec, Properties, host_and_port};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
@@ -164,9 +164,9 @@ pub async fn show_log_dirs(words: &[String]) -> CliResult {
 pub async fn show_offsets(words: &[String]) -> CliResult {
     let flags = parse(words, "topic= partitions= time= exclude-internal-topics")?;
     let place = match flags.value("time") {
-        None | Some("-1" | "latest") => Place::Latest,
-        Some("-2" | "earliest") => Place::Earliest,
-        Some(time) => Place::Time(
+        None | Some("-1" | "latest") => OffsetSpec::Latest,
+        Some("-2" | "earliest") => OffsetSpec::Earliest,
+        Some(time) => OffsetSpec::Time(
             time.parse()
                 .ok()
                 .filter(|time| *time >= 0)

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, num::NonZeroU32};
 
-use milena_admin::{Cluster, QuotaOwner, Resource, Source};
+use milena_admin::{Cluster, QuotaEntity, Resource, Source};
 
 use super::{
     connect, container_settings,
@@ -205,11 +205,11 @@ async fn describe(cluster: &Cluster, Entity { kind, name }: Entity<'_>, all: boo
     Ok(())
 }
 
-fn owner(entities: &[Entity<'_>]) -> CliResult<QuotaOwner> {
+fn owner(entities: &[Entity<'_>]) -> CliResult<QuotaEntity> {
     let part = |entity: &Entity<'_>| {
         format!("{}/{}", entity.kind, entity.name.filter(|name| !name.is_empty()).unwrap_or("*"))
     };
-    Ok(entities.iter().map(part).collect::<Vec<_>>().join(",").parse::<QuotaOwner>()?)
+    Ok(entities.iter().map(part).collect::<Vec<_>>().join(",").parse::<QuotaEntity>()?)
 }
 
 async fn alter_quotas(cluster: &Cluster, entities: &[Entity<'_>], changes: Changes) -> CliResult {

@@ -11,7 +11,7 @@ use futures::{
     StreamExt as _,
     stream::{self, LocalBoxStream, SelectAll},
 };
-use milena_admin::{Change, Cluster, Destination, Error, Place, Query, Reader, Record, Start};
+use milena_admin::{Change, Cluster, Destination, Error, OffsetSpec, Query, Reader, Record, Start};
 use tokio::time::timeout;
 
 use super::{
@@ -156,7 +156,7 @@ async fn open(cluster: &Cluster, flags: &Flags, group: Option<&str>) -> CliResul
             None => vec![query(start, only.into_iter().collect())],
             Some(group) => {
                 let places =
-                    cluster.plan_reset(group, &[&topic.name], Destination::Place(Place::Latest)).await?;
+                    cluster.plan_reset(group, &[&topic.name], Destination::Place(OffsetSpec::Latest)).await?;
                 places
                     .iter()
                     .map(|place| query(place.from.map_or(start, Start::Offset), vec![place.partition]))

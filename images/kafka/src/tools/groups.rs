@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_admin::{Change, Cluster, Destination, Error, GroupDetails, Place};
+use milena_admin::{Change, Cluster, Destination, Error, GroupDetails, OffsetSpec};
 
 use super::{connect, flags::Flags, parse};
 use crate::{CliResult, settings::list};
@@ -117,14 +117,14 @@ fn describe(group: &GroupDetails, flags: &Flags) {
 
 fn destination(flags: &Flags) -> CliResult<Destination> {
     Ok(match flags.action(&["to-earliest", "to-latest", "to-offset", "shift-by", "to-datetime"])? {
-        "to-earliest" => Destination::Place(Place::Earliest),
-        "to-latest" => Destination::Place(Place::Latest),
+        "to-earliest" => Destination::Place(OffsetSpec::Earliest),
+        "to-latest" => Destination::Place(OffsetSpec::Latest),
         "to-offset" => Destination::Offset(flags.number("to-offset")?.unwrap_or_default()),
         "shift-by" => Destination::Shift(flags.number("shift-by")?.unwrap_or_default()),
         _ => {
             let text = flags.required("to-datetime")?;
             let time = text.parse::<jiff::Timestamp>().or_else(|_| format!("{text}Z").parse());
-            Destination::Place(Place::Time(
+            Destination::Place(OffsetSpec::Time(
                 time.map_err(|_| "--to-datetime takes YYYY-MM-DDThh:mm:ss.sss")?.as_millisecond(),
             ))
         }

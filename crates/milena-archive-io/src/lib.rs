@@ -29,7 +29,7 @@ use std::{
     time::Duration,
 };
 
-use backon::{BackoffBuilder as _, ExponentialBuilder};
+use backon::{BackoffBuilder as _, ExponentialBuilder, Retryable as _};
 use milena_admin::BrokerCondition;
 use milena_archive::{
     bucket::{Bucket, BucketError, Gate, Ownership, Renewal, Scheme},
@@ -364,7 +364,13 @@ pub async fn until_restored(node: Arc<Node>, mut stop: watch::Receiver<bool>) {
 pub async fn write_final_restore_point(broker: &Services) {
     let Some(storage) = Storage::of(&broker.node) else { return };
     if storage.bucket.trouble().is_none() && !storage.is_restoring() && runs_cluster_tasks(&broker.node) {
-        let _ = timeout(FINAL_RESTORE_POINT_TIMEOUT, catalog::write(storage, broker)).await;
+        // An attempt fails if a partition changes meanwhile, for example because its topic was just created.
+        let delays = ExponentialBuilder::new().with_min_delay(Duration::from_millis(25)).with_max_times(5);
+        let write = (|| catalog::write(storage, broker)).retry(delays).sleep(sleep);
+        let result = timeout(FINAL_RESTORE_POINT_TIMEOUT, write).await;
+        if let Err(error) = result.unwrap_or_else(|_| Err("timed out".to_owned())) {
+            warn!(error, "stopping without a final restore point; the previous one is still valid");
+        }
     }
 }
 

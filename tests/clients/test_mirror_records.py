@@ -392,7 +392,7 @@ def test_source_response_with_a_huge_array_length():
         threading.Thread(target=source.serve_forever, daemon=True).start()
         try:
             with Mirroring(f"127.0.0.1:{source.server_address[1]}", config=SMALL) as here:
-                wait.until(lambda: "the answer of" in str(here.status()), "a condition about the response")
+                wait.until(lambda: "the response from" in str(here.status()), "a condition about the response")
         finally:
             source.shutdown()
 

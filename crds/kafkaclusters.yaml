@@ -4717,6 +4717,8 @@ spec:
             - message: 'spec.copyOf needs storage.deleteWithCluster: true: the volumes of a copy are unusable after its data in the bucket is deleted'
               rule: '!has(self.copyOf) || self.storage.deleteWithCluster'
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of a cluster.
             properties:
               brokers:
@@ -4840,7 +4842,8 @@ spec:
                   type: object
                 type: array
               observedGeneration:
-                description: The spec generation that this status describes.
+                default: -1
+                description: The spec generation that this status describes, or -1 until the operator has reconciled the resource.
                 format: int64
                 type: integer
               offlinePartitions:

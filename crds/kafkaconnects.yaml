@@ -381,6 +381,8 @@ spec:
             - message: 'spec.user and spec.acls exclude each other: set the ACLs in that KafkaUser'
               rule: '!has(self.user) || !has(self.acls)'
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of the workers.
             properties:
               conditions:
@@ -438,7 +440,8 @@ spec:
                   type: object
                 type: array
               observedGeneration:
-                description: The spec generation that this status describes.
+                default: -1
+                description: The spec generation that this status describes, or -1 until the operator has reconciled the resource.
                 format: int64
                 type: integer
               readyReplicas:

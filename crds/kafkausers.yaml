@@ -245,6 +245,8 @@ spec:
             - message: authentication.password requires type scram-sha-512 or scram-sha-256
               rule: '!has(self.authentication) || !has(self.authentication.password) || self.authentication.type.startsWith(''scram-'')'
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of a user.
             properties:
               cluster:
@@ -287,7 +289,8 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               observedGeneration:
-                description: The spec generation that this status describes.
+                default: -1
+                description: The spec generation that this status describes, or -1 until the operator has reconciled the resource.
                 format: int64
                 type: integer
               secret:

@@ -50,13 +50,13 @@ METRIC_SUFFIXES = ("", "_total", "_bytes")
 
 
 def rust_sources(*folders: str) -> Iterator[tuple[str, str]]:
-    """Yields the relative path and the code of each Rust file, without tests and comments."""
+    """Yields the relative path and the code of each Rust file, without tests, generators and comments."""
     for folder in folders:
         paths = sorted(REPOSITORY.glob(f"{folder}/**/*.rs"))
         assert paths, f"no Rust files in {folder}"
         for path in paths:
             relative = path.relative_to(REPOSITORY)
-            if {"tests", "testing", "simulation"}.isdisjoint(relative.with_suffix("").parts):
+            if {"tests", "testing", "simulation", "gen"}.isdisjoint(relative.with_suffix("").parts):
                 code = re.split(r"#\[cfg\(test\)\]\s*mod \w+ \{", path.read_text())[0]
                 yield relative.as_posix(), re.sub(r"(?m)^\s*//.*$", "", code)
 

@@ -109,6 +109,8 @@ spec:
             - connect
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of a connector.
             properties:
               carriedOut:
@@ -169,7 +171,8 @@ spec:
                 format: date-time
                 type: string
               observedGeneration:
-                description: The spec generation that this status describes.
+                default: -1
+                description: The spec generation that this status describes, or -1 until the operator has reconciled the resource.
                 format: int64
                 type: integer
               offsets:

@@ -140,6 +140,8 @@ spec:
             - source
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of a mirror.
             properties:
               conditions:
@@ -206,11 +208,11 @@ spec:
                   type: object
                 type: array
               observedGeneration:
-                description: The spec generation that this status describes.
+                default: -1
+                description: The spec generation that this status describes, or -1 until the operator has reconciled the resource.
                 format: int64
                 type: integer
               phase:
-                default: Following
                 description: Progress of the cutover or failback.
                 enum:
                 - Following
@@ -220,24 +222,20 @@ spec:
                 - Returning
                 type: string
               recordsBehind:
-                default: 0
                 description: Records that only the source has.
                 format: int64
                 type: integer
               secondsBehind:
-                default: 0
                 description: Seconds since the topic with the highest lag was last caught up.
                 format: int64
                 type: integer
               serving:
-                default: Source
                 description: Which cluster currently accepts writes.
                 enum:
                 - Source
                 - Here
                 type: string
               topicCount:
-                default: 0
                 description: Number of mirrored topics.
                 format: int32
                 type: integer

@@ -145,6 +145,8 @@ spec:
             - message: spec.part needs spec.topic
               rule: '!has(self.part) || has(self.topic)'
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of a KafkaSchema in the registry.
             properties:
               compatibility:
@@ -199,7 +201,8 @@ spec:
                 format: int32
                 type: integer
               observedGeneration:
-                description: The spec generation that this status describes.
+                default: -1
+                description: The spec generation that this status describes, or -1 until the operator has reconciled the resource.
                 format: int64
                 type: integer
               subject:

@@ -429,6 +429,8 @@ spec:
             - cluster
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of a topic.
             properties:
               carriedOut:
@@ -480,7 +482,8 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               observedGeneration:
-                description: The spec generation that this status describes.
+                default: -1
+                description: The spec generation that this status describes, or -1 until the operator has reconciled the resource.
                 format: int64
                 type: integer
               offlinePartitions:

@@ -195,7 +195,7 @@ impl Pool {
             retain(replica);
             metrics.count(&stats);
             let CleanStats { bytes_read, bytes_written, map_percent, complete } = stats;
-            info!(partition = %replica.name(), bytes_before = before, bytes_after = replica.size_in_bytes(), bytes_read, bytes_written, map_percent, complete, "compacted");
+            info!(partition = %replica.name(), bytes_before = before, bytes_after = replica.size_in_bytes(), bytes_read, bytes_written, map_percent, complete, "log compacted");
             if complete {
                 return Ok(());
             }

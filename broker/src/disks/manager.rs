@@ -389,7 +389,7 @@ impl Manager {
         let Some(dir) = self.dirs.in_service().find(|dir| replica.lies_in(dir)) else { return };
         match dir.delete_partition(&tp) {
             Ok(files) => {
-                info!(partition = %tp, topic_id = %replica.topic_id, "deleted");
+                info!(partition = %tp, topic_id = %replica.topic_id, "replica deleted");
                 remove_later(readers.and(files));
             }
             Err(error) => {

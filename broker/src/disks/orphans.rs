@@ -69,7 +69,7 @@ fn scan_dir(
         if path != dir.partition_path(&topic_partition) {
             // The log was set aside because another topic took its name.
             if image.deleted.contains(&id) && !image.known.contains(&id) {
-                info!(partition = %topic_partition, topic_id = %id, path = %path.display(), "deleted");
+                info!(partition = %topic_partition, topic_id = %id, path = %path.display(), "log of a deleted topic removed");
                 remove_later(Garbage::directory(path));
                 leftovers.deleted += 1;
             } else {

@@ -105,7 +105,12 @@ async fn restore(storage: &Storage, broker: &Services) -> Result<(), String> {
             Some(image.topic(name).ok_or_else(|| format!("topic {name} was deleted during the restore"))?.id);
     }
     beginning.done = true;
-    info!(from = beginning.url, moment, topics = beginning.topics.len(), "restored");
+    info!(
+        from = beginning.url,
+        moment,
+        topics = beginning.topics.len(),
+        "cluster restored from a restore point"
+    );
     for warning in &beginning.warnings {
         warn!("{warning}");
     }

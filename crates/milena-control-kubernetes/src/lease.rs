@@ -444,7 +444,7 @@ impl LeaseRenewer {
         }
         let epoch = epoch(&lease);
         if self.held.is_none() && self.states.borrow().epoch != Some(epoch) {
-            info!(lease = self.life.place.pod, broker_epoch = epoch, generation = %self.life.generation, "registered");
+            info!(lease = self.life.place.pod, broker_epoch = epoch, generation = %self.life.generation, "broker registered by taking its Lease");
             self.dirs.iter().for_each(|dir| dir.start_witness(false));
         }
         self.remembered = epoch;

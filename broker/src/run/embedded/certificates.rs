@@ -102,7 +102,7 @@ impl Certificates {
             fs::write(&certificate, renewed.certificates()).map_err(failed)?;
             return Ok(renewed);
         }
-        let authority = Authority::generate("Milena on a laptop", now).map_err(|error| error.to_string())?;
+        let authority = Authority::generate("Milena standalone", now).map_err(|error| error.to_string())?;
         let mut file = OpenOptions::new()
             .write(true)
             .create(true)

@@ -62,7 +62,7 @@ async fn delete_unreferenced(node: &Node, storage: &Storage, archive: &Archive) 
         let image = node.view().image.clone();
         if image.deleted.contains(&topic_id) || !image.known.contains(&topic_id) {
             let objects = archive.delete_topic(topic_id).await?;
-            info!(%topic_id, objects, "deleted from the bucket");
+            info!(%topic_id, objects, "objects of a deleted topic removed from the bucket");
         }
         forget_topic_deletion(&storage.bucket, topic_id).await?;
     }

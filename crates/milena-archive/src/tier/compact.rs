@@ -57,7 +57,7 @@ impl Keeper {
         let compaction = Compaction::new(limits, dirty, policy.log.delete_retention_ms, policy.now_ms);
         self.clean(compaction, &manifest, sources, policy).await?;
         let (bytes_before, bytes_after) = (manifest.bytes(), self.manifest()?.bytes());
-        info!(partition = %log.folder, bytes_before, bytes_after, "compacted in the bucket");
+        info!(partition = %log.folder, bytes_before, bytes_after, "segments compacted in the bucket");
         Ok(true)
     }
 

@@ -18,7 +18,7 @@ pub enum TierError {
     Changed,
     /// An object that the manifest lists does not exist.
     #[error(
-        "object {0} is missing from the bucket; only brokers may delete there, so look for a lifecycle rule"
+        "object {0} is missing from the bucket; check whether a lifecycle rule or another tool deletes objects"
     )]
     Missing(String),
     /// The partition has, or may have, records in the bucket, but its manifest is not there.

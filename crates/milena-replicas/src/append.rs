@@ -153,9 +153,9 @@ impl Partition {
         self.write_coordinator_batch(&built.map_err(|error| PartitionError::records(self.index, &error))?)
     }
 
-    /// Returns the guard that rejects a transaction's first append if the transaction ends before it. Take it
-    /// before the coordinator is consulted. Returns `None` if the transaction is already open here or this
-    /// broker is not the leader.
+    /// Returns a guard that rejects a transaction's first append if the transaction has ended by the time of
+    /// the append. Call this before verifying the transaction with its coordinator. Returns `None` if the
+    /// transaction is already open in this partition or this broker is not the leader.
     pub fn guard(&self, producer: Producer) -> Option<Guard> {
         let log = self.log.lock();
         let producers = log.as_ref()?.producers();
@@ -172,7 +172,8 @@ impl Partition {
             && self.log.lock().as_ref().is_some_and(|log| !log.producers().knows(producer_id))
     }
 
-    /// Checks that a local coordinator may write for a producer or, with `marker_epoch`, end its transaction.
+    /// Checks that a coordinator on this broker may write on behalf of a producer. If `marker_epoch` is set,
+    /// checks that a transaction coordinator with that epoch may end the producer's transaction.
     ///
     /// # Errors
     /// INVALID_PRODUCER_EPOCH or TRANSACTION_COORDINATOR_FENCED.
@@ -248,7 +249,8 @@ impl Partition {
         })
     }
 
-    /// Returns the leader epoch for an append. With `all`, it also enforces `min.insync.replicas`.
+    /// Returns the leader epoch for an append. If `all` is true (`acks=all`), also enforces
+    /// `min.insync.replicas`.
     pub(super) fn epoch_to_append_in(&self, all: bool) -> Result<i32, PartitionError> {
         let replica = self.replica.lock();
         let Some(leader) = replica.leader().filter(|_| !self.is_held()) else {
@@ -296,7 +298,8 @@ impl Partition {
     /// may have led since.
     pub fn committed_end(&self, leader_epoch: i32) -> Option<i64> {
         let high_watermark = self.high_watermark();
-        // Check after reading the offset: it is only meaningful if this broker was still the leader then.
+        // Check the leadership after reading the high watermark, which is only meaningful if this broker was
+        // still the leader when it was read.
         self.leadership.covers(leader_epoch).then_some(high_watermark)
     }
 
@@ -310,7 +313,8 @@ impl Partition {
         if is_reached && acks == Acks::Leader {
             return Some(Ok(()));
         }
-        // Check after reading the offset: it is only meaningful if this broker was still the leader then.
+        // Check the leadership after reading the offset, which is only meaningful if this broker was still
+        // the leader when it was read.
         if !self.leadership.covers(produced.leader_epoch) {
             return Some(Err(self.not_leader()));
         }

@@ -19,8 +19,8 @@ use crate::{
     stalls::{aside, watched},
 };
 
-/// Maximum size in bytes of records that are copied into memory for a follower. Below it, a copy is cheaper
-/// than the system calls for sending from a file.
+/// Maximum size in bytes of records that are copied into memory for a follower. For such small reads, copying
+/// is cheaper than the system calls for sending from a file.
 const FOLLOWERS_IN_MEMORY: usize = 32 * 1024;
 
 /// The effect of a leader's response on a follower.
@@ -48,7 +48,8 @@ impl Partition {
     /// Processes a follower's fetch and records its position.
     pub fn serve_follower(&self, fetch: &FollowerFetch) -> Served {
         if self.is_held() && self.leads_in(fetch.leader_epoch) {
-            // The follower would mistake this empty log for the partition's content.
+            // This log is empty until it learns its start offset from the bucket. The follower would wrongly
+            // conclude that the partition has no records.
             return Served {
                 answer: LeaderResponse::Refused(Refusal::NotLeader),
                 moved: false,
@@ -143,8 +144,8 @@ impl Partition {
         }
         self.flush_waiters.add(waiter);
         self.with_log(|log| {
-            // Request a flush here, because no append has requested one for the records from before the
-            // restart.
+            // Records from before a restart may be unflushed. No append has requested a flush for them, so
+            // request it here.
             log.request_flush();
             is_behind(log)
         })
@@ -200,7 +201,8 @@ impl Partition {
         if done.is_ok() {
             self.release_hold(log);
         }
-        // The replica may have stopped following, but it cannot have a new leader: that needs the log's lock.
+        // The replica may have stopped following, but it cannot follow a different leader yet, because
+        // changing leaders needs the log's lock, which this thread holds.
         let mut replica = self.replica.lock();
         let Some(follower) = replica.follower_mut() else { return Taken::Nothing };
         let watermark = match *answer {

@@ -15,7 +15,8 @@ const QUEUED: u8 = 1;
 /// The partition has an update that must be sent now.
 const URGENT: u8 = 2;
 
-/// The partitions that have updates for one replication session, by the slot numbers that the follower chose.
+/// The partitions that have updates for one follower's replication session. Each is identified by the slot
+/// number that the follower assigned to it.
 #[derive(Debug, Default)]
 pub struct Signal {
     queue: Mutex<Queue>,
@@ -51,7 +52,7 @@ impl Signal {
     }
 
     /// Takes the slot numbers of the partitions that have updates. The caller must call
-    /// [`FollowerSlot::taken`] on each of them.
+    /// [`FollowerSlot::taken`] for each of these partitions.
     pub fn take(&self) -> Vec<u32> {
         std::mem::take(&mut self.queue.lock().slots)
     }
@@ -69,7 +70,8 @@ pub struct FollowerSlot {
 }
 
 impl FollowerSlot {
-    /// Creates slot number `slot` in the session with broker `follower`.
+    /// Creates a partition's entry in the replication session with broker `follower`. `slot` is the number
+    /// that identifies the partition in that session.
     pub fn new(slot: u32, follower: i32, signal: Arc<Signal>) -> FollowerSlot {
         FollowerSlot { slot, follower, log_start: AtomicI64::new(-1), state: AtomicU8::new(IDLE), signal }
     }

@@ -87,7 +87,7 @@ impl Hosted {
         self.lacking.iter().filter_map(|id| Some((id, self.topics.get(id)?)))
     }
 
-    /// Takes the replicas that `lost` selects offline, and returns them.
+    /// Takes offline the replicas for which `lost` returns true, and returns them.
     pub fn take_offline(
         &mut self,
         reason: &Arc<str>,

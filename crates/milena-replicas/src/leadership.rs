@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub struct LeadershipEpochs(AtomicU64);
 
 impl LeadershipEpochs {
-    /// Records that this broker leads in `epoch`. The range is extended if `epoch` directly follows it, and
-    /// restarts otherwise.
+    /// Records that this broker leads in `epoch`. If `epoch` directly follows the range of epochs in which
+    /// this broker has led, the range is extended. Otherwise a new range starts.
     pub fn begin(&self, epoch: i32) {
         let since = self.epochs().filter(|(_, last)| last.checked_add(1) == Some(epoch));
         let since = since.map_or(epoch, |(since, _)| since);
@@ -17,8 +17,8 @@ impl LeadershipEpochs {
         self.0.store((since << 32) | (last + 1), Ordering::Release);
     }
 
-    /// Ends the leadership unless `epoch` directly follows it. Call this before publishing any state of the
-    /// new epoch.
+    /// Ends this broker's leadership unless `epoch` directly follows the last epoch in which it led. Call
+    /// this before publishing any state of the new epoch.
     pub fn end_before(&self, epoch: i32) {
         if self.epochs().is_some_and(|(_, last)| last.checked_add(1) != Some(epoch)) {
             self.end();
@@ -41,7 +41,7 @@ impl LeadershipEpochs {
         self.epochs().is_some_and(|(since, last)| (since..=last).contains(&epoch))
     }
 
-    /// Returns the first and the last epoch of the range.
+    /// Returns the first and the last leader epoch of this broker's uninterrupted leadership.
     fn epochs(&self) -> Option<(i32, i32)> {
         let both = self.0.load(Ordering::Acquire);
         let last = u32::try_from(both & u64::from(u32::MAX)).ok()?.checked_sub(1)?;

@@ -1,5 +1,6 @@
-//! Keeps a changed log start offset across a kill. The data directory's checkpoint is written only once a minute, and without this
-//! file deleted records would be served again after a restart.
+//! Saves a changed log start offset in a file, so that it survives a process crash. The data directory's
+//! checkpoint is written only once a minute, so without this file deleted records would be served again after
+//! a restart.
 
 use std::{fs, io::Write as _};
 
@@ -9,7 +10,7 @@ use tracing::warn;
 /// File in the log's directory that holds the offset as 20 digits.
 const FILE: &str = "log-start-offset";
 
-/// Saves the log start offset. Like an append, it survives the process but is not synced.
+/// Saves the log start offset. Like an append, the write survives a process crash but is not synced.
 pub(crate) fn save(log: &Log) {
     // The width is fixed, so one write replaces the whole content.
     let text = format!("{:020}", log.log_start_offset());
@@ -22,11 +23,12 @@ pub(crate) fn save(log: &Log) {
 /// Applies the saved start offset to a log that has just been opened.
 ///
 /// # Errors
-/// The log takes no writes.
+/// The log is not writable.
 pub fn restore_log_start(log: &mut Log, mode: OpenMode) -> Result<(), StorageError> {
     let path = log.dir().join(FILE);
     let Ok(text) = fs::read_to_string(&path) else { return Ok(()) };
-    // After a clean stop the checkpoint is current, and an earlier release may have run that does not update this file.
+    // Ignore the file after a clean shutdown. The checkpoint is current then, whereas the file may be
+    // outdated, because earlier releases do not update it.
     let saved = text.parse().ok().filter(|_| mode != OpenMode::Clean);
     match saved.filter(|offset| (0..=log.log_end_offset()).contains(offset)) {
         Some(offset) => log.delete_records(offset).map(drop),

@@ -20,12 +20,12 @@ use crate::{clock, stalls::watched};
 /// Which client writes are paused during a mirror's failback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hold {
-    /// No writes.
+    /// No writes are paused.
     Nothing = 0,
-    /// Non-transactional writes.
+    /// Non-transactional writes are paused.
     Plain = 1,
-    /// All writes, except those of transactions that are already open in the partition and must be able to
-    /// finish.
+    /// All writes are paused, except those of transactions that are already open in the partition and must be
+    /// able to finish.
     All = 2,
 }
 
@@ -73,12 +73,13 @@ impl Mirroring {
 }
 
 impl Partition {
-    /// Returns whether the log is a copy of a mirror's source.
+    /// Returns whether a KafkaMirror is copying this partition from a source cluster.
     pub fn is_mirrored(&self) -> bool {
         self.mirroring.follows.load(Ordering::Acquire)
     }
 
-    /// Returns whether client writes may have to be proxied to the source or paused.
+    /// Returns whether client writes may have to be proxied to a mirror's source cluster, or paused for a
+    /// failback.
     pub fn diverts_writes(&self) -> bool {
         self.is_mirrored() || self.mirroring.hold.load(Ordering::Acquire) != Hold::Nothing as u8
     }
@@ -95,7 +96,7 @@ impl Partition {
         log.set_config(self.mirroring.log_config(&self.config.load()));
     }
 
-    /// Returns the log end offset at the cutover, if this process observed it.
+    /// Returns the log end offset at the mirror's cutover, if this process observed the cutover.
     pub fn cut_at(&self) -> Option<i64> {
         Some(self.mirroring.cut_at.load(Ordering::Acquire)).filter(|end| *end >= 0)
     }
@@ -110,7 +111,7 @@ impl Partition {
         }
     }
 
-    /// Returns whether a client's batch is paused.
+    /// Returns whether a client's batch must wait because a mirror's failback has paused writes.
     pub fn holds(&self, batch: &BatchHeader) -> bool {
         self.with_log(|log| self.mirroring.holds(batch, log.producers())).unwrap_or(false)
     }
@@ -136,8 +137,8 @@ impl Partition {
         self.early.sends_back(batch)
     }
 
-    /// Appends batches from the source, stamped with `leader_epoch`, to a log that ends at `end`. If the log
-    /// is empty, the first batch may start below the log start offset.
+    /// Appends batches from a mirror's source cluster, stamped with `leader_epoch`, to a log that ends at
+    /// `end`. If the log is empty, the first batch may start below the log start offset.
     ///
     /// # Errors
     /// Fails if this broker does not lead in that epoch, the partition is not mirrored, the log ends
@@ -160,7 +161,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Empties a log that ends at `end` and restarts it at `start`, the source's later log start offset.
+    /// Empties a log that ends at `end` and restarts it at `start`, the higher log start offset of the
+    /// mirror's source.
     ///
     /// # Errors
     /// As [`Partition::store_mirrored`].

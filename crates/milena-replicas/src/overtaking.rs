@@ -10,15 +10,16 @@ use parking_lot::Mutex;
 /// Maximum number of producers tracked per partition.
 const MAX_EARLY_PRODUCERS: usize = 1000;
 
-/// The epoch and sequence number of the batch last rejected because it may have overtaken its producer's
-/// first batch, by producer ID.
+/// By producer ID: the epoch and sequence number of the last batch that was rejected because it may have
+/// overtaken the producer's first batch.
 #[derive(Default)]
 pub struct EarlyBatches(Mutex<HashMap<i64, (i16, i32)>>);
 
 impl EarlyBatches {
-    /// Returns whether to reject a batch with a nonzero sequence number from an unknown producer. Clients
-    /// retry in order, so a batch that arrives a second time has overtaken nothing: the log has only
-    /// forgotten the producer.
+    /// Returns whether to reject a batch with a nonzero sequence number from an unknown producer, because it
+    /// may have overtaken the producer's first batch. The same batch is accepted when it arrives again.
+    /// Clients retry in order, so no earlier batch is outstanding then, and the log has merely lost the
+    /// producer's state.
     pub fn sends_back(&self, batch: &BatchHeader) -> bool {
         let sent = (batch.producer_epoch, batch.base_sequence);
         let mut early = self.0.lock();

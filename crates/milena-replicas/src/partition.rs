@@ -51,7 +51,8 @@ pub struct Partition {
     pub(super) me: Member,
     pub(super) config: ArcSwap<TopicConfig>,
     pub(super) state: ArcSwap<PartitionState>,
-    /// A new leader that a departing follower reported. It applies until a state with that epoch arrives.
+    /// The partition's new leader, as reported by a follower that switched to it. Used until a partition
+    /// state with the new leader epoch arrives.
     pub(super) successor: ArcSwapOption<Successor>,
     /// The log's reader. It is replaced when the log moves to another directory.
     reader: ArcSwap<LogReader>,
@@ -226,8 +227,8 @@ impl Partition {
             return Err(self.error(ResponseError::OffsetOutOfRange, message));
         }
         if self.may_have_remote_records() {
-            // A tiered partition's records are deleted from the manifest first, so that the manifest never
-            // ends before the local log starts (rule 18).
+            // A tiered partition's records must be deleted from the manifest first, so that the manifest
+            // never ends before the local log starts (rule 18). A broker without a bucket cannot do that.
             let message = "the partition has records in a bucket, and this broker has no bucket";
             let start = self.delete_in_bucket(offset);
             self.watchers.mark();
@@ -240,8 +241,9 @@ impl Partition {
         Ok(self.delete_in_bucket(offset).unwrap_or(start))
     }
 
-    /// Returns the lowest log start offset among the leader and the live replicas (`is_up`), so that no
-    /// possible next leader has earlier records. Returns -1 if a replica has not reported its offset yet.
+    /// Returns the lowest log start offset among the leader and the replicas for which `is_up` returns true.
+    /// No replica that could become the next leader has earlier records. Returns -1 if a replica has not
+    /// reported its offset yet.
     pub fn low_watermark(&self, is_up: impl Fn(i32) -> bool) -> i64 {
         let state = self.state();
         let others = state.replicas.iter().filter(|id| **id != self.me.broker && is_up(**id));
@@ -282,8 +284,9 @@ impl Partition {
         self.waiters.add(waiter);
     }
 
-    /// Notifies a fetch session whenever the readable records change, by marking `slot` in its `mailbox`.
-    /// Earlier changes are not marked, so read after this call.
+    /// Subscribes a fetch session to changes of the readable records. Each change adds `slot`, the
+    /// partition's number in the session, to the session's `mailbox`. Earlier changes are not reported, so
+    /// read after this call.
     pub fn watch(&self, mailbox: &Arc<Mailbox>, slot: u32) {
         self.watchers.add(mailbox, slot);
     }
@@ -417,7 +420,7 @@ impl Partition {
     pub(super) fn storage_error(&self, error: &StorageError) -> PartitionError {
         let refused = PartitionError::storage(self.index, error);
         if matches!(error, StorageError::Reserved { .. } | StorageError::DirOffline { .. }) {
-            // These errors are logged once for the whole directory.
+            // A full or offline log directory is logged once, not for each of its partitions.
             return refused;
         }
         let now_ms = clock::now_ms();

@@ -14,8 +14,8 @@ use crate::{clock, stalls::watched};
 /// the file.
 pub(super) const ALWAYS_IN_MEMORY: usize = 4 * 1024;
 
-/// Maximum record bytes that one response reads into memory. A consumer at the log end usually gets less,
-/// which is cheaper to copy than to send from a file.
+/// Maximum record bytes that one response reads into memory. A consumer at the log end usually gets fewer
+/// bytes, and copying them is cheaper than sending them from a file.
 pub const MOST_IN_MEMORY: usize = 256 * 1024;
 
 /// The offset up to which a fetch may read.
@@ -74,8 +74,8 @@ pub struct Fetched {
     pub diverging: Option<(i32, i64)>,
     /// The preferred read replica: an in-sync replica in the consumer's rack (KIP-392).
     pub nearer: Option<i32>,
-    /// Whether the records come from the bucket, one chunk at a time. If there are none, the chunk is still
-    /// being downloaded.
+    /// Whether the records come from the bucket. If the result has no records, they are still being
+    /// downloaded.
     pub is_from_bucket: bool,
 }
 
@@ -218,7 +218,8 @@ impl Partition {
             return Ok(0);
         }
         if from.offset < self.reader().log_start_offset() {
-            // Only a read can tell what is cached from the bucket.
+            // The records are in the bucket, and only a read can tell how many are cached. Report the
+            // maximum, so that the caller reads.
             return Ok(milena_records::MAX_LENGTH);
         }
         let place = watched(|| self.reader().locate(from.offset, max_bytes, found.end, true))
@@ -241,8 +242,8 @@ impl Partition {
         let log_start_offset = self.start_for_fetch(from.offset)?;
         let start = log_start_offset.max(0);
         let diverging = self.divergence(from)?;
-        // Under a mirror, committed offsets come from the source and may be ahead of this log. The consumer
-        // waits.
+        // In a mirrored partition, a group's committed offset comes from the source cluster and may be beyond
+        // this log's end. The consumer then waits instead of getting OFFSET_OUT_OF_RANGE.
         let furthest = if self.is_mirrored() { i64::MAX } else { log_end };
         if diverging.is_none() && !(start..=furthest).contains(&from.offset) {
             let message = format!("offset {} is out of range: the log is [{start}, {log_end})", from.offset);
@@ -287,7 +288,7 @@ impl Partition {
         }
         let state = self.state();
         let mut near = state.isr.iter().map(|member| member.broker).filter(|id| is_near(*id)).peekable();
-        // Most clients have no replica in their rack, so avoid the lock for them.
+        // Most clients have no replica in their rack, so return before taking the replication lock.
         near.peek()?;
         // A replica whose log starts later would make the consumer reset its offset.
         let has_it = |id: &i32| (0..=offset).contains(&self.followers.log_start_of(*id));
@@ -331,7 +332,8 @@ impl Partition {
     /// # Errors
     /// A transaction index cannot be read.
     pub fn aborted(&self, from: FetchFrom, found: &Fetched) -> Result<Vec<(i64, i64)>, PartitionError> {
-        // With a bucket, local records can be deleted at any time, so the fetch has already looked them up.
+        // With a bucket, local records can be deleted at any time, so the fetch has already looked up the
+        // aborted transactions.
         if self.archived.is_some() { Ok(found.aborted.clone()) } else { self.aborted_on_disk(from, found) }
     }
 
@@ -434,7 +436,7 @@ impl Partition {
         self.readable(reach, can_report_latest, found)
     }
 
-    /// Hides a lookup result that is not visible with `reach`.
+    /// Hides the result of an offset lookup if it lies beyond the offset that the client may read (`reach`).
     pub(super) fn readable(
         &self,
         reach: Reach,

@@ -42,7 +42,8 @@ impl Partition {
     /// Removes the file that marks a replica as rebuilding, if `state` has this replica in the ISR.
     pub(super) fn note_copy_done(&self, log: &Log, state: &PartitionState) {
         if state.isr.contains(&self.me) && self.is_copy_noted.swap(false, Ordering::Relaxed) {
-            // A leftover file only throttles catching up after the next restart, and is removed then.
+            // If the removal fails, the replica is merely throttled while it catches up after the next
+            // restart, and the file is removed then.
             let _ = fs::remove_file(log.dir().join(MARKER_FILE));
         }
     }

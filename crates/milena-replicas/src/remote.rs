@@ -76,8 +76,9 @@ impl Partition {
             && self.remote().may_have_records(self.reader().log_start_offset())
     }
 
-    /// Proposes the remote state changes that need no access to the bucket. Returns the change that this
-    /// leader has to write to the control plane, which currently has `shown`.
+    /// Updates this leader's view of whether the partition has records in the bucket, without accessing the
+    /// bucket. Returns the change to write to the control plane, if any. `shown` is the state that the
+    /// control plane currently has.
     pub fn next_remote_change(&self, shown: Option<RemoteState>) -> Option<RemoteChange> {
         let (leader_epoch, config) = (self.state().leader_epoch, self.config.load());
         if !self.leads_in(leader_epoch) {
@@ -104,7 +105,8 @@ impl Partition {
             );
         };
         match archived.trouble() {
-            // Another broker is about to take over.
+            // `Fenced` is not reported as a failure, because it only means that another broker is about to
+            // take over.
             Some(TierError::Fenced(_)) | None => {
                 self.awaits_manifest().then(|| "the leader has not read the manifest yet".to_owned())
             }
@@ -123,7 +125,7 @@ impl Partition {
         if !self.is_held() {
             return false;
         }
-        // A leftover file only makes the next start read the manifest.
+        // If the removal fails, the only effect is that the next startup reads the manifest again.
         let _ = fs::remove_file(log.dir().join(HOLD_FILE));
         self.remote.is_held.swap(false, Ordering::AcqRel)
     }

@@ -56,7 +56,8 @@ impl Default for Progress {
     }
 }
 
-/// Runs work that may block on the disk.
+/// Runs work that may unexpectedly block on the disk. If it does block, a watchdog thread wakes another Tokio
+/// worker.
 pub fn watched<T>(work: impl FnOnce() -> T) -> T {
     if IS_SLOW.load(Ordering::Relaxed) {
         return aside(true, work);
@@ -69,7 +70,8 @@ pub fn watched<T>(work: impl FnOnce() -> T) -> T {
     })
 }
 
-/// Runs `work`. If it `waits`, other workers take over this thread's tasks meanwhile.
+/// Runs `work`. If `waits` is true, the work is expected to block, so other Tokio workers take over this
+/// thread's tasks meanwhile.
 pub fn aside<T>(waits: bool, work: impl FnOnce() -> T) -> T {
     // `block_in_place` panics on a current-thread runtime.
     let has_others =
@@ -97,8 +99,8 @@ pub fn watch_threads(runtime: Handle) -> io::Result<()> {
     thread::Builder::new().name("milena-stalls".to_owned()).spawn(work).map(drop)
 }
 
-/// Returns whether any thread did watched work since the last check, and whether one was blocked for that
-/// whole time.
+/// Returns whether any thread ran work through [`watched`] since the last check, and whether a thread was
+/// blocked in such work for that whole time.
 fn check_threads() -> (bool, bool) {
     let (mut worked, mut is_held_up) = (false, false);
     THREADS.lock().retain(|progress| {

@@ -45,7 +45,8 @@ impl Partition {
     }
 
     /// Notes that a tiered partition may have records in the bucket that the control plane does not know of.
-    /// During an upgrade, a leader of an earlier release uploads them without recording that.
+    /// During an upgrade, a leader that runs an earlier release uploads records without telling the control
+    /// plane.
     pub(super) fn suspect_legacy_if_tiered(&self) {
         if self.is_tiered() {
             self.update_remote(RemoteTracker::suspect_legacy);
@@ -64,7 +65,8 @@ impl Partition {
         self.archived.as_ref()
     }
 
-    /// Makes the partition start with the records of another cluster, if it is still empty.
+    /// If the log is still empty, makes the partition start with the records that another cluster stored in a
+    /// bucket (`origin`).
     pub fn begin_with(&self, origin: Origin) {
         let Some(archived) = &self.archived else { return };
         self.with_log(|log| {
@@ -95,7 +97,7 @@ impl Partition {
     }
 
     /// Returns the manifest, if this broker has read it since it became leader. Read the local log start
-    /// offset first: the manifest is then guaranteed to reach it.
+    /// offset before this call. The manifest then covers all records up to that offset.
     pub fn manifest(&self) -> Option<Arc<Manifest>> {
         let (epoch, manifest) = self.archived()?.manifest()?;
         (self.leadership.covers(epoch) && !self.remote().has_discarded(&manifest)).then_some(manifest)
@@ -104,7 +106,8 @@ impl Partition {
     /// Returns the partition's log start offset, given the local one. Returns `None` if that needs a manifest
     /// which is not loaded.
     pub(super) fn log_start_with(&self, local_start: i64) -> Option<i64> {
-        // Read the pending start offset first, because a new manifest replaces it.
+        // Read the start offset that a pending deletion requests before reading the manifest, because a new
+        // manifest replaces the request.
         let wanted = self.archived().map_or(0, |archived| archived.wanted_start());
         match self.manifest() {
             Some(manifest) if manifest.segments.is_empty() => {

@@ -13,12 +13,12 @@ use parking_lot::Mutex;
 /// Maximum number of zones for which produced bytes are counted separately.
 const MAX_ZONES: usize = 16;
 
-/// Bytes since the last call of [`Traffic::take_rates`].
+/// A replica's client traffic in bytes since the last call of [`Traffic::take_rates`].
 pub struct Traffic {
     produced: AtomicU64,
     fetched: AtomicU64,
     fetched_nearby: AtomicU64,
-    /// Allocated only if leadership follows the producers' zone.
+    /// Produced bytes by the producer's zone. Allocated only if leaders are placed in their producers' zone.
     produced_by_zone: OnceLock<Box<[AtomicU64; MAX_ZONES]>>,
     since: Mutex<Instant>,
 }
@@ -26,13 +26,13 @@ pub struct Traffic {
 /// Traffic in bytes per second.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TrafficRates {
-    /// From producers.
+    /// Bytes per second received from producers.
     pub produced: u64,
-    /// To consumers.
+    /// Bytes per second sent to consumers.
     pub fetched: u64,
-    /// To consumers that read from this replica because it is in their zone.
+    /// Bytes per second sent to consumers that read from this replica because it is in their zone.
     pub fetched_nearby: u64,
-    /// From the producers in each zone, by zone number.
+    /// Bytes per second received from the producers in each zone, by zone number.
     pub produced_by_zone: [u64; MAX_ZONES],
 }
 

@@ -43,7 +43,8 @@ impl Waiters {
         }
         list.push(Arc::downgrade(waiter));
         self.any.store(true, Ordering::Relaxed);
-        // Either `wake` sees the flag, or the caller's next check sees the change that `wake` announces.
+        // The fence prevents a lost wake-up: either `wake` sees the `any` flag, or the caller's next check
+        // sees the change that `wake` announces.
         fence(Ordering::SeqCst);
     }
 

@@ -1,6 +1,6 @@
-//! Change notifications for fetch sessions. A change marks the partition in each mailbox that watches it, and
-//! the first mark wakes the mailbox's fetch. So a fetch reads only the partitions that changed, however many
-//! it watches.
+//! Change notifications for fetch sessions. Each session has a mailbox that lists its changed partitions. The
+//! first change that is added to a mailbox wakes the session's fetch. A fetch therefore reads only the
+//! partitions that changed, however many it watches.
 
 use std::sync::{
     Arc, Weak,
@@ -10,7 +10,8 @@ use std::sync::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// The changed partitions of one fetch session, by the session's slot numbers.
+/// The changed partitions of one fetch session. Each is identified by its slot, which is its number in the
+/// session.
 #[derive(Debug, Default)]
 pub struct Mailbox {
     marks: Mutex<Marks>,
@@ -20,7 +21,7 @@ pub struct Mailbox {
 #[derive(Debug, Default)]
 struct Marks {
     slots: Vec<u32>,
-    /// One bit per slot, set if the slot is in `slots`.
+    /// One bit per partition of the fetch session, set if the partition is already listed in `slots`.
     bits: Vec<u64>,
 }
 
@@ -45,12 +46,13 @@ impl Mailbox {
         }
     }
 
-    /// Wakes the waiting fetch, so that a newer one can take over.
+    /// Wakes the session's waiting fetch, so that a newer fetch can take over.
     pub fn interrupt(&self) {
         self.notify.notify_waiters();
     }
 
-    /// Forwards a wake-up that a superseded fetch consumed to the next fetch.
+    /// Wakes the session's next fetch. A superseded fetch calls this if it consumed a notification that its
+    /// successor needs.
     pub fn pass_on(&self) {
         self.notify.notify_one();
     }
@@ -92,8 +94,8 @@ struct Watcher {
 }
 
 impl Watchers {
-    /// Notifies a fetch session of every change, by marking `slot` in its `mailbox`. Earlier changes are not
-    /// marked, so read after this call.
+    /// Subscribes a fetch session to this partition. Each change adds `slot`, the partition's number in the
+    /// session, to the session's `mailbox`. Earlier changes are not reported, so read after this call.
     pub fn add(&self, mailbox: &Arc<Mailbox>, slot: u32) {
         let mut list = self.list.lock();
         if list.len() == list.capacity() {
@@ -102,11 +104,12 @@ impl Watchers {
         }
         list.push(Watcher { mailbox: Arc::downgrade(mailbox), slot });
         self.any.store(true, Ordering::Relaxed);
-        // Either `mark` sees the flag, or the caller's next read sees the change that `mark` announces.
+        // The fence prevents a lost notification: either `mark` sees that there are watchers, or the caller's
+        // next read sees the change that `mark` announces.
         fence(Ordering::SeqCst);
     }
 
-    /// Stops marking `slot` in `mailbox`.
+    /// Unsubscribes the fetch session that owns `mailbox` from this partition.
     pub fn remove(&self, mailbox: &Arc<Mailbox>, slot: u32) {
         let mut list = self.list.lock();
         let is_it =

@@ -84,8 +84,8 @@ impl Follower {
             LeaderResponse::StartsLater { .. } => FollowerStep::Ignore,
             LeaderResponse::Diverging { epoch, end_offset } => {
                 let own = log.epoch_end(epoch).map_or(log.log_start(), |(_, end)| end);
-                // The leader does not have the last record. Remove at least that record, or the same response
-                // would repeat forever.
+                // The leader does not have this follower's last record. Remove at least that record, or the
+                // same response would repeat forever.
                 let last = log.log_end().saturating_sub(1);
                 FollowerStep::Truncate(own.min(end_offset).min(last).max(0))
             }

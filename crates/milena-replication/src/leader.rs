@@ -237,10 +237,12 @@ impl Leader {
         position.fresh = true;
     }
 
-    /// Advances the high watermark to the lowest log end offset in the maximal ISR.
+    /// Advances the high watermark to the lowest log end offset in the maximal ISR (the stored ISR plus
+    /// proposed members).
     ///
-    /// It does not advance while the ELR has members, because they can be elected. The ISR size check does
-    /// not cover this: `min.insync.replicas` may have been lowered to the size of the ISR (KIP-966).
+    /// The high watermark does not advance while the ELR has members, because they can be elected and must
+    /// have every committed record. Checking the ISR size is not enough, because `min.insync.replicas` may
+    /// have been lowered to the size of the ISR (KIP-966).
     fn advance(&mut self) -> bool {
         if !self.has_enough_in_sync() && is_enabled(Rule::WaitsBelowMin) {
             return false;
@@ -254,8 +256,8 @@ impl Leader {
         moved
     }
 
-    /// Returns the lowest log end offset in the maximal ISR: the committed members plus those of a pending
-    /// change. Returns `None` if a member's position is unknown.
+    /// Returns the lowest log end offset in the maximal ISR, which consists of the stored ISR and the members
+    /// that a pending change adds. Returns `None` if a member's position is unknown.
     fn min_isr_log_end(&self) -> Option<i64> {
         let pending = || self.pending.iter().map(|pending| &pending.change.new);
         let proposed = pending().filter(|_| is_enabled(Rule::MaximalIsr)).flat_map(|new| &new.isr);

@@ -17,7 +17,8 @@ pub struct Replica {
     lowest: i32,
     /// The highest leader epoch in which a previous incarnation of this broker may have acted.
     former: i32,
-    /// Whether the log generation changed at startup and no uncached read of the state has followed yet.
+    /// Whether the replica still waits for an uncached read of the partition state, which it needs because
+    /// its log generation changed at startup.
     needs_fresh: bool,
     /// The latest accepted partition state.
     state: Option<PartitionState>,
@@ -282,8 +283,9 @@ impl Replica {
     /// Reports the log's position for a recovery election, and rejects every leader epoch up to `stored` from
     /// now on (rule 8). `stored` is the leader epoch of the state that the election is based on.
     ///
-    /// Returns `None` unless the replica has learned that state or a later one, and it has no leader. A
-    /// learned state is already on disk, so the replica still rejects the older epochs after a restart.
+    /// Returns `None` unless the replica has learned the state of epoch `stored` or a later state, and the
+    /// partition has no leader. A learned state is already on disk, so the replica still rejects the older
+    /// epochs after a restart.
     pub fn report(&mut self, stored: i32, log: &impl LogView) -> Option<Report> {
         self.state.as_ref().filter(|state| state.leader.is_none() && state.leader_epoch >= stored)?;
         self.lowest = self.lowest.max(stored.saturating_add(1));
@@ -297,13 +299,13 @@ impl Replica {
         })
     }
 
-    /// Fences the replica after it has reported its last known state (rule 13). From now on it rejects every
-    /// leader epoch up to `stored`, and every epoch in which it may have acted. Returns the highest rejected
-    /// epoch.
+    /// Fences the replica after it has reported its last known state to the operator, following an etcd
+    /// restore (rule 13). From now on it rejects every leader epoch up to `stored`, and every epoch in which
+    /// it may have acted. Returns the highest rejected epoch.
     ///
-    /// A repeated call, from a late request or after a restart, fences no additional epochs. The state that
-    /// was recovered from the first response may be on its way, and the replica may already have seen its
-    /// epoch ([`Replica::saw_epoch`]).
+    /// A repeated call, from a late request or after a restart, fences no additional epochs. The operator may
+    /// already have recovered a state from the first report, and the replica may have seen that state's epoch
+    /// ([`Replica::saw_epoch`]). Fencing that epoch would make the replica reject the recovered state.
     pub fn freeze(&mut self, stored: i32) -> i32 {
         if !is_enabled(Rule::ReportFreezes) {
             return self.lowest.max(stored);

@@ -48,7 +48,8 @@ fn run(seed: u64, case: Option<&Case>, trace: bool) -> RunResult {
     let broken = case.map(|case| case.broken);
     let rule = match broken {
         Some(Broken::Machine(rule)) => Some(rule),
-        // `WaitsForElr` would mask the failure, so disable it too.
+        // The rule that the high watermark waits for the ELR would mask this failure, so disable that rule
+        // too.
         Some(Broken::ElrCleared) => Some(crate::rules::Rule::WaitsForElr),
         _ => None,
     };

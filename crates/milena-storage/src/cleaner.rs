@@ -83,7 +83,8 @@ impl Pace for () {
 #[must_use = "the old segments remain until this is passed to `Log::install`"]
 pub struct Cleaned {
     groups: Vec<Group>,
-    /// First uncompacted offset for the next cleaner run. `None` if another part of this result follows.
+    /// First uncompacted offset for the next cleaner run. `None` in all but the last part that
+    /// [`Cleaned::parts`] returns.
     first_dirty: Option<i64>,
     /// Shared state of the log that was cleaned.
     shared: Arc<Shared>,
@@ -99,8 +100,8 @@ impl Cleaned {
         self.stats
     }
 
-    /// Splits the result into parts, oldest first, which must be installed in order. An append then waits for
-    /// the installation of at most one part.
+    /// Splits the cleaner's output into parts of at most one new segment each, oldest first. The parts must
+    /// be installed in order. An append then waits for the installation of at most one part.
     pub fn parts(self) -> impl Iterator<Item = Cleaned> {
         let Cleaned { groups, first_dirty, shared, truncations, stats, retention_guard } = self;
         let part = move |groups, first_dirty| {
@@ -164,7 +165,7 @@ struct IoMeter<'a> {
 }
 
 impl IoMeter<'_> {
-    /// Number of bytes that accumulate before they are charged to [`Pace`].
+    /// Number of bytes of cleaner I/O that accumulate before they count against the rate limit ([`Pace`]).
     const STEP: u64 = 64 << 10;
 
     fn read(&mut self, bytes: usize) -> Result<(), StorageError> {

@@ -66,8 +66,8 @@ pub fn compare(own_ms: i64, other_ms: i64) {
     }
 }
 
-/// Saves the clock's history for the next broker run. If that run finds an outdated file, it only trusts the
-/// clock less.
+/// Saves the last clock reading and the untrusted clock jumps for the next broker run. An outdated file is
+/// harmless, because it only makes that run trust the clock less.
 pub fn persist(dirs: &LogDirs) {
     let text = JUMPS.lock().text();
     for dir in dirs.in_service() {

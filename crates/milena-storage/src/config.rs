@@ -49,8 +49,8 @@ pub struct LogConfig {
     pub message_timestamp_type: TimestampType,
     /// `producer.id.expiration.ms` (a broker config): idle time after which a producer's state is dropped.
     pub producer_id_expiration_ms: i64,
-    /// `remote.storage.enable`: batches may be deleted locally while their producer is still waiting for a
-    /// response.
+    /// `remote.storage.enable`. If true, an uploaded batch may be deleted locally while its producer is still
+    /// waiting for a response, so producer snapshots must cover retries.
     pub tiered: bool,
 }
 

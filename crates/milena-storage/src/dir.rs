@@ -75,7 +75,8 @@ pub struct LogDir {
     ignores_case: bool,
     mode: OpenMode,
     checkpoints: Arc<Checkpoints>,
-    /// Paths of the `put-away` files of soft-deleted logs that have been reopened.
+    /// Paths of the `put-away` files, which hold the saved offsets of soft-deleted logs, for the logs that
+    /// have been reopened.
     reopened: Mutex<Vec<PathBuf>>,
     disk: Arc<Disk>,
     _lock: DirLock,
@@ -249,7 +250,8 @@ impl LogDir {
     }
 
     /// Records that all logs have been opened and recovered. After a later process crash, the next startup
-    /// then only verifies the log tails. Without this call, it verifies as much as this startup did.
+    /// then only verifies the log tails. Without this call, the next startup verifies as much as the current
+    /// one did.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -268,8 +270,8 @@ impl LogDir {
     /// The sync fails, or the marker cannot be written.
     pub fn mark_clean_shutdown(&self, broker_epoch: i64) -> Result<(), StorageError> {
         self.sync_all()?;
-        // Kafka's controller treats the shutdown as unclean if the marker has an epoch other than the one it
-        // assigned.
+        // Apache Kafka may use this directory again. Its controller treats the shutdown as unclean unless the
+        // marker has the broker epoch that it assigned.
         clean_shutdown::write(&self.path, self.boot.lock().kafka_epoch().unwrap_or(broker_epoch))
     }
 

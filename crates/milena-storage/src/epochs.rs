@@ -140,9 +140,9 @@ impl LeaderEpochs {
         self.entries.truncate(keep);
     }
 
-    /// Removes the epochs that end before `start_offset`, and moves the start of the epoch that contains it
-    /// there. The file keeps them until it is written for another reason, because a crash can undo the
-    /// deletion of the records.
+    /// Removes the epochs that end before `start_offset`. The epoch that contains `start_offset` now starts
+    /// there. The checkpoint file keeps the removed epochs until it is written for another reason, because a
+    /// crash can undo the deletion of their records.
     pub(crate) fn truncate_from_start(&mut self, start_offset: i64) {
         let covered = self.entries.partition_point(|entry| entry.start_offset <= start_offset);
         let Some(first) = covered.checked_sub(1) else { return };

@@ -178,7 +178,7 @@ fn work(disk: &Arc<Disk>) {
 }
 
 fn sync(disk: &Disk, logs: &[Arc<Shared>], costs: SyncCosts) {
-    // Appends after this point must request another flush, because this round may miss them.
+    // Appends after this point must request another flush, because the syncs that start now may miss them.
     logs.iter().for_each(|log| log.flush.clear_queued());
     let tasks: Vec<FlushTask> = logs.iter().filter_map(FlushTask::of).collect();
     let files = tasks.iter().map(FlushTask::files).sum();
@@ -212,8 +212,8 @@ fn sync_file_system(disk: &Disk, tasks: Vec<FlushTask>) {
         .collect();
     match disk.sync_all() {
         Ok(()) => {}
-        // The kernel reports the error once and does not say which file lost data. Syncing this round's files
-        // would miss a loss in another log, so the whole directory goes offline.
+        // The kernel reports a `syncfs` error once and does not say which file lost data. Syncing only the
+        // queued logs one by one would miss a loss in another log, so the whole directory goes offline.
         Err(error) => return disk.fail(&error.to_string()),
     }
     for (task, prepared) in prepared {

@@ -36,12 +36,12 @@ pub struct Garbage {
 }
 
 impl Garbage {
-    /// Creates garbage for a directory and its content.
+    /// Schedules a directory and its content for removal.
     pub fn directory(path: PathBuf) -> Garbage {
         Garbage { paths: vec![path], ..Garbage::default() }
     }
 
-    /// Merges `other` into this garbage.
+    /// Adds the files in `other` to the files that await removal.
     pub fn and(mut self, other: Garbage) -> Garbage {
         self.paths.extend(other.paths);
         self.open.extend(other.open);
@@ -60,8 +60,9 @@ impl Garbage {
         self.segments
     }
 
-    /// Detaches a segment's files from the log. The `.log` file is first, because startup removes indexes
-    /// without one. If `replaced` is true, the transaction index is left for the replacement segment.
+    /// Detaches a segment's files from the log. The `.log` file goes first, because startup removes any index
+    /// files that have no `.log` file. If `replaced` is true, the transaction index is left for the
+    /// replacement segment.
     pub(crate) fn take(&mut self, dir: &Path, base_offset: i64, replaced: bool) -> Result<(), StorageError> {
         for suffix in SUFFIXES.into_iter().filter(|suffix| !replaced || *suffix != TXNINDEX) {
             self.take_file(&dir.join(file_name(base_offset, suffix)))?;
@@ -108,12 +109,13 @@ impl Garbage {
     }
 }
 
-/// Removes all files of a segment. The `.log` file is first, because startup removes indexes without one.
+/// Removes all files of a segment. The `.log` file goes first, because startup removes any index files that
+/// have no `.log` file.
 pub(crate) fn remove_segment(dir: &Path, base_offset: i64) -> Result<(), StorageError> {
     SUFFIXES.iter().try_for_each(|suffix| fs::remove(&dir.join(file_name(base_offset, suffix))))
 }
 
-/// Truncates a file step by step until at most one step remains.
+/// Truncates a file by `STEP` bytes at a time until at most `STEP` bytes remain.
 fn shrink(path: &Path) -> Result<(), StorageError> {
     let mut len = fs::size(path);
     if len <= STEP {

@@ -106,8 +106,8 @@ impl SegmentIndex {
         }
     }
 
-    /// Writes pending entries to the files, time index first. After a crash, recovery truncates time entries
-    /// past the last offset entry, but it would not notice missing ones before it.
+    /// Writes pending entries to the files, time index first. After a crash, recovery can remove time index
+    /// entries that are ahead of the offset index, but it would not notice missing time index entries.
     pub(crate) fn flush(&mut self, dir: &Path, base_offset: i64) -> Result<(), StorageError> {
         self.times.flush(dir, base_offset)?;
         self.offsets.flush(dir, base_offset)

@@ -69,8 +69,8 @@ pub struct Log {
 
 impl Drop for Log {
     fn drop(&mut self) {
-        // Release the log's slot in the witness file now, because readers may keep `shared` alive while a new
-        // log takes this name.
+        // Remove the log's end offset from the shared-memory witness file now, because readers may keep
+        // `shared` alive while a new log takes this name.
         if let Some(dir) = self.shared.parent_dir() {
             dir.release_witness();
         }

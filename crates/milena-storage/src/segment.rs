@@ -176,7 +176,7 @@ impl Segment {
         }
     }
 
-    /// Returns the position up to which checksums need no verification.
+    /// Returns the file position up to which this process has written the data or verified its checksums.
     pub(crate) fn verified(&self) -> u64 {
         self.verified.load(Ordering::Acquire)
     }

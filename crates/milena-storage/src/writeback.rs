@@ -2,7 +2,8 @@
 //! own, the kernel collects dirty pages for 30 seconds and then writes them all at once. Appends then stall
 //! on the file system journal and the dirty page limits.
 //!
-//! Write-back does not make data durable. That is the flusher's job, but it leaves less work for each sync.
+//! Write-back does not make data durable. The flush thread's syncs do that, and write-back leaves them less
+//! to write.
 //!
 //! The alternatives stall appends longer (see `tests/bench/writes.c`). Write-back started by the append
 //! itself, as with uncached writes, waits for the device queue. Each `fdatasync` commits the journal. Direct
@@ -40,8 +41,8 @@ const MIN_REQUEST_BYTES: u64 = 256 << 10;
 const MAX_REQUEST_BYTES: u64 = 1 << 20;
 /// Alignment of write-back requests in bytes. Pages are 4 KiB, or up to 64 KiB on arm64.
 const PAGE: u64 = 64 << 10;
-/// Limit on bytes in flight until the broker applies its config. The file system journal waits for writes in
-/// flight, and appends wait for the journal.
+/// Limit on write-back bytes in flight until the broker applies its config. It is small, because the file
+/// system journal waits for writes in flight, and appends wait for the journal.
 const DEFAULT_IN_FLIGHT: u64 = 1 << 20;
 
 /// The write-back queue of one data directory.
@@ -65,7 +66,7 @@ struct Queue {
 struct GrowingSegment {
     log: Arc<Shared>,
     segment: Arc<Segment>,
-    /// Its size in bytes at the last check.
+    /// The segment's size in bytes at the last check.
     seen: u64,
 }
 

@@ -23,8 +23,8 @@ impl Partition {
         }
     }
 
-    /// Fetches with `from_disk`, or from the cache of the bucket. Until the records are cached, the fetch
-    /// waits as it would for an append.
+    /// Fetches local records with `from_disk`, or older records from the local cache of the bucket. Until
+    /// those are cached, the fetch waits as it would for an append.
     pub(crate) fn fetch_from_tiers(
         &self,
         mut from: FetchFrom,
@@ -54,7 +54,8 @@ impl Partition {
             let found = Fetched { is_from_bucket: may_read, ..found };
             let Some(manifest) = self.manifest().filter(|_| may_read) else { return Ok(found) };
             if from.offset < manifest.start {
-                // Retention overtook this fetch. The next `check_fetch` reports that.
+                // Retention has deleted the fetch offset in the meantime. The next `check_fetch` returns the
+                // error.
                 continue;
             }
             let ReadLimits { max_bytes, whole_batch, .. } = limits;
@@ -71,7 +72,8 @@ impl Partition {
         }
     }
 
-    /// Returns batches from the cache. They are sent from the file unless they are small or need conversion.
+    /// Returns batches from the local cache of the bucket. They are sent from the file unless they are small
+    /// or need conversion.
     fn cached(&self, slice: FileSlice, limits: ReadLimits) -> Result<Records, PartitionError> {
         if slice.len > ALWAYS_IN_MEMORY && limits.in_memory < usize::MAX {
             return Ok(left_in_file(slice));

@@ -37,8 +37,8 @@ pub enum PeerHealth {
     Silent {
         /// Maximum lag, in milliseconds.
         patience_ms: i64,
-        /// Maximum time without a first fetch after this leadership began, in milliseconds. Shorter for a
-        /// broker that was connected earlier and then fell silent.
+        /// Maximum time that the leader waits for the broker's first fetch after this leadership began, in
+        /// milliseconds. It is shorter for a broker that was connected earlier and then fell silent.
         unheard_ms: i64,
     },
     /// The broker is down, or cannot serve its replica.

@@ -100,7 +100,8 @@ pub struct Checker {
     pub cuts: u64,
 }
 
-/// A snapshot of the records held by each partition's ISR and ELR, taken before a fault or a state change.
+/// A snapshot of the records that each partition's ISR and ELR members have, taken before a fault or a state
+/// change.
 pub struct HeldSnapshot(Vec<Held>);
 
 /// The records that the ISR and ELR members of one partition hold.

@@ -102,8 +102,8 @@ impl World {
         node.boot += 1;
         node.disk.logs.iter_mut().for_each(|log| log.lose_power(&mut self.rng));
         if !node.disk.marker && self.profile.odds.restore == 0 && self.rng.percent(30) {
-            // The last known states had not reached the disk. A broker continues in that case; a clean
-            // shutdown syncs them.
+            // The last known partition states are lost because they were not synced. A real broker also
+            // starts without them, and syncs them only at a clean shutdown.
             node.disk.memory.fill(None);
         }
         let ends: Vec<i64> = node.disk.logs.iter().map(crate::LogView::log_end).collect();

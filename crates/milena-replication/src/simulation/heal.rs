@@ -7,7 +7,7 @@ use super::log::Log;
 use super::world::World;
 use crate::{Leader, LogView};
 
-/// Maximum number of rounds for the cluster to converge.
+/// Maximum number of times that every broker and operator runs before the cluster must have converged.
 const MAX_ROUNDS: usize = 100;
 
 impl World {

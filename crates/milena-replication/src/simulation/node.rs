@@ -232,7 +232,8 @@ impl World {
         }
         let process = self.nodes[broker].process.as_mut().unwrap();
         if process.seen.is_none() {
-            // A broker must be able to report outdated stored states before an operator can elect it.
+            // Do not register before the watch has delivered the partition states. A broker must be able to
+            // report that a stored state is outdated before an operator can elect it.
             return;
         }
         let (generation, draining, older) = (process.me.generation, process.draining, process.older.clone());
@@ -248,7 +249,7 @@ impl World {
         }
     }
 
-    /// Completes a clean shutdown: syncs all logs, then writes the marker.
+    /// Completes a clean shutdown: syncs all logs, then writes the clean shutdown marker.
     pub fn stop(&mut self, broker: usize) {
         self.trace(|| format!("broker {broker} shuts down cleanly"));
         let node = &mut self.nodes[broker];

@@ -318,8 +318,8 @@ impl World {
         }
     }
 
-    /// If [`Broken::LeaderEndsMoves`] is set, returns a write for completing a reassignment that the
-    /// controller would leave to the leader.
+    /// If [`Broken::LeaderEndsMoves`] is set, returns a write in which the operator completes a reassignment
+    /// that it would normally leave to the partition's leader.
     fn illegal_write(&self, decided_on: usize) -> Option<ChunkWrite> {
         let version = self.store.version(decided_on);
         let may_end = |state: &PartitionState| {

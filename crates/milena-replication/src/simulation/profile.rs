@@ -16,30 +16,30 @@ pub struct Odds {
     pub cut: u32,
     pub api: u32,
     pub skew: u32,
-    /// An operator wrongly considers a broker dead.
+    /// Rate at which an operator wrongly considers a broker dead.
     pub false_death: u32,
     pub operator: u32,
     pub min: u32,
-    /// A user requests a reassignment.
+    /// Rate at which a user requests a reassignment.
     pub moves: u32,
-    /// A disk fills up, or has free space again.
+    /// Rate at which a disk fills up, or has free space again.
     pub fill: u32,
-    /// Etcd is restored from a backup.
+    /// Rate at which etcd is restored from a backup.
     pub restore: u32,
-    /// The topic is soft-deleted and then undeleted.
+    /// Rate at which the topic is soft-deleted and then undeleted.
     pub deletion: u32,
 }
 
 /// How etcd is restored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Restores {
-    /// The documented procedure: brokers and operators are stopped, and the restore is declared before they
-    /// start.
+    /// The documented procedure: brokers and operators are stopped, and an annotation on the KafkaCluster
+    /// declares the restore before they start.
     #[default]
     Stopped,
-    /// The restore is declared, but brokers keep running.
+    /// An annotation on the KafkaCluster declares the etcd restore, but brokers keep running.
     Running,
-    /// The restore is not declared. Brokers may or may not be stopped.
+    /// No annotation declares the etcd restore. Brokers may or may not be stopped.
     Undeclared,
 }
 

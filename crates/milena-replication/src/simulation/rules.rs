@@ -6,8 +6,8 @@ use super::scenarios;
 use super::world::World;
 use crate::rules::Rule;
 
-/// The rule that a run disables. Except for `Machine`, the broker or the operator enforces these rules, so
-/// the simulation itself breaks them.
+/// The safety rule that a simulation run disables. The state machines enforce the `Machine` rules. The broker
+/// or the operator enforces all others, so the simulated broker or operator has to break them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Broken {
     /// A rule that the state machines enforce.
@@ -41,19 +41,20 @@ pub enum Broken {
     Recovery,
     /// A recovery election waits for every broker that it queries (rule 8).
     RecoveryWaits,
-    /// A recovery election changes only the new leader's entry (rule 8).
+    /// A recovery election changes only the new leader's ISR entry (rule 8).
     RecoveryKeeps,
     /// The last known state survives a restart (rule 13).
     Remember,
     /// Etcd is restored while all brokers are stopped (rule 13).
     RestoreStopped,
-    /// After a restore, no broker acts until the latest state is recovered (rule 13).
+    /// After an etcd restore, no broker acts until the latest partition state is recovered (rule 13).
     RestoreHolds,
     /// After a restore, the latest state that any replica knows replaces the stored state (rule 13).
     RestoreMemory,
     /// After a restore, the operator waits for every replica (rule 13).
     RestoreAll,
-    /// A recovered state has higher epochs than all reported states (rule 13).
+    /// A partition state recovered after an etcd restore has higher epochs than all states that brokers
+    /// reported (rule 13).
     RestoreAbove,
     /// Old replicas are removed only after all target replicas are in sync (rule 14).
     LeavesInSync,

@@ -1,5 +1,5 @@
-//! Scripted openings for rules whose absence shows only after a long, specific sequence of steps. The rest of
-//! the run is random.
+//! Scripted first steps of simulation runs, for safety rules whose absence shows only after a long, specific
+//! sequence of steps. The rest of the run is random.
 
 use milena_crds::partition::PartitionState;
 

@@ -17,7 +17,7 @@ pub const TOPIC: Uuid = Uuid::from_u128(0x70_71c0);
 pub struct Version {
     pub spec: KafkaPartitionsSpec,
     pub states: Vec<PartitionState>,
-    /// The KafkaCluster annotation that declares a restore.
+    /// The KafkaCluster annotation that declares an etcd restore.
     pub declared: Option<String>,
     /// Whether this version undeletes the topic.
     pub is_back: bool,
@@ -45,7 +45,8 @@ pub struct Store {
     pub leases: Vec<Vec<Lease>>,
     /// Whether writes are compare-and-swap (rule 1).
     swaps: bool,
-    /// The oldest version that a list can return. A restore restarts the API server, which clears its caches.
+    /// The oldest version of the KafkaPartitions object that a list can return. An etcd restore restarts the
+    /// API server, which clears its caches.
     pub floor: usize,
     /// By partition: the latest state that any broker knows, between an etcd restore and the recovery of that
     /// state.

@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use super::rules::{CASES, Case};
 use super::{RunResult, run};
 
-/// Number of runs with fixed seeds and with time-based seeds.
+/// Number of simulation runs with fixed seeds. `FRESH` is the number with time-based seeds.
 const FIXED: u64 = 600;
 const FRESH: u64 = 600;
 

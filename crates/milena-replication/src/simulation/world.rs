@@ -301,8 +301,8 @@ impl World {
         }
     }
 
-    /// Returns a leader's estimate of a broker's health, based on whether the operator marked its Lease as
-    /// dead, or on the leader's own observation.
+    /// Returns a leader's estimate of a broker's health. It is based on the leader's own observation, or on
+    /// whether the operator marked the broker's Lease as dead.
     pub fn belief(&mut self, broker: usize) -> PeerHealth {
         let wrong = self.rng.percent(self.profile.misjudged);
         let dead = self.store.lease(broker).believed_dead || self.nodes[broker].process.is_none() != wrong;

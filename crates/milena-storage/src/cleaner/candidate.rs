@@ -101,8 +101,9 @@ impl Log {
         }))
     }
 
-    /// Pauses or resumes compaction. It is paused while the log is being copied, because a tombstone must not
-    /// be removed before the copy has reached it. The output of a run in progress is discarded.
+    /// Pauses or resumes compaction. It is paused while the log is being copied to another log directory,
+    /// because a tombstone must not be removed before it has been copied. The output of a cleaner run in
+    /// progress is discarded.
     pub fn pause_cleaning(&self, paused: bool) {
         self.shared.cleaning_paused.store(paused, Ordering::Release);
     }

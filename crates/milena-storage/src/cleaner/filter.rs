@@ -149,7 +149,8 @@ impl Filter<'_> {
         if record.offset >= self.end {
             return true;
         }
-        // Compacted topics reject records without a key, so this record predates the policy and is dropped.
+        // Compacted topics reject records without a key, so this record was written before compaction was
+        // enabled. It is dropped.
         let Some(key) = record.key else { return false };
         if self.map.get(key).is_some_and(|newest| newest > record.offset) {
             return false;

@@ -43,7 +43,7 @@ pub struct CleanTask {
     pub(super) retention_guard: Arc<()>,
 }
 
-/// The result of the first pass.
+/// The result of the first compaction pass, which finds the newest offset of each key.
 struct FirstPass {
     map: OffsetMap,
     /// First offset whose key is not in `map`.
@@ -145,9 +145,9 @@ impl CleanTask {
         Ok(())
     }
 
-    /// Extends `last_batches` with producers that have a batch after the source segments but none in their dirty
-    /// part. Truncation or a power loss can remove the later batch. The producer's state must then be
-    /// recoverable from its newest batch in the clean part.
+    /// Adds to `last_batches` the producers that have a batch after the source segments but none in the
+    /// uncompacted part of those segments. Truncation or a power loss can remove the later batch. The
+    /// producer's state must then be recoverable from its newest batch in the already compacted part.
     fn add_clean_last_batches(&self, last_batches: &mut HashMap<i64, i64>) -> Result<(), StorageError> {
         let behind = |last: &LastRecord| last.last_data_offset.is_some_and(|at| at >= self.sources_end);
         let mut others: HashMap<i64, i64> = self
@@ -352,8 +352,8 @@ impl CleanTask {
     }
 }
 
-/// Returns the aborted transactions that end at `markers`. Readers that are still in the old segments need
-/// them. All other aborted transactions have no data left.
+/// Returns the aborted transactions whose markers are at the offsets in `markers`. Readers that are still
+/// reading the old segments need these index entries. All other aborted transactions have no data left.
 fn aborted_at_markers(
     sources: &[Arc<Segment>],
     markers: &[i64],

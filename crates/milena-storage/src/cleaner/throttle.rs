@@ -7,7 +7,7 @@ use std::time::Duration;
 pub struct Throttle {
     /// The rate limit, or `None` for no limit.
     bytes_per_second: Option<u64>,
-    /// Time at which all bytes charged so far fit within the rate.
+    /// Time until which I/O must wait so that the bytes counted so far stay within the rate limit.
     paid_at: Duration,
 }
 
@@ -18,7 +18,7 @@ impl Throttle {
         Throttle { bytes_per_second, paid_at: Duration::ZERO }
     }
 
-    /// Changes the rate for future charges.
+    /// Changes the rate limit for future I/O.
     pub const fn set_rate(&mut self, bytes_per_second: Option<u64>) {
         self.bytes_per_second = bytes_per_second;
     }

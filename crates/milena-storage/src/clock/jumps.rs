@@ -6,11 +6,11 @@ use std::fmt::Write as _;
 
 /// Largest difference between two readings that is not a jump, in milliseconds.
 const TOLERANCE_MS: i64 = 15 * 60_000;
-/// Uptime in milliseconds after which a jump is trusted, unless the clock was set back or another machine
-/// contradicts it.
+/// Uptime in milliseconds after which a forward clock jump is trusted, unless the clock was set back or
+/// another machine's clock disagrees.
 const TRUST_AFTER_MS: i64 = 24 * 3_600_000;
-/// Maximum number of untrusted jumps. Beyond it, the oldest is trusted. A laptop adds a jump each time it
-/// wakes up.
+/// Maximum number of untrusted clock jumps. If there are more, the oldest becomes trusted. A laptop adds a
+/// jump each time it wakes up.
 const MAX_JUMPS: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

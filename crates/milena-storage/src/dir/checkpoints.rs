@@ -99,12 +99,13 @@ struct Checkpoint {
 #[derive(Debug, Default)]
 struct Content {
     entries: BTreeMap<TopicPartition, i64>,
-    /// Whether the file could not be parsed. It is renamed and kept before the first write.
+    /// Whether the file could not be parsed. A malformed file is kept under another name before it is first
+    /// overwritten.
     is_malformed: bool,
     /// Whether the file may be out of date, for example because the last write failed.
     may_be_stale: bool,
-    /// Entries lowered since the last full write. They cap the next full write, whose offsets may have been
-    /// collected before the truncation.
+    /// Offsets that truncations have lowered since the whole file was last replaced. They are upper limits
+    /// for the next replacement, whose offsets may have been collected before the truncation.
     lowered: BTreeMap<TopicPartition, i64>,
 }
 

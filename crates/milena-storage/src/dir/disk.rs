@@ -24,8 +24,8 @@ type Listener = Box<dyn Fn() + Send + Sync>;
 /// The parts of a data directory that its logs use.
 pub(crate) struct Disk {
     path: PathBuf,
-    /// The directory, opened before the first write. The kernel reports a failed write-back once to each
-    /// descriptor that was open at the time.
+    /// The directory, opened before the first write, because the kernel reports a failed write-back only to
+    /// descriptors that were open at the time.
     root: File,
     /// Origin of the clock used for flush deadlines.
     opened: Instant,
@@ -231,7 +231,8 @@ impl Disk {
         self.free_space.is_full()
     }
 
-    /// Returns whether the free space above the reserve is smaller than the reserve itself.
+    /// Returns whether the space left for produce requests is smaller than the reserved space
+    /// (`log.dir.reserved.bytes`).
     pub(crate) fn is_low_on_space(&self) -> bool {
         self.free_space.is_low()
     }

@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use super::kubelet::Eviction;
 use crate::num::to_u64;
 
-/// With `log.dir.reserved.bytes=-1`, the reserve is the file system size divided by this, up to the limit
-/// below.
+/// With `log.dir.reserved.bytes=-1`, the reserved space is the file system size divided by this, but at most
+/// `DEFAULT_MAX_RESERVE_BYTES`.
 const DEFAULT_RESERVE_DIVISOR: u64 = 20;
 const DEFAULT_MAX_RESERVE_BYTES: u64 = 1 << 30;
 /// Available bytes at or below which logs do not preallocate.
@@ -26,7 +26,7 @@ pub struct Space {
     pub free: u64,
 }
 
-/// The free space of a data directory, relative to its reserve.
+/// The free space of a data directory, relative to the space that `log.dir.reserved.bytes` reserves.
 #[derive(Debug)]
 pub(super) struct FreeSpace {
     /// Estimated free bytes above the reserve.
@@ -39,7 +39,7 @@ pub(super) struct FreeSpace {
     for_kubelet: AtomicU64,
     eviction: Mutex<Eviction>,
     full: AtomicBool,
-    /// Size in bytes of the last rejected batch. Reset to 0 once it would fit.
+    /// Size in bytes of the last batch that was rejected for lack of space. Reset to 0 once it would fit.
     refused: AtomicI64,
 }
 
@@ -90,8 +90,8 @@ impl FreeSpace {
         self.left.fetch_sub(i64::try_from(bytes).unwrap_or(i64::MAX), Ordering::Relaxed);
     }
 
-    /// Returns whether `bytes` can be written without using the reserve. If not, the directory counts as full
-    /// from the next measurement until they fit.
+    /// Returns whether `bytes` can be written without using the reserved space. If not, the directory counts
+    /// as full from the next measurement until a write of that size would fit.
     pub(super) fn fits(&self, bytes: usize) -> bool {
         let fits = u64::try_from(self.left.load(Ordering::Relaxed)).is_ok_and(|left| to_u64(bytes) <= left);
         if !fits {
@@ -100,8 +100,8 @@ impl FreeSpace {
         fits
     }
 
-    /// Returns whether a follower may write `bytes`. It may fill a dedicated volume completely. On the node's
-    /// file system, it may use half of the reserve.
+    /// Returns whether a follower may write `bytes`. A follower may fill a dedicated volume completely. If
+    /// the volume shares the node's file system, a follower may use half of the reserved space.
     pub(super) fn fits_for_follower(&self, bytes: usize) -> bool {
         let half = self.reserved.load(Ordering::Relaxed) / 2;
         let left = || u64::try_from(self.left.load(Ordering::Relaxed).saturating_add_unsigned(half));
@@ -124,7 +124,8 @@ impl FreeSpace {
         self.full.load(Ordering::Relaxed)
     }
 
-    /// Returns whether the free space above the reserve is smaller than the reserve itself.
+    /// Returns whether the space left for produce requests is smaller than the reserved space
+    /// (`log.dir.reserved.bytes`).
     pub(super) fn is_low(&self) -> bool {
         let left = u64::try_from(self.left.load(Ordering::Relaxed)).unwrap_or(0);
         left < self.reserved.load(Ordering::Relaxed)

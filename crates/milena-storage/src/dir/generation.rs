@@ -46,8 +46,9 @@ pub(super) struct GenerationFile {
     directories: BTreeSet<Uuid>,
     /// IDs of directories in which a write or sync has failed since they were last opened.
     failed: BTreeSet<Uuid>,
-    /// Set if the data was restored from a snapshot. The next startup uses a higher `unclean_starts` than
-    /// this, because incarnations after the snapshot may have reached this count.
+    /// Set if the data was restored from a volume snapshot: the highest `unclean_starts` that the broker may
+    /// have reached after the snapshot. The next startup uses a higher count, so that no log generation is
+    /// reused.
     restored_above: Option<u32>,
     /// Inode number of the file itself, used to detect that the directory is a copy.
     inode: Inode,
@@ -76,9 +77,9 @@ pub(super) struct DirAtStartup {
     pub(super) stored: Option<GenerationFile>,
     /// Current mount ID of its file system. Empty if unknown.
     pub(super) mount_id: String,
-    /// Whether it was shut down cleanly.
+    /// Whether the directory was shut down cleanly.
     pub(super) clean: bool,
-    /// Broker epoch in which it was last used, or 0 if unknown.
+    /// Broker epoch in which the directory was last used, or 0 if unknown.
     pub(super) broker_epoch: i32,
     /// Whether the directory shows that Apache Kafka has written it.
     pub(super) by_kafka: bool,
@@ -105,7 +106,7 @@ pub(super) struct StartupState {
     pub(super) restored: bool,
 }
 
-/// Computes the generation for this startup.
+/// Computes the log generation for this startup.
 ///
 /// All directories of a broker share one generation, because an ISR entry names only one. It increases if any
 /// directory may have lost acknowledged records. A directory that is missing entirely does not affect the
@@ -161,8 +162,8 @@ pub(super) fn start(seen: Vec<DirAtStartup>, boot_id: &str) -> StartupState {
 }
 
 impl GenerationFile {
-    /// Returns whether the file is a copy of the one that was written. Data written after the copy was made
-    /// is then missing.
+    /// Returns whether the `log-generation` file is a copy, for example from a backup, judging by its inode
+    /// number. Records written after the copy was made are then missing.
     pub(super) fn is_copied(&self) -> bool {
         self.inode.stored != self.inode.found
     }
@@ -256,8 +257,8 @@ impl GenerationFile {
         self.generation
     }
 
-    /// Returns whether all logs were recovered during the recorded boot, so that everything written since is
-    /// intact in the page cache.
+    /// Returns whether all logs were recovered since the machine boot that this file records. Everything
+    /// written since the recovery is then intact in the page cache.
     pub(super) fn is_recovered(&self) -> bool {
         !self.boot_id.is_empty() && self.boot_id == self.recovered_boot_id
     }

@@ -9,8 +9,8 @@ use crate::fs;
 /// The kubelet's default eviction thresholds in percent: `nodefs.available` and `imagefs.available`.
 const NODE_PERCENT: u64 = 10;
 const IMAGES_PERCENT: u64 = 15;
-/// Number of consecutive measurements (one per second) below the threshold after which the kubelet evidently
-/// uses a different one, because it has not evicted this pod.
+/// Number of consecutive measurements (one per second) with free space below the kubelet's default eviction
+/// threshold. If the pod is still running after that many, the kubelet must be using another threshold.
 const MAX_MEASUREMENTS_BELOW: u32 = 300;
 
 /// Infers whether the kubelet enforces its default threshold. A pod cannot query this, and kind and others
@@ -18,7 +18,8 @@ const MAX_MEASUREMENTS_BELOW: u32 = 300;
 #[derive(Debug, Default)]
 pub(super) struct Eviction {
     percent: u64,
-    /// Whether the threshold seems to be enforced. `None` before the first measurement.
+    /// Whether the kubelet seems to enforce its default eviction threshold. `None` before the first
+    /// measurement.
     in_force: Option<bool>,
     measurements_below: u32,
 }
@@ -36,8 +37,8 @@ impl Eviction {
         let in_force = match self.in_force {
             None => !is_below,
             Some(true) => self.measurements_below <= MAX_MEASUREMENTS_BELOW,
-            // Hysteresis: slightly more free space must not cause rejection of writes that were accepted with
-            // less.
+            // Assume the threshold again only once free space is well above it. Otherwise, gaining a little
+            // free space would make the broker reject writes that it accepted before.
             Some(false) => space.free >= threshold.saturating_add(reserve.saturating_mul(2)),
         };
         self.in_force = Some(in_force);

@@ -19,7 +19,8 @@ pub struct LogDirs {
     restored: bool,
 }
 
-/// What is known about the broker's incarnations after the volume snapshot that its data was restored from.
+/// For data restored from a volume snapshot: what is known about the broker processes that ran after the
+/// snapshot was taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotRestore {
     /// Broker epoch of the latest incarnation.
@@ -105,8 +106,8 @@ impl LogDirs {
         self.lost
     }
 
-    /// Returns whether a directory is missing or could not be opened. A partition without a log may then have
-    /// one there.
+    /// Returns whether a log directory is missing or could not be opened. A partition that has no log in the
+    /// open directories may then have its log in the unavailable directory.
     pub fn has_unavailable_dirs(&self) -> bool {
         self.lost || !self.unopened.is_empty()
     }

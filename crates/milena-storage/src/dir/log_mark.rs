@@ -17,8 +17,8 @@ const FILE_NAME: &str = "log-mark";
 /// File size in bytes, without the newline. It is fixed so that the file can be overwritten on a full disk.
 const WIDTH: usize = 160;
 
-/// Whether a directory still has the same files as when its broker last registered, judging by the directory
-/// alone.
+/// Whether a data directory still has the same files as when its broker last registered, or may be a restored
+/// copy. This is judged from the directory alone, without the broker's Lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum VolumeContinuity {
     /// The same files on a file system that stayed mounted. Nothing was restored.
@@ -32,13 +32,14 @@ pub enum VolumeContinuity {
 /// The state that the broker's previous incarnation left in its directories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastIncarnation {
-    /// Its broker epoch, or 0 if there was no previous incarnation.
+    /// Broker epoch of the previous incarnation, or 0 if there was none.
     pub epoch: i32,
     /// Lowest `log-mark` counter among the directories. The counter increases while records are written.
     pub mark: u64,
-    /// Whether it shut down cleanly.
+    /// Whether the previous incarnation shut down cleanly.
     pub clean: bool,
-    /// Whether the directories still have the same files, judging by the least certain one.
+    /// Whether the data directories still have their original files or may be restored copies. The worst
+    /// result among the directories applies.
     pub whereabouts: VolumeContinuity,
 }
 
@@ -49,7 +50,8 @@ pub(super) struct LogMark {
     found: (u64, VolumeContinuity),
     /// The counter's value on disk.
     number: AtomicU64,
-    /// Whether the broker has registered. Until then, the file is evidence of a restore and must not change.
+    /// Whether the broker has registered in its Lease. Until then, the `log-mark` file must not change,
+    /// because it may be the evidence of a restore from a snapshot.
     is_maintained: AtomicBool,
     /// Boot ID and mount ID. Empty if either is unknown.
     mount_key: String,
@@ -137,7 +139,8 @@ impl LogDirs {
         }
     }
 
-    /// Returns whether records were written since the `log-mark` counter was last raised.
+    /// Returns whether records were written since the `log-mark` counter, which reveals restores from volume
+    /// snapshots, was last raised.
     pub fn is_beyond_mark(&self) -> bool {
         self.marked().any(|dir| dir.disk.has_written())
     }

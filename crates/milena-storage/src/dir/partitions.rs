@@ -277,7 +277,7 @@ impl LogDir {
         match opened {
             Ok((log, _)) => Ok(self.with_disk(tp, log)),
             Err(error) => {
-                // The copy must not be mistaken for the partition's log later.
+                // Delete the copied log, so that it is not mistaken for the partition's log later.
                 fs::remove(&path.join(MOVED_FROM))?;
                 self.delete_partition(tp)?.remove()?;
                 Err(error)
@@ -338,8 +338,9 @@ fn partition_of_future(name: &str) -> Option<TopicPartition> {
     original_name(name, FUTURE_SUFFIX).and_then(TopicPartition::parse)
 }
 
-/// Removes directories that an earlier run marked for deletion, and future logs whose names identify no
-/// partition. A directory that a user gave such a suffix is kept unless it is empty.
+/// Removes directories that an earlier broker run marked for deletion, and future logs whose names identify
+/// no partition. A user's own directory whose name merely ends in `-delete` or `-future` is kept unless it is
+/// empty.
 pub(super) fn purge_deleted(dir: &Path) -> Result<(), StorageError> {
     let look = |name: &str| {
         let unknown = name.ends_with(FUTURE_SUFFIX) && partition_of_future(name).is_none();

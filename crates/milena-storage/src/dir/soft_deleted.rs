@@ -100,8 +100,8 @@ impl LogDir {
         self.reopened.lock().contains(&note)
     }
 
-    /// Removes the `put-away` files of reopened logs. They are obsolete once the checkpoints have been
-    /// written.
+    /// Removes the `put-away` files, which hold the saved offsets of soft-deleted logs, for the logs that
+    /// were reopened. The files are obsolete once the checkpoints have been written.
     pub(super) fn remove_obsolete_offset_files(&self) -> Result<(), StorageError> {
         let notes: Vec<PathBuf> = std::mem::take(&mut *self.reopened.lock());
         notes.iter().try_for_each(|note| fs::remove(note))

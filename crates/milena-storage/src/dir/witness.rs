@@ -1,7 +1,9 @@
-//! The witness: a file in shared memory that records where each log ends, before the append is acknowledged (rule 3).
+//! The witness: a file in shared memory that records each log's end offset before an append is acknowledged
+//! (rule 3).
 //!
-//! A volume that was rolled back looks like the volume of a killed process. The witness is outside the volume and survives a
-//! kill, so the next start can tell the two apart. It is gone after a reboot and in a new pod.
+//! A volume that was rolled back to a snapshot looks like the volume of a killed process. The witness is
+//! outside the volume and survives a process crash, so the next startup can tell the two apart. The witness
+//! is lost in a reboot and when the pod is re-created.
 //!
 //! The file holds a sequence number and then one slot per log. The data directory holds the same number in `witness-sequence`.
 //! The number rises whenever a slot is taken or released, so data from before a log was created, truncated or closed does not
@@ -41,11 +43,12 @@ const MAX_BYTES: u64 = 256 << 20;
 pub enum WitnessCheck {
     /// The logs have every record that the previous process appended.
     Complete,
-    /// No witness file was ever kept for the data: it is new, or an earlier release wrote it.
+    /// No end offsets were ever recorded in shared memory for this data, because it is new or an earlier
+    /// release wrote it.
     NeverUsed,
-    /// The witness file is gone, so the data may be incomplete.
+    /// The shared-memory file with the end offsets is gone, so the data may be incomplete.
     Missing,
-    /// The logs are older than the witness file says, so the volume was rolled back.
+    /// The logs are older than the state recorded in shared memory, so the volume was rolled back.
     RolledBack,
 }
 
@@ -133,8 +136,8 @@ impl Witness {
         if state.files.is_some() || state.slots > to_u64(state.free.len()) {
             return Ok(());
         }
-        // Unless the data was found complete, start at a random number, which no earlier snapshot of the
-        // volume has.
+        // Unless the logs were found complete, start at a random sequence number, so that no earlier snapshot
+        // of the volume matches it.
         state.sequence = self.stored_sequence().filter(|_| continues).unwrap_or_else(rand::random);
         let open = |path: &Path, mode| {
             OpenOptions::new().write(true).create(true).truncate(false).mode(mode).open(path)
@@ -194,7 +197,7 @@ fn decode_slot(bytes: &[u8]) -> Option<(TopicPartition, i64)> {
 #[derive(Debug)]
 pub(super) struct WitnessSlot {
     witness: Arc<Witness>,
-    /// Position in the file; 0 while the log has no slot.
+    /// Byte position of the log's entry in the witness file, or 0 while it has none.
     position: AtomicU64,
 }
 

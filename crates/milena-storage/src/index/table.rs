@@ -184,7 +184,7 @@ impl<E: IndexEntry> IndexTable<E> {
     }
 
     /// Like [`IndexTable::last_where`], but searches the first `count` entries of the file and also returns
-    /// the slot.
+    /// the entry's number in the file.
     pub(crate) fn last_in_file(
         dir: &Path,
         base_offset: i64,

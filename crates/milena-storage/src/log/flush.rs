@@ -229,8 +229,8 @@ impl Log {
     }
 
     /// Marks the log as deleted, so that new reads and writes fail. Call this before deleting its directory.
-    /// The result tracks the files that are still being read, and must be removed together with the
-    /// directory.
+    /// The returned [`Garbage`] tracks the files that are still being read, and must be removed together with
+    /// the directory.
     pub fn delete(&mut self) -> Garbage {
         self.shared.mark_deleted();
         let mut garbage = Garbage::default();

@@ -37,8 +37,8 @@ impl FlushState {
         self.queued.swap(true, Ordering::AcqRel)
     }
 
-    /// Clears the queued flag when the log's round starts. Uses a swap, so that the round sees all appends
-    /// made while the log was queued.
+    /// Clears the queued flag when the flush thread starts to sync the log. Uses a swap, so that the thread
+    /// sees all appends made while the log was queued.
     pub(crate) fn clear_queued(&self) {
         self.queued.swap(false, Ordering::AcqRel);
     }
@@ -53,7 +53,7 @@ impl FlushState {
         self.sealed.swap(false, Ordering::AcqRel);
     }
 
-    /// Lowers the deadline to `at_ms`. Returns whether it was already that early.
+    /// Lowers the `flush.ms` deadline to `at_ms`. Returns whether the deadline was already that early.
     pub(crate) fn lower_deadline(&self, at_ms: u64) -> bool {
         // Most appends find the deadline set. Loading first avoids writing to a shared cache line.
         self.due_ms.load(Ordering::Relaxed) <= at_ms

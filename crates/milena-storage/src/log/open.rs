@@ -195,8 +195,8 @@ impl Log {
         epochs.truncate_from_start(start.log_start_offset);
         let range = Range { log_start: offsets.log_start, log_end: offsets.log_end };
         if start.mode == OpenMode::Recover {
-            // A snapshot can survive a power loss that dropped transaction index entries, and would keep
-            // replay from restoring them.
+            // A producer snapshot can survive a power loss that dropped transaction index entries. Replay
+            // would start at that snapshot and never restore the entries.
             snapshots.remove_where(&dir, |offset| offset > offsets.recovery_point)?;
         }
         if (start.mode == OpenMode::Recover || report.lost_bytes())
@@ -214,7 +214,8 @@ impl Log {
         segments.iter().for_each(|segment| segment.close_file());
         let shared = Shared::new(dir, segments, offsets, epochs);
         shared.set_undecided(&producers);
-        // The next startup may scan less of the log than this one did.
+        // Checkpoint the recovered leader epochs now, because the next startup may scan less of the log and
+        // miss them.
         shared.write_epochs(config.epoch_durability())?;
         let kept = (snapshots, CutFiles::new(listing.cuts));
         Ok((Log::from_parts(shared, config, topic_id, producers, kept, now_ms)?, report))

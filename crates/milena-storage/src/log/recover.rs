@@ -39,8 +39,9 @@ pub(super) struct SegmentRecovery {
 /// Tracks the latest leader epoch on which a batch and the checkpoint agree.
 ///
 /// Epochs never decrease in a log, including compacted logs and logs written by Kafka. No checksum covers a
-/// batch's epoch, so an epoch lower than the confirmed one is how its corruption shows. One source alone
-/// proves nothing: the checkpoint may be older than the log, and the batch's epoch may be the corrupt value.
+/// batch's epoch, so corruption shows only as an epoch lower than the confirmed one. The batch and the
+/// checkpoint must agree, because the checkpoint may be older than the log, and the batch's epoch may be the
+/// corrupt value.
 #[derive(Clone, Debug)]
 pub(super) struct ConfirmedEpoch<'a> {
     /// The leader epochs from the checkpoint.

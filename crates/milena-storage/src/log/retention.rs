@@ -85,8 +85,9 @@ impl Log {
         let trusted_now_ms = clock::trusted_now_ms(now_ms);
         let mut count = count_older(&segments, trusted_now_ms, age_ms)?;
         if trusted_now_ms < now_ms {
-            // A segment that has been on disk for the full retention time of trusted uptime has expired
-            // whether or not the clock is right. Deleting it keeps an untrusted clock from filling the disk.
+            // If a segment has been on disk for the full retention time, not counting untrusted clock jumps,
+            // it has expired whether or not the clock is right. Deleting it keeps the disk from filling up
+            // while the clock is untrusted.
             let written_before_ms = clock::before(now_ms, age_ms);
             for segment in segments.iter().take(count_older(&segments, now_ms, age_ms)?).skip(count) {
                 if segment.modified_ms()? >= written_before_ms {

@@ -145,7 +145,7 @@ impl Log {
     }
 
     /// Finalizes the active segment's index files, as Kafka expects for a sealed or closed segment. Writes
-    /// nothing if the last shutdown did so and nothing was appended since.
+    /// nothing if the last shutdown finalized them and nothing was appended since.
     pub(super) fn complete_index(&self) -> Result<(), StorageError> {
         let segment = &self.active;
         if segment.has_complete_index() {

@@ -44,7 +44,8 @@ pub(crate) struct Shared {
     /// The leader epoch cache.
     pub(crate) epochs: RwLock<LeaderEpochs>,
     undecided: Mutex<Undecided>,
-    /// Whether any transaction is undecided. Avoids the lock for the many logs without transactions.
+    /// Whether any transaction is open or has a marker that the high watermark has not passed. Logs without
+    /// transactions then need no lock.
     has_undecided: AtomicBool,
     /// Offset below which everything is synced to disk.
     pub(crate) recovery_point: Mutex<i64>,
@@ -54,9 +55,9 @@ pub(crate) struct Shared {
     pub(crate) dir_synced: AtomicBool,
     /// Link to the data directory's checkpoints. Unset for a log outside any `LogDir`.
     parent_dir: OnceLock<ParentDir>,
-    /// Whether compaction is paused because the log is being copied.
+    /// Whether compaction is paused because the log is being copied to another log directory.
     pub(crate) cleaning_paused: AtomicBool,
-    /// Total size of the `.cut` files in bytes.
+    /// Total size in bytes of the `.cut` files, which hold data that recovery truncated.
     set_aside_bytes: AtomicU64,
     /// Whether the log was compacted since it was opened.
     pub(crate) cleaned: AtomicBool,

@@ -49,7 +49,7 @@ impl Snapshots {
         }
     }
 
-    /// Moves the snapshots whose offsets satisfy `gone` to `garbage`.
+    /// Moves the producer snapshots for whose offsets `gone` returns true to `garbage`, for later removal.
     pub(super) fn take_where(
         &mut self,
         dir: &Path,
@@ -59,7 +59,7 @@ impl Snapshots {
         self.drop_where(gone, |offset| garbage.take_file(&path(dir, offset)))
     }
 
-    /// Deletes the snapshots whose offsets satisfy `gone`.
+    /// Deletes the producer snapshots for whose offsets `gone` returns true.
     pub(super) fn remove_where(
         &mut self,
         dir: &Path,
@@ -88,7 +88,8 @@ pub(super) fn path(dir: &Path, offset: i64) -> std::path::PathBuf {
 }
 
 impl Log {
-    /// Moves all snapshots below the end of the segment at `base_offset` to `garbage`.
+    /// Moves all producer snapshots below the end of the segment at `base_offset` to `garbage`, for later
+    /// removal.
     pub(crate) fn forget_snapshots_within(
         &mut self,
         base_offset: i64,
@@ -101,7 +102,7 @@ impl Log {
         self.snapshots.take_where(&dir, |offset| offset < end, garbage)
     }
 
-    /// Takes a snapshot at `offset`, which must be the log end offset.
+    /// Takes a producer snapshot at `offset`, which must be the log end offset.
     ///
     /// A missing or torn snapshot only slows down the next startup, which detects it by its checksum and uses
     /// an older one. The file is therefore written in place and not synced, and a failure is not an error.

@@ -33,8 +33,8 @@ pub struct ActiveSegment {
 impl LogReader {
     /// Returns the sealed segments with records at or after `offset`, oldest first.
     ///
-    /// Reading a segment's times requires opening it, so that stops after the first segment that is not older
-    /// than `timed_to_ms`. Later segments report `i64::MAX` for both times.
+    /// Reading a segment's times requires opening it. Times are therefore read only up to the first segment
+    /// that is not older than `timed_to_ms`. Later segments report `i64::MAX` for both times.
     ///
     /// # Errors
     /// A file or an index cannot be read.

@@ -61,12 +61,13 @@ impl Log {
             self.restart_at(log_start, now_ms)?;
             return Ok(log_start);
         }
-        // Hide the records from readers first. A read in progress sees the counter change and retries.
+        // Hide the records from readers first. A read in progress sees the truncation counter change and
+        // retries.
         self.shared.set_log_end_offset(end);
         self.shared.count_truncation();
         self.shared.set_segments(kept.to_vec());
-        // Oldest first, so that after a crash the log still has its old end and does not restart below its
-        // start offset.
+        // Remove the oldest segment first. After a crash, the log then still has its old end, and does not
+        // restart below its start offset.
         for segment in gone.iter() {
             segment.mark_removed();
             remove_segment(&self.shared.dir, segment.base_offset)?;
@@ -97,8 +98,8 @@ impl Log {
     fn restart_at(&mut self, offset: i64, now_ms: i64) -> Result<(), StorageError> {
         let gone = self.shared.segments();
         self.shared.count_truncation();
-        // Oldest first, so that after a crash the log still has its old end and does not restart below its
-        // start offset.
+        // Remove the oldest segment first. After a crash, the log then still has its old end, and does not
+        // restart below its start offset.
         gone.iter().for_each(|segment| segment.mark_removed());
         // List the directory, because a segment whose deletion failed may no longer be in the segment list.
         // If it remained, recovery would see a gap after it and truncate the new records.

@@ -12,7 +12,8 @@ use crate::{
 const CHUNK: u64 = 64 << 10;
 
 /// Removes the file's data after `end` so that no crash can bring it back. The next batch at that position
-/// may have the same leader epoch, and replicas could then not tell the two apart.
+/// may have the same leader epoch as the rejected batch, and replicas could then not tell the two batches
+/// apart.
 ///
 /// The data is zeroed and synced before the file is truncated. If the process crashes in between, the next
 /// startup sees the leftover bytes and truncates them itself.

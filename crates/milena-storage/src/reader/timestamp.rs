@@ -199,8 +199,8 @@ fn find_record(
         ControlFlow::Break(())
     });
     if let Err(error) = read {
-        // Older releases stored compressed batches without validating them. Undecodable records are a matter
-        // between the producer and its consumers, so fall back to the header's timestamp.
+        // Older releases stored compressed batches without validating them. Undecodable records are the
+        // producer's fault and must not fail the lookup, so fall back to the header's timestamp.
         tracing::warn!(segment = %segment.path().display(), %error, "cannot decode a batch for a timestamp lookup; using the timestamp in its header");
         let offset = batch.header.base_offset.max(from);
         let record = TimestampOffset { offset, timestamp: batch.header.max_timestamp, leader_epoch };

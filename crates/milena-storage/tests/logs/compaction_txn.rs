@@ -32,8 +32,8 @@ enum Op {
     },
     Roll,
     Wait(i64),
-    /// Compacts with the high watermark `behind` offsets before the log end, and an offset map for `keys`
-    /// keys.
+    /// Compacts the log. The high watermark is `behind` offsets before the log end, and `keys` is the
+    /// capacity of the offset map.
     Clean {
         behind: i64,
         keys: usize,

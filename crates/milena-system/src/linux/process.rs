@@ -43,8 +43,8 @@ pub fn tune_allocator(limit: usize) {
         let number = |value: usize| i32::try_from(value).unwrap_or(i32::MAX);
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let heaps = (processors / CPUS_PER_ARENA).min(limit >> 29).max(1);
-        // A mapped block costs a page fault per page, but does not fragment the heap. With a limit of 1 GiB,
-        // typical requests stay below this threshold.
+        // Larger blocks get their own `mmap`, which costs a page fault per page but does not fragment the
+        // heap. With a memory limit of 1 GiB, typical requests stay below this threshold.
         let mapped_from = (limit / 512).clamp(128 << 10, 32 << 20);
         // SAFETY: this only sets allocator parameters, and no other thread is running yet.
         unsafe {

@@ -13,10 +13,10 @@ pub(super) struct PowerCut {
     page: usize,
 }
 
-/// Page sizes in bytes. A real disk loses at least a 512-byte sector, but the test files are small, so
-/// smaller units are used too. The minimum is 8, so that the leader epoch of a batch, which no checksum
-/// covers, is never lost alone: any 8 bytes that overlap it also overlap the length before it or the magic
-/// byte after it.
+/// Sizes in bytes of the units in which a simulated power loss drops data. A real disk loses at least a
+/// 512-byte sector, but the test files are small, so smaller units are used too. The minimum is 8, so that a
+/// batch's leader epoch, which no checksum covers, is never lost alone. Any 8 bytes that overlap the epoch
+/// also overlap the length before it or the magic byte after it.
 const PAGES: [usize; 4] = [8, 64, 512, 4096];
 
 impl PowerCut {

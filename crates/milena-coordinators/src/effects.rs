@@ -61,8 +61,8 @@ pub enum Guard {
     Epoch,
     /// The transaction must already be open in the partition.
     Open,
-    /// The transaction coordinator verified that the partition is part of the transaction. This holds while
-    /// the leader epoch and the producer's last marker are unchanged.
+    /// The transaction coordinator verified that the partition is part of the transaction. The verification
+    /// stays valid while the leader epoch and the producer's last transaction marker are unchanged.
     Verified {
         /// The leader epoch at the time of verification.
         leader_epoch: i32,

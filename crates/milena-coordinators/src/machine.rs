@@ -40,8 +40,8 @@ pub trait Machine: Sized {
     /// Sets how far the wall clock is ahead of the monotonic `now_ms`.
     fn set_ahead(&mut self, ahead_ms: i64);
 
-    /// Sets how much wall-clock time expiry must ignore, because the clock may have jumped ahead by that
-    /// amount.
+    /// Sets the size of a suspected forward jump of the wall clock, in milliseconds. Expiry ignores that much
+    /// time, so that the jump does not expire state early.
     fn set_doubted(&mut self, doubted_ms: i64);
 
     /// Returns when to call [`Machine::tick`] next, in milliseconds since the Unix epoch.

@@ -81,7 +81,8 @@ pub struct Run {
     pub state: RecordState,
     /// Their delivery count.
     pub deliveries: i16,
-    /// The range that was first delivered together with these records. It is redelivered whole or in halves.
+    /// The offset range that was first delivered together with these records. That range is redelivered
+    /// whole, or in halves after repeated failures.
     span: Range<i64>,
     /// Whether these records have state changes that the share coordinator has not received.
     is_changed: bool,
@@ -217,15 +218,16 @@ impl SharePartition {
         self.version
     }
 
-    /// Forces a write although nothing has changed, and returns its version. A successful write proves that
-    /// the share coordinator has the start offset and that the group was not reset.
+    /// Forces a write to the share coordinator although nothing has changed, and returns the version to wait
+    /// for. A successful write proves that the coordinator has the start offset and that the group's offsets
+    /// were not reset.
     pub fn force_write(&mut self) -> u64 {
         self.version += 1;
         self.version
     }
 
-    /// Returns the changes since the last call, with the resulting version. They must be written before the
-    /// next changes.
+    /// Returns the record state changes since the last call, with the resulting version. The caller must
+    /// write them to the share coordinator before any later changes.
     pub fn take_change(&mut self) -> Option<(u64, State)> {
         if self.taken_version == self.version {
             return None;
@@ -283,8 +285,8 @@ impl SharePartition {
         })
     }
 
-    /// Archives records that were written to the dead-letter topic or never will be. The ranges must be
-    /// ascending.
+    /// Archives records that were written to the dead-letter topic, or that cannot be written there. The
+    /// ranges must be ascending.
     pub fn archive_dead_letters(&mut self, offsets: &[Range<i64>]) {
         self.change(offsets, &mut |run, _| {
             if matches!(run.state, RecordState::Archiving(_)) {

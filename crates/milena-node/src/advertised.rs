@@ -14,8 +14,8 @@ const SIDECAR: [IpAddr; 2] =
 /// How broker addresses are advertised to clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Advertised {
-    /// The address from the client's listener, or else the registered one. If neither has a host, the address
-    /// on which the client reached this broker.
+    /// Advertise the address of the client's listener, or else the broker's registered address. If neither
+    /// has a host, advertise the address on which the client reached this broker.
     AsRegistered,
     /// Like `AsRegistered`, except for loopback connections. In a pod these come from `kubectl port-forward`,
     /// and broker N is advertised as localhost with the listener's port plus N.

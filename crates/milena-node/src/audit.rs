@@ -96,7 +96,8 @@ impl AuditLog {
         info!(target: TARGET, principal, %address, ?operation, object, change, "changed");
     }
 
-    /// Applies the rate limit for an address, whose client may retry a thousand times a second.
+    /// Counts an audit line for a client address and returns whether it is within the rate limit. A rejected
+    /// client may retry a thousand times a second.
     fn should_log(&self, address: SocketAddr) -> bool {
         let mut told = self.told.lock();
         if told.is_empty()

@@ -119,8 +119,8 @@ type EffectsOf<M> = Effects<<M as Machine>::Token, <M as Machine>::Response, <M 
 pub struct Shards<M: HostedMachine> {
     peers: Arc<Peers>,
     shards: RwLock<HashMap<i32, Arc<Shard<M>>>>,
-    /// Partitions whose local log is unreadable while another in-sync replica may be intact and should lead.
-    /// An entry expires when the replica is re-created.
+    /// Partitions whose local log is unreadable, so that another in-sync replica should lead them. An entry
+    /// expires when the local replica is re-created.
     unreadable: Mutex<BTreeMap<PartitionKey, Weak<Partition>>>,
     /// The broker config that was last applied to these coordinators.
     settings: Mutex<Arc<BrokerConfig>>,
@@ -307,8 +307,8 @@ impl<M: HostedMachine> Shards<M> {
         if let ShardLookup::Here(shard) = self.find(index) {
             return Ok(shard);
         }
-        // The broker that sent the client here may have newer metadata: if the coordinator just died, this
-        // broker may be next.
+        // The broker that sent the client here may have newer metadata. If the coordinator has just died,
+        // wait briefly, because this broker may be elected next.
         wait_for_next_leader(&self.peers, |image, id| image.leader(M::TOPIC, index) == Some(id)).await;
         let deadline = Instant::now() + LOAD_WAIT;
         let mut changes = self.changes.subscribe();

@@ -22,13 +22,14 @@ pub const SMALLEST_LIMIT: usize = 32 << 20;
 // cache.
 /// Memory limit divisor for requests that are being read or handled.
 const REQUESTS: usize = 4;
-/// Memory limit divisor for the decompressed records of one batch. A format conversion holds three copies.
+/// Memory limit divisor for the decompressed records of one batch. A format conversion holds three copies of
+/// those records.
 const ONE_BATCH: usize = 16;
 /// Memory limit divisor for responses that clients have not read yet.
 const RESPONSES: usize = 32;
 /// Memory limit divisor for the log cleaner's key map.
 const CLEANER: usize = 32;
-/// Memory limit divisor for one export of the web console, which is in memory twice.
+/// Memory limit divisor for one export from the web console. An export is held in memory twice.
 const CONSOLE_EXPORT: usize = 32;
 /// Memory limit divisor for the kernel's socket buffers, in each direction.
 const SOCKET_BUFFERS: usize = 64;
@@ -48,7 +49,8 @@ const ONE_SIDE_RESPONSE: usize = 16;
 const CLIENT_STATE: usize = 8;
 /// Memory limit divisor for producer, transaction and group state together.
 const ALL_CLIENT_STATE: usize = 4;
-/// Memory limit divisor for what large requests can still reserve when the budget for client state is full.
+/// Memory limit divisor for the memory that stays available to large requests when producer, transaction and
+/// group state have filled their budget.
 const BESIDE_CLIENT_STATE: usize = 16;
 
 /// The memory size, in bytes, from which per-request limits are computed unless the memory limit or the
@@ -127,7 +129,8 @@ impl Budgets {
         self.limit.map_or(usize::MAX, |limit| limit / divisor)
     }
 
-    /// Creates a pool that is bounded even without a limit, because a small request can ask for any amount of memory.
+    /// Creates a memory pool that is bounded even if the broker has no memory limit, because a small request
+    /// can ask for any amount of memory.
     fn pool(self, divisor: usize) -> Arc<MemoryPool> {
         let assumed = || milena_system::available_memory().unwrap_or(usize::MAX).min(ASSUMED_MEMORY);
         MemoryPool::new(self.limit.unwrap_or_else(assumed) / divisor)

@@ -65,15 +65,16 @@ pub struct Metrics {
     pub clock_ahead: Gauge,
     /// Logs on disk that belong to no known topic. They are kept but not served.
     pub unknown_logs: Gauge,
-    /// Partitions for which this broker remembers a newer state than the API server has.
+    /// Partitions for which this broker remembers a newer leader and ISR state than the API server has.
     pub older_states: Gauge,
     /// Log compaction metrics.
     pub cleaner: Arc<CleanerMetrics>,
-    /// Led partitions with an out-of-sync replica.
+    /// Partitions that this broker leads and that have an out-of-sync replica.
     pub under_replicated: Gauge,
     /// Partitions led here with fewer in-sync replicas than `min.insync.replicas`.
     pub under_min_isr: Gauge,
-    /// Under-replicated led partitions at exactly `min.insync.replicas`. One more failure blocks `acks=all`.
+    /// Under-replicated partitions that this broker leads with exactly `min.insync.replicas` in sync. One
+    /// more failure blocks `acks=all` writes.
     pub at_min_isr: Gauge,
     /// Lower bound of the largest follower lag among led partitions, in records.
     pub replication_lag: Gauge,
@@ -396,7 +397,8 @@ impl Metrics {
 
 /// Escapes a label value, which `prometheus-client` does not do.
 pub fn escape_label(text: &str) -> String {
-    // Keep a control character and its literal escape sequence in distinct series.
+    // Escape a literal `\x` too. Otherwise a name with a control character and a name that spells out its
+    // escape sequence would share a series.
     let text = text.replace("\\x", "\\x5cx").replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
     // The format cannot represent other control characters, and some parsers treat them as line ends.
     let plain =

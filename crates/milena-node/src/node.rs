@@ -170,8 +170,8 @@ impl Node {
         self.geography.load()
     }
 
-    /// Returns the leader and leader epoch to report to clients. For a partition that this broker led,
-    /// departing followers may have reported a newer leader than `state` has.
+    /// Returns the leader and leader epoch to report to clients. They can be newer than `state`, because
+    /// followers tell a former leader who replaced it when they stop fetching.
     pub fn leader_of(&self, topic: Uuid, index: i32, state: &PartitionState) -> (Option<i32>, i32) {
         let newer = || {
             let known = self.view.load().hosted.partition(topic, index)?.leader()?;
@@ -209,7 +209,7 @@ impl Node {
 
     /// Waits until the logs are open and the first metadata image is applied.
     pub async fn wait_until_ready(&self) {
-        // The sender lives as long as the broker.
+        // The wait cannot fail, because the channel's sender lives as long as the broker.
         let _ = self.started.subscribe().wait_for(|started| *started).await;
     }
 

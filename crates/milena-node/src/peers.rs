@@ -127,7 +127,7 @@ impl Peers {
             tokio::spawn(Fetcher::new(self.clone(), leader).run(commands));
             sender
         });
-        // The task only ends at shutdown.
+        // Ignore a failed send, because the fetcher task ends only at shutdown.
         let _ = sender.send(command);
     }
 
@@ -141,8 +141,9 @@ impl Peers {
 
 /// Replication state shared by all replicas of a broker.
 pub struct Replication {
-    /// One task per followed leader. `None` after shutdown, because later leader changes must not make this
-    /// broker append or hold its directories.
+    /// The command channel of the fetcher task for each leader that this broker follows. `None` after
+    /// shutdown, so that a later leader change cannot start a fetcher that appends records or keeps the log
+    /// directories open.
     fetchers: Mutex<Option<HashMap<i32, mpsc::UnboundedSender<Command>>>>,
     /// The leaders that this broker's replicas follow.
     followed: Mutex<HashMap<(Uuid, i32), Following>>,
@@ -200,7 +201,7 @@ impl Replication {
     }
 
     /// Returns the current health of the other brokers. If the operator has not removed a dead broker from
-    /// the ISRs in time, that becomes this broker's job.
+    /// the ISRs in time, the result tells this broker to remove it.
     fn current_health(&self) -> Health {
         let mut health = self.health.lock();
         health.on_time(Instant::now());

@@ -35,8 +35,8 @@ pub fn remove_later(garbage: Garbage) {
 
 /// Applies retention to a replica's local segments.
 pub fn retain(replica: &Arc<Partition>) {
-    // Keep segments that the bucket may lack, however old. Only those below the log start offset are deleted
-    // (rule 18).
+    // With object storage, do not delete segments by retention, because the bucket may not have them yet.
+    // Only segments below the log start offset are deleted (rule 18).
     let by_retention = !replica.copies_to_bucket() && !replica.remote().is_present();
     let (now_ms, high_watermark) = (clock::now_ms(), if by_retention { replica.high_watermark() } else { 0 });
     let config = replica.config();

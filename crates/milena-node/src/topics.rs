@@ -264,14 +264,15 @@ pub async fn ensure(node: &Node, name: &str) -> Result<Arc<Topic>, Refusal> {
         _ => TopicRequest { name: name.to_owned(), ..TopicRequest::default() },
     };
     match create(node, check_new(node, request)?, AUTO_CREATE_TIMEOUT).await {
-        // Another client, or another broker, was faster.
+        // Another client or broker created the topic first.
         Err(refusal) if refusal.code == ResponseError::TopicAlreadyExists => wait_visible(node, name).await,
         created => created,
     }
 }
 
-/// Caps a replication factor at the desired number of brokers, because no user is there to choose a lower
-/// one. While the cluster is starting, the result may exceed the registered brokers, and the client retries.
+/// Caps the replication factor of an automatically created topic at the desired number of brokers, because no
+/// user can choose a lower factor. While the cluster is starting, the result may exceed the number of
+/// registered brokers, and the client retries.
 fn cap_replication_factor(view: &View, replicas: i16) -> i16 {
     let brokers = match view.image.settings.brokers {
         0 => i32::try_from(view.image.brokers.len()).unwrap_or(i32::MAX),

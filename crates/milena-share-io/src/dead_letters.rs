@@ -78,8 +78,8 @@ pub(super) async fn write_all(queues: &Queues, queue: &Queue) {
     }
 }
 
-/// Makes one attempt to write the dead letters that are waiting. As in Kafka, their records are archived without them if the
-/// configuration allows no dead letters.
+/// Makes one attempt to write the pending dead letters. If the configuration allows no dead letters, the
+/// failed records are archived without writing any, as in Kafka.
 async fn write_waiting(queues: &Queues, queue: &Queue) -> Result<(), Refusal> {
     let (mut all, mut version) = (Vec::new(), 0);
     queue.look(&mut |records| {
@@ -307,11 +307,11 @@ impl Original {
     }
 }
 
-/// The remaining records of the last batch read.
+/// The remaining records of the last batch that was read to copy failed records into dead letters.
 #[derive(Default)]
 struct Originals {
     records: VecDeque<Original>,
-    /// The offset after that batch.
+    /// The offset after the last batch that was read.
     end: i64,
 }
 

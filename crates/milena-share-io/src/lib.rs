@@ -130,8 +130,9 @@ impl Queues {
 
     /// Calls `look` for each share partition of a group that this broker knows.
     ///
-    /// The last argument is true for a queue that is loaded on this leader. It is false for state from the
-    /// share coordinator, which has no locks.
+    /// The last argument of `look` is true if the state comes from a share partition that this broker serves
+    /// as leader. It is false if the state comes from the share coordinator, which does not know about record
+    /// locks.
     pub fn look_at_group(
         &self,
         group_id: &str,

@@ -56,8 +56,8 @@ pub(super) struct Inner {
     pub(super) sessions: usize,
     /// Time of the next check for expired record locks, in milliseconds since the queue was created.
     pub(super) wakes_at_ms: Option<i64>,
-    /// Whether the start offset was derived from the log end and is not persisted yet. A reload would choose
-    /// a different one.
+    /// Whether the start offset was derived from the log end and is not persisted yet. Reloading the state
+    /// now could choose a different start offset.
     pub(super) is_start_unwritten: bool,
     /// Version of the record states that the share coordinator must persist before any record is delivered.
     usable_from: u64,
@@ -72,7 +72,7 @@ pub(super) struct Inner {
 pub(super) struct QueueHandle {
     pub(super) queue: Arc<Queue>,
     /// Version of the record states that the share coordinator must persist before this session gets records.
-    /// That write detects whether the group's offsets were reset since the queue was loaded.
+    /// Persisting that version fails if the group's offsets were reset since the share partition was loaded.
     usable_from: u64,
 }
 
@@ -226,8 +226,8 @@ impl Queue {
         }
     }
 
-    /// Schedules the write of a start offset that was derived from the log end, once the log has had a
-    /// record. Until then the group has no offset, as in Kafka.
+    /// Schedules a write of the start offset if it was derived from the log end. Waits until the log has had
+    /// a record, because a group has no offset for an empty log, as in Kafka.
     pub(super) fn write_start(&self, inner: &mut Inner) {
         if inner.is_start_unwritten
             && self.replica.high_watermark() > 0
@@ -253,8 +253,8 @@ impl Queue {
         }
     }
 
-    /// Removes a finished fetch and wakes the next one, because the fetch may have left records that it was
-    /// woken for.
+    /// Removes a finished fetch from the waiters and wakes the next fetch, because the finished fetch may not
+    /// have taken all available records.
     pub(super) fn remove_waiter(&self, fetch: &Arc<Notify>, settings: &Settings) {
         let mut inner = self.inner.lock();
         inner.waiters.retain(|other| !Arc::ptr_eq(other, fetch));

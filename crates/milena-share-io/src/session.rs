@@ -51,7 +51,8 @@ struct State {
     /// The expected epoch of the next request; `None` once the session is closed.
     epoch: Option<i32>,
     entries: BTreeMap<PartitionId, Entry>,
-    /// The next fetch starts after this partition, so that one with a backlog does not starve the others.
+    /// The last partition that delivered records. The next fetch starts after it, so that a partition with a
+    /// backlog does not starve the others.
     last_served: Option<PartitionId>,
 }
 
@@ -212,7 +213,8 @@ impl Session {
         let entries = &mut self.state.lock().entries;
         let mut most = None;
         for id in added {
-            // Counting visits every replica, so it is done only for large sessions.
+            // Counting the hosted partitions visits every replica, so check the limit only for large
+            // sessions.
             if entries.len() >= MAX_UNHOSTED_PARTITIONS
                 && entries.len()
                     >= *most.get_or_insert_with(|| MAX_UNHOSTED_PARTITIONS + view.hosted.counts().0)
@@ -340,8 +342,8 @@ impl Session {
             *handle = None;
         }
         let replica = led_replica(view, id, params.may_read)?;
-        // After an offset reset, a new queue loads the new state. A queue fenced by a later leader would only
-        // be fenced again.
+        // If an offset reset ended the share partition's queue, a new queue loads the new state. If a later
+        // leader fenced the queue, a new queue would only be fenced again.
         match ended {
             Some(why) if why.code != ResponseError::FencedStateEpoch => Err(why),
             _ => Ok(handle.get_or_insert_with(|| queues.join(self.key_of(id), replica))),

@@ -102,8 +102,9 @@ async fn ask(queues: &Queues, queue: &Queue, request: &Request) -> Result<State,
 async fn load(queues: &Queues, queue: &Queue) -> Result<(), Refusal> {
     let stored = ask(queues, queue, &Request::Read { leader_epoch: queue.leader_epoch }).await?;
     if stored.summary.start_offset == NO_START_OFFSET {
-        // The start offset is chosen once, and `share.auto.offset.reset` may just have been set through another broker. If the
-        // control plane is unavailable, the group starts by the last known config (rule 10).
+        // Refresh the config first, because the start offset is chosen only once and
+        // `share.auto.offset.reset` may just have been set through another broker. If the control plane is
+        // unavailable, the last known config applies (rule 10).
         let _ = queues.node.catch_up(Scope::ClusterConfig).await;
     }
     let settings = queues.settings(&queue.key.group_id);
@@ -138,8 +139,8 @@ async fn reset_offset(queue: &Queue, reset: OffsetReset) -> Result<i64, Partitio
         OffsetReset::Earliest => replica.earliest_offset().map(|found| found.offset),
         OffsetReset::Latest => latest(),
         OffsetReset::ByDuration(age_ms) => {
-            // Read the end before the search, because records that arrive during the search are recent
-            // enough.
+            // Read the log end before searching by timestamp. Records that arrive during the search are
+            // recent enough, so the fallback to the log end must not skip them.
             let end = latest()?;
             let since_ms = clock::now_ms().saturating_sub(age_ms).max(0);
             let found = replica.search_time(Reach::HighWatermark, since_ms).await?;

@@ -133,9 +133,9 @@ pub struct Group<R> {
     join_timer: Option<JoinTimer>,
     sync_deadline_ms: Option<i64>,
     reservations: Reservations,
-    /// A lower bound on all of the group's deadlines.
+    /// The time of the next tick, which is no later than the group's earliest deadline.
     wake_at_ms: i64,
-    /// Whether the log has, or will have, a record of this group.
+    /// Whether `__consumer_offsets` has a record of this group, or one is being written.
     persisted: bool,
 }
 

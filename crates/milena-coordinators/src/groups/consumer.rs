@@ -80,16 +80,18 @@ pub struct Group<R> {
     assigning: Option<Arc<Assigning>>,
     /// The running job that resolves regular expressions.
     resolving: Option<Arc<Resolving>>,
-    /// The regular expressions of members that have sent a heartbeat to this coordinator.
+    /// The resolution state of each subscribed regular expression, for members that have sent a heartbeat to
+    /// this coordinator.
     lookups: BTreeMap<Arc<str>, RegexLookup>,
     /// Time of the last non-empty assignment.
     assigned_at_ms: Option<i64>,
     /// The topic metadata version that the group epoch is based on.
     seen_topics: Option<u64>,
-    /// A lower bound on all of the group's deadlines.
+    /// The time of the next tick, which is no later than the group's earliest deadline.
     wake_at_ms: i64,
     is_dead: bool,
-    /// Whether a mirror's source coordinated the group until a cutover, which delayed its members' requests.
+    /// Whether a mirror's source coordinated the group until a cutover. The cutover delayed heartbeats, so
+    /// members may have timed out and retried them.
     was_copy: bool,
 }
 
@@ -158,8 +160,8 @@ impl<R> Group<R> {
 
     /// Submits records for writing. Later responses of this group wait for them.
     fn write(&self, records: Vec<ConsumerRecord>, cx: &mut Context<'_, R>) {
-        // The target assignments may not fit in one batch. Splitting is safe, because only the last record
-        // makes them take effect.
+        // The target assignments may not fit in one batch. Splitting the records into several batches is
+        // safe, because the assignments take effect only with the last record.
         for records in records.chunks(MAX_RECORDS) {
             cx.out.write(self.group_id.clone(), self.records(records.to_vec()), Completion::None);
         }

@@ -48,7 +48,7 @@ struct Slot<R> {
     last_write: Option<WriteId>,
     /// Extra state that is set while a mirror's source coordinates the group.
     copied: Option<Box<Copied>>,
-    /// The group's part of [`Coordinator::memory_bytes`].
+    /// The group's estimated memory in bytes, as counted in [`Coordinator::memory_bytes`].
     bytes: usize,
 }
 
@@ -85,7 +85,8 @@ pub struct Coordinator<R> {
     timers: BTreeSet<(i64, Arc<str>)>,
     writes: Writes<R>,
     undecided: TransactionalOffsets,
-    /// Jobs for share coordinators that the broker has not collected yet.
+    /// Changes to share partition state that the broker has yet to collect and send to the share
+    /// coordinators.
     share_jobs: Vec<Arc<StateJob>>,
     cleanup_at_ms: i64,
     /// The cluster's topics, once they are known here.
@@ -215,7 +216,7 @@ impl<R> Coordinator<R> {
         self.add_group(group_id, |id| Group::Classic(classic::Group::new(id, wall_clock_ms)))
     }
 
-    /// Adds a group with an unused id, unless the group limit is reached.
+    /// Adds a group under an id that no group has yet, unless the limit on the number of groups is reached.
     fn add_group(&mut self, group_id: &str, make: impl FnOnce(Arc<str>) -> Group<R>) -> Result<(), Error> {
         if self.groups.len() >= MAX_GROUPS {
             return Err(Error::CoordinatorNotAvailable);

@@ -76,7 +76,8 @@ pub(crate) struct Group<R> {
     assigning: Option<Arc<Assigning>>,
     /// Time of the last non-empty assignment.
     assigned_at_ms: Option<i64>,
-    /// The running share coordinator job. A group has at most one.
+    /// The change to share partition state that the share coordinators are applying. A group runs one change
+    /// at a time.
     running: Option<Running<R>>,
     /// An upper bound on the state epochs that this or an earlier group coordinator has sent to the share
     /// coordinators.
@@ -85,7 +86,7 @@ pub(crate) struct Group<R> {
     initialize_at_ms: i64,
     /// The topic metadata version that the group epoch is based on.
     seen_topics: Option<u64>,
-    /// A lower bound on all of the group's deadlines.
+    /// The time of the next tick, which is no later than the group's earliest deadline.
     wake_at_ms: i64,
     is_dead: bool,
 }
@@ -127,8 +128,8 @@ impl<R> Group<R> {
         self.state.is_gone() && self.waiting.is_empty() && self.running.is_none()
     }
 
-    /// Returns false. As in Kafka, share groups never expire, because acknowledged records would be
-    /// redelivered.
+    /// Returns false, because share groups never expire, as in Kafka. Deleting a group's state would cause
+    /// acknowledged records to be redelivered.
     pub(crate) fn is_deletable(&self) -> bool {
         false
     }
@@ -151,7 +152,7 @@ impl<R> Group<R> {
         match () {
             () if self.is_dead => Err(Error::GroupIdNotFound),
             () if !self.is_empty() => Err(Error::NonEmptyGroup),
-            // Clients retry this error.
+            // An earlier change of the group's share state is still running. Clients retry on this error.
             () if self.running.is_some() => Err(Error::CoordinatorLoadInProgress),
             () => Ok(()),
         }

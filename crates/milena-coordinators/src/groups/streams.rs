@@ -65,7 +65,8 @@ pub struct Group<R> {
     delayed_until_ms: i64,
     /// The member that requested an application shutdown.
     shutdown_by: Option<String>,
-    /// Incremented when endpoints or their partitions change.
+    /// A counter that is incremented when the members' interactive query endpoints or their partitions
+    /// change.
     endpoints_epoch: i32,
     /// Earliest time for the next attempt to create missing topics.
     creation_due_ms: i64,
@@ -75,7 +76,7 @@ pub struct Group<R> {
     description_due_ms: i64,
     /// The current backoff between description requests, in milliseconds.
     description_wait_ms: i64,
-    /// A lower bound on all of the group's deadlines.
+    /// The time of the next tick, which is no later than the group's earliest deadline.
     wake_at_ms: i64,
     is_dead: bool,
 }
@@ -146,8 +147,8 @@ impl<R> Group<R> {
 
     /// Submits records for writing. Later responses of this group wait for them.
     fn write(&self, mut records: Vec<Record>, cx: &mut Context<'_, R>) {
-        // The target assignments may not fit in one batch. Splitting is safe, because only the last record
-        // makes them take effect.
+        // The target assignments may not fit in one batch. Splitting the records into several batches is
+        // safe, because the assignments take effect only with the last record.
         while !records.is_empty() {
             let rest = records.split_off(records.len().min(MAX_RECORDS));
             cx.out.write(self.group_id.clone(), records, Completion::None);

@@ -71,8 +71,8 @@ pub struct Coordinator<T> {
     committed_end: i64,
     /// The committed log end offset at the last pass that rewrote old snapshots.
     cold_before: i64,
-    /// How many more passes rewrite old snapshots unless the state changes. This keeps an idle log from
-    /// growing.
+    /// Number of remaining passes that rewrite old snapshots. A state change resets the count, so an idle log
+    /// stops growing.
     cold_rounds_left: u8,
     uncommitted: VecDeque<RecordKind>,
     waiting: VecDeque<PendingResponse<T>>,
@@ -246,7 +246,7 @@ impl<T> Coordinator<T> {
     /// Rewrites the snapshots that were written before the previous call, so that the start of the log can be
     /// deleted.
     fn snapshot_cold_partitions(&mut self, now_ms: i64, effects: &mut Effects<T>) {
-        // While nothing can be committed, more records would only pile up.
+        // Skip the pass while writes are not committing, because more snapshots would only pile up.
         if self.uncommitted.len() > self.partitions.len() || self.cold_rounds_left == 0 {
             return;
         }

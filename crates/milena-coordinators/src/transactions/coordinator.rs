@@ -75,7 +75,7 @@ pub(super) struct Slot {
     pub(super) is_changing: bool,
     /// When the open transaction times out.
     pub(super) times_out_ms: Option<i64>,
-    /// The partitions that still need the marker.
+    /// The partitions that still need the transaction's commit or abort marker.
     pub(super) unmarked: Topics,
 }
 
@@ -373,7 +373,7 @@ impl<R> Machine for Coordinator<R> {
         }
     }
 
-    /// Does nothing. Markers are sent as long as a topic of that name may exist.
+    /// Does nothing. Transaction markers are sent to a partition as long as a topic with its name may exist.
     fn topics_deleted(&mut self, _topics: &[DeletedTopic], _now_ms: i64, _effects: &mut Effects<R>) {}
 
     fn unload(self, why: Unavailable) -> Vec<(R, Response)> {

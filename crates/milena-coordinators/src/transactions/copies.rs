@@ -23,8 +23,9 @@ pub struct Adopt {
     pub timeout_ms: Option<i32>,
     /// Whether the last transaction committed, or `None` if there was none.
     pub is_committed: Option<bool>,
-    /// A precondition for updates that no local producer requested: the local producer, if any, at the time
-    /// of the request to the source. The update fails if that producer has made progress since.
+    /// The producer that this cluster had for the transactional id (`Some(None)` if it had none) when the
+    /// source was queried. The update fails if the local producer has changed or opened a transaction since.
+    /// `None` skips the check, for updates that a local producer requested.
     pub replaces: Option<Option<Producer>>,
 }
 
@@ -93,8 +94,9 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Records that the source is about to be asked to commit. If this broker fails before it learns the outcome, the next
-    /// coordinator repeats the request instead of aborting the partitions that only this cluster has.
+    /// Records that the mirror's source is about to be asked to commit the transaction. If this broker fails
+    /// before it learns the outcome, the next coordinator repeats the commit request. Otherwise it would
+    /// abort the transaction in the partitions that only this cluster has.
     pub fn begin_commit(&mut self, request: &End, token: R, now_ms: i64, effects: &mut Effects<R>) {
         let open = self.slots.get(request.id.as_str()).filter(|slot| {
             !slot.is_changing && slot.now.state == State::Ongoing && slot.now.producer == request.producer

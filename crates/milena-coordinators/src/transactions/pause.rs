@@ -14,7 +14,8 @@ pub(super) struct Pause {
     sequence: u64,
     /// The time at which the pause ends on its own, in case the broker that takes the restore point fails.
     pub(super) until_ms: i64,
-    /// Transactional ids that committed before the pause. Some of their markers may be written, so the rest must follow.
+    /// Transactional ids that committed before the pause. Their markers are not held back, because some
+    /// partitions may already have the marker.
     pub(super) draining: BTreeSet<Arc<str>>,
 }
 

@@ -23,9 +23,10 @@ pub struct Placeholder {
 pub enum PlaceholderKind {
     /// The transaction has records in the partition. Both clusters must end it in the same way.
     Records = 0,
-    /// No records. A coordinator of this cluster ends the transaction.
+    /// The transaction has no records in the partition, and a coordinator of this cluster ends it.
     Empty = 1,
-    /// No records. The producer is connected to the source, so no coordinator of this cluster ends the transaction.
+    /// The transaction has no records in the partition. Its producer is connected directly to the source, so
+    /// no coordinator of this cluster ends it.
     Direct = 2,
 }
 

@@ -49,7 +49,7 @@ pub struct End {
     pub is_commit: bool,
     /// The producer's transaction protocol version.
     pub generation: Generation,
-    /// As [`Init::new_id`].
+    /// An unused producer id, which the producer gets if this transaction exhausts its epochs.
     pub new_id: i64,
 }
 
@@ -139,7 +139,8 @@ impl<R> Coordinator<R> {
             if request.producer.is_some_and(|producer| producer != slot.now.producer) {
                 return Err(Error::ProducerFenced);
             }
-            // Reached only if the mirror's source can no longer be asked. The producer had asked for the commit.
+            // A transaction is still in doubt here only if the mirror's source can no longer be asked for the
+            // outcome. Commit it, because the producer had requested the commit.
             if slot.now.is_in_doubt {
                 return Ok(Outcome::Fence(slot.now.ended(true, Generation::First, -1, wall_clock_ms)));
             }
@@ -155,8 +156,8 @@ impl<R> Coordinator<R> {
         self.serve(Request::Add(request), token, now_ms.saturating_add(HOLD_MS), now_ms, effects);
     }
 
-    /// Handles a request, or holds it while an earlier change of its transaction completes. That is quicker
-    /// than the client's retry backoff.
+    /// Handles a request, or holds it until an earlier change of its transaction completes. Holding is
+    /// quicker than failing the request, because the client would back off before it retries.
     pub(super) fn serve(
         &mut self,
         request: Request,

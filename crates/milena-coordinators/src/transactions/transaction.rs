@@ -180,8 +180,8 @@ impl Transaction {
         })
     }
 
-    /// Returns the state with `new_id` if a timeout used up the reserved fencing epoch, or `None` if the
-    /// producer can continue.
+    /// Returns the state with the producer id `new_id` if a timeout used up the last epoch, which is reserved
+    /// for fencing. Returns `None` if the producer can keep its id.
     pub(super) fn with_usable_epoch(&self, new_id: i64) -> Option<Self> {
         let is_fenced_for_good = self.producer.epoch > LAST_EPOCH;
         is_fenced_for_good.then(|| Self {
@@ -218,7 +218,8 @@ impl Transaction {
         })
     }
 
-    /// Returns the state with a decided outcome. `new_id` takes over if this transaction exhausts the epochs.
+    /// Returns the state after the decision to commit or abort. The producer switches to the id `new_id` if
+    /// this transaction exhausts its epochs.
     pub(super) fn ended(&self, is_commit: bool, generation: Generation, new_id: i64, now_ms: i64) -> Self {
         let mut next = self.clone();
         if generation == Generation::EpochPerTransaction {

@@ -86,7 +86,7 @@ struct Client {
     /// The outstanding request and its send time.
     token: Option<u64>,
     sent_ms: i64,
-    /// Until when it may consume without a response.
+    /// The time until which the client may keep consuming without a response from the coordinator.
     alive_until_ms: i64,
     /// Its classic protocol state, if it uses that protocol.
     classic: Option<Classic>,
@@ -121,7 +121,7 @@ impl Client {
         topic == "a" || (self.wants_both && (topic == "b" || matches))
     }
 
-    /// Returns whether it is a member and has applied its latest assignment.
+    /// Returns whether the client is a member and has applied its latest assignment.
     fn is_settled(&self) -> bool {
         let is_member = self.classic.as_ref().map_or(self.epoch > JOINING, Classic::is_member);
         is_member
@@ -174,7 +174,7 @@ struct Sim {
     topics: TopicList,
     image_id: usize,
     clients: Vec<Client>,
-    /// The client index of each token.
+    /// The index of the client that each reply token belongs to.
     tokens: HashMap<u64, usize>,
     next_token: u64,
 }

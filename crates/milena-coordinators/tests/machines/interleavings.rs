@@ -121,7 +121,7 @@ impl Client {
 struct Sim {
     world: World<u64>,
     clients: Vec<Client>,
-    /// The client index of each token that awaits a response.
+    /// The index of the waiting client for each reply token.
     tokens: HashMap<u64, usize>,
     next_token: u64,
     /// The number of reloads. Generation ids restart from the log after each.

@@ -67,9 +67,9 @@ fn op() -> impl Strategy<Value = Op> {
 enum Step {
     Init,
     Idle,
-    /// May write to the partitions that it has added.
+    /// The producer may write to the partitions that it has added to its transaction.
     Open,
-    /// Has sent EndTxn, and retries until it gets a result.
+    /// The producer has sent EndTxn, and retries until it gets a result.
     Ending {
         is_commit: bool,
     },
@@ -135,8 +135,8 @@ impl Log {
 struct Sent {
     marker: Marker,
     partition: usize,
-    /// The incarnation of the coordinator that sent it, or `None` after a timeout, when the response is
-    /// ignored.
+    /// The incarnation of the coordinator that sent the marker. `None` after a timeout, because the response
+    /// is then ignored.
     incarnation: Option<usize>,
 }
 

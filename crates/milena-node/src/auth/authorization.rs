@@ -33,7 +33,7 @@ pub use kubernetes::{RbacAuthorizer, RbacGrants};
 /// The authorizer of one broker.
 #[derive(Default)]
 pub struct Authorizer {
-    /// `None` while authorization is disabled.
+    /// The current authorization config, or `None` while authorization is disabled.
     access: ArcSwapOption<AuthorizationConfig>,
     kubernetes: ArcSwapOption<RbacAuthorizer>,
     trail: Arc<AuditLog>,
@@ -59,7 +59,7 @@ pub struct Permissions(Option<Arc<ClientPermissions>>);
 /// The permissions of a client that is subject to authorization.
 #[derive(Debug)]
 struct ClientPermissions {
-    /// Unique number of this snapshot.
+    /// A unique number that identifies this snapshot of the client's permissions.
     number: u64,
     access: Arc<AuthorizationConfig>,
     principal: Arc<Principal>,
@@ -140,8 +140,8 @@ impl Authorizer {
         }
         static NUMBERS: AtomicU64 = AtomicU64::new(1);
         let kubernetes = self.kubernetes.load();
-        // Only Kubernetes identities have groups. Other principals get no RBAC grants, even with the same
-        // name.
+        // Only principals that Kubernetes authenticated have groups. Other principals get no RBAC grants,
+        // even if they have the name of a Kubernetes identity.
         let is_known = !principal.groups().is_empty();
         let limited = Arc::new(ClientPermissions {
             number: NUMBERS.fetch_add(1, Ordering::Relaxed),

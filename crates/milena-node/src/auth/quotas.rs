@@ -39,7 +39,8 @@ const MAX_INDEBTED_BUCKETS: usize = 20_000;
 pub struct QuotaBuckets {
     begun: Instant,
     shared: Mutex<BucketMap>,
-    /// Hashes the quota and its entity into a key, because names can be long.
+    /// The hasher that turns a quota and its user and client id into a short key, because those names can be
+    /// long.
     keys: RandomState,
     throttled_seconds: Counter<f64, AtomicU64>,
 }

@@ -20,8 +20,8 @@ use crate::node::Node;
 /// Limits of each read in the search for a partition's next record, which is usually in the first batch.
 const SEARCH_LIMITS: ReadLimits =
     ReadLimits { max_bytes: 16 * 1024, whole_batch: true, in_memory: usize::MAX };
-/// Maximum number of reads that find only markers and aborted batches. After that, the timestamp of the last
-/// such batch is used.
+/// Maximum number of reads that find only transaction markers and aborted batches while searching for a
+/// group's next record. After that, the timestamp of the last batch read is used.
 const MAX_SEARCH_READS: usize = 16;
 /// Delay before retrying a read while records are being fetched from the bucket.
 const BUCKET_RETRY_DELAY: Duration = Duration::from_millis(100);

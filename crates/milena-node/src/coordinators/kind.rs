@@ -97,7 +97,7 @@ pub trait HostedMachine:
         (request(self), None)
     }
 
-    /// Returns this broker's coordinators of this kind, one per led partition.
+    /// Returns this broker's coordinators of this kind, one for each internal partition that it leads.
     fn all(coordinators: &Coordinators) -> &Shards<Self>;
 
     /// Derives the state machine's config from the broker config.

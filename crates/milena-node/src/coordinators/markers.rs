@@ -262,8 +262,8 @@ fn marker_of(untold: &PendingMarkers) -> WritableTxnMarker {
 /// Kafka's error codes by partition.
 pub type Codes = HashMap<(Arc<str>, i32), i16>;
 
-/// Returns the partitions that need no further marker. A partition that has seen a newer producer epoch has
-/// no open transaction of an older one.
+/// Returns the partitions that no longer need the transaction marker. They include partitions that have seen
+/// a newer producer epoch, because no transaction of an older epoch can be open there.
 fn written(partitions: &Topics, codes: &Codes) -> Topics {
     let done = [0, ResponseError::InvalidProducerEpoch.code()];
     let mut written = Topics::new();

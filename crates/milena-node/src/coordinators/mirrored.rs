@@ -26,8 +26,8 @@ const OPEN_STATES: [State; 3] = [State::Ongoing, State::PrepareCommit, State::Pr
 
 /// Tells a mirror's source about the partitions that a produce request adds to a transaction.
 pub trait PartitionRelay: Send + Sync {
-    /// Adds the partitions at the source and returns its error code. `None`, at either level, means that this
-    /// cluster alone decides.
+    /// Adds the partitions to the transaction at the mirror's source, and returns the source's error code. If
+    /// the method or its future returns `None`, this cluster's coordinator decides alone.
     fn add_partitions<'a>(&'a self, asked: &'a Add) -> Option<BoxFuture<'a, Option<i16>>>;
 }
 
@@ -55,7 +55,8 @@ pub async fn wait_for_source_marker(partition: &Partition, producer: Producer) -
     false
 }
 
-/// Transactions that a cutover without the source left open in logs, and that no local coordinator knows.
+/// Finds orphaned transactions: a cutover while the source was unavailable left them open in the logs, and no
+/// local coordinator knows them.
 #[derive(Default)]
 pub struct Orphans {
     /// Partitions that have no orphaned transactions, with the leader epoch in which they were checked.

@@ -29,7 +29,7 @@ pub struct Shard<M: HostedMachine> {
     appending: Mutex<()>,
     /// Whether the last attempt to read the log failed.
     unreadable: AtomicBool,
-    /// Reference through which background work delivers its result.
+    /// A weak reference to this coordinator, through which background work delivers its result.
     me: Weak<Shard<M>>,
     /// Wakes the shard's task when a deadline moves earlier or an append awaits replication.
     wake: Notify,
@@ -50,7 +50,7 @@ struct Active<M> {
     memory: StateMemory,
     /// Writes that are waiting to be appended.
     outbox: VecDeque<Write>,
-    /// Whether the outbox is blocked until more replicas are in sync.
+    /// Whether queued writes must wait until more replicas are in sync.
     is_blocked: bool,
     /// Writes that are appended, but not below the high watermark yet.
     unreplicated: VecDeque<Appended>,
@@ -231,7 +231,8 @@ impl<M: HostedMachine> Shard<M> {
         Ok(result)
     }
 
-    /// Appends pending writes. The thread that holds the append lock appends for all others.
+    /// Appends pending writes to the log. The thread that holds the append lock also appends the writes of
+    /// other threads.
     fn write_queued_records(&self) {
         loop {
             let Some(appending) = self.appending.try_lock() else { return };
@@ -359,7 +360,8 @@ impl<M: HostedMachine> Active<M> {
         !self.outbox.is_empty() && !self.is_blocked
     }
 
-    /// Reports committed writes to the state machine in order. A deposed leader cannot confirm any.
+    /// Reports committed writes to the state machine, in order. Reports none if this broker has lost
+    /// leadership.
     fn acknowledge(&mut self, committed: Option<i64>, now_ms: i64, effects: &mut EffectsOf<M>) {
         while let Some(appended) = self.unreplicated.front() {
             if committed.is_none_or(|end| appended.produced.last_offset >= end) {

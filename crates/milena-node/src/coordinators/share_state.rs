@@ -192,7 +192,8 @@ impl Coordinators {
                     let _turn = turns.acquire().await;
                     remote::ask(&self.peers, leader, key, request).await
                 });
-                // Stop waiting for an unresponsive broker once another one leads.
+                // Stop waiting for an unresponsive broker once another broker leads the coordinator's
+                // partition.
                 let has_moved =
                     |view: &View| (view.image.leader(SHARE_STATE_TOPIC, index) != Some(leader)).then_some(());
                 tokio::select! {

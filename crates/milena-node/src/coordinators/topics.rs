@@ -14,7 +14,8 @@ use crate::node::Node;
 /// metadata image cannot follow a newer one.
 pub fn show_topics(coordinator: &mut GroupCoordinator, node: &Node) {
     let image = node.view().image.clone();
-    // The memory address identifies the metadata image, because the coordinator keeps the image alive.
+    // The memory address identifies the metadata image. The coordinator keeps the image alive, so no newer
+    // image can reuse the address.
     coordinator.update_topics(Arc::as_ptr(&image).addr(), || Arc::new(ImageTopics(image)));
 }
 

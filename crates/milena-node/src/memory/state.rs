@@ -104,7 +104,7 @@ impl StateMemory {
     /// Updates the size in bytes.
     pub fn set(&mut self, bytes: usize) {
         if let Some(total) = self.total.filter(|_| bytes != self.bytes) {
-            // Wrapping addition of the difference also subtracts.
+            // If the size shrinks, the difference wraps around, and adding it lowers the total.
             total.fetch_add(bytes.wrapping_sub(self.bytes), Ordering::Relaxed);
             self.bytes = bytes;
         }

@@ -70,7 +70,7 @@ pub struct Statement {
 
 #[derive(Clone, Debug)]
 struct AccountTable {
-    /// Always contains [`OTHERS`].
+    /// The traffic counters by application name. The map always contains [`OTHERS`].
     applications: HashMap<Arc<str>, Application>,
     topic_accounts: usize,
 }

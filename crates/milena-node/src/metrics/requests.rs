@@ -14,13 +14,14 @@ use prometheus_client::{
 /// A stage of request handling.
 #[derive(Clone, Copy, Debug)]
 pub enum RequestStage {
-    /// Read, and waiting for earlier requests of its connection or for memory.
+    /// The request has been read, and waits for memory or for earlier requests of its connection.
     Queue,
-    /// Running on a thread: appends, reads and lookups.
+    /// The request is running on a thread, which does its appends, reads and lookups.
     Log,
-    /// Produce: waiting for the in-sync replicas, or the disk.
+    /// A produce request waits for the in-sync replicas or the disk.
     Replication,
-    /// Other APIs: waiting for new records, the members of a group, a coordinator's log.
+    /// A request other than produce waits for new records, for the members of a group, or for a coordinator's
+    /// log.
     Wait,
     /// Writing the response to the socket.
     Answer,
@@ -109,7 +110,7 @@ impl RequestMetrics {
         self.add_stage(timer, stage, took);
     }
 
-    /// Attributes `took` of the time since the previous stage to `stage`.
+    /// Counts the duration `took`, a part of the time since the previous stage ended, toward `stage`.
     pub fn add_stage(&self, timer: &mut RequestTimer, stage: RequestStage, took: Duration) {
         timer.stage_began += took;
         let Some(api) = self.of_api(timer.api_key) else { return };

@@ -13,7 +13,7 @@ pub struct ZoneLayout {
     pub clients: Arc<ClientZones>,
     /// Zone of this broker.
     pub own: Option<Arc<str>>,
-    /// Zones that have brokers, sorted. A zone's index is its number.
+    /// The zones that have brokers, sorted by name. [`ZoneLayout::number_of`] returns indexes into this list.
     pub with_brokers: Vec<Arc<str>>,
 }
 
@@ -37,7 +37,7 @@ impl ZoneLayout {
         }
     }
 
-    /// Returns the number of a zone that has brokers.
+    /// Returns the index of `zone` among the sorted zones that have brokers, or `None` if it has no broker.
     pub fn number_of(&self, zone: &str) -> Option<usize> {
         self.with_brokers.iter().position(|one| **one == *zone)
     }

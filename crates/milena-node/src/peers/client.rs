@@ -20,10 +20,10 @@ pub struct ConnectionPool(Mutex<HashMap<i32, Vec<PeerClient>>>);
 /// Why a request got no response.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerRequestError {
-    /// Nothing was sent.
+    /// The request was not sent, so it had no effect.
     #[error("the broker cannot be reached: {0}")]
     NotSent(io::Error),
-    /// The request may have been acted on, or may yet be.
+    /// The request was sent. The other broker may have handled it, or may still handle it.
     #[error("the broker did not respond: {0}")]
     Lost(io::Error),
 }

@@ -63,8 +63,9 @@ pub struct Fetcher {
     due: Vec<u32>,
     /// Partitions (by slot number) that the leader can stop sending, each with its new leader.
     left: Vec<(u32, Option<Successor>)>,
-    /// Whether the leader accepts reports that a partition has a new leader. A leader that alone is cut off
-    /// from the API server needs these reports, because it would otherwise keep leading while clients wait.
+    /// Whether the leader accepts reports that a partition has a new leader. If only the leader is cut off
+    /// from the API server, these reports tell it to step down. Otherwise it would keep leading while clients
+    /// wait.
     supports_successors: bool,
     /// Whether the leader accepts reports that a replica is copying its whole log.
     supports_full_copies: bool,
@@ -148,8 +149,9 @@ impl Fetcher {
         }
     }
 
-    /// Waits before reconnecting, until a partition is added or none is left. A removed partition does not
-    /// end the wait, because thousands leave a dead leader. Returns false at shutdown.
+    /// Waits before reconnecting to the leader. The wait ends early if a partition is added or none is left.
+    /// Removing a partition does not end it, because thousands are removed when a leader dies. Returns false
+    /// at shutdown.
     async fn pause(&mut self, pause: Duration, commands: &mut UnboundedReceiver<Command>) -> bool {
         let until = Instant::now() + pause;
         while !self.followed.is_empty() {
@@ -347,7 +349,8 @@ impl Fetcher {
                 let is_ahead = |asked: FollowerFetch| {
                     asked.leader_epoch == told.leader_epoch && asked.offset < told.offset
                 };
-                // The leader does not know that the records before these are missing here.
+                // These records start beyond this follower's fetch offset, and the leader does not know about
+                // the gap. Ask it to restart from the fetch offset.
                 if !told.records.is_empty() && one.asked.is_some_and(is_ahead) {
                     one.needs_reset = true;
                     if !self.failed.contains(&told.slot) {

@@ -13,17 +13,18 @@ use milena_crds::partition::{Offline, PartitionKey};
 use milena_replication::PeerHealth;
 use tokio::time::Instant;
 
-/// Time that a new leader waits for a follower that was connected and fell silent. Other followers get
-/// longer, because they must find the leader first.
+/// Time that a new leader waits for a follower that was connected and then stopped sending. Followers that
+/// were not connected get more time, because they must find the leader first.
 const FELL_SILENT_MS: i64 = 1_000;
 
-/// Time that leaders leave to the operator to remove a dead broker from ISRs. The operator does so along with
-/// its elections, in one write per object (rule 7).
+/// Time that a leader waits for the operator to remove a dead broker from ISRs before doing so itself. The
+/// operator combines the removals with its elections, in one write per object (rule 7).
 const OPERATOR_GRACE: Duration = Duration::from_secs(1);
 
-/// Time that leaders leave to the operator to remove a dead broker from ISRs, once all of that broker's
-/// partitions have new leaders. It is short, because the operator will not remove the remaining ISR entries:
-/// a leader did not respond to it in time. `acks=all` writes block until they are removed.
+/// Time that a leader still waits for the operator to remove a dead broker from ISRs, once all of the dead
+/// broker's partitions have new leaders. ISR entries that remain then belong to leaders that did not respond
+/// to the operator in time, and the operator will not remove them. The wait is short, because `acks=all`
+/// writes block until the entries are removed.
 const POST_ELECTION_GRACE: Duration = Duration::from_millis(50);
 
 /// Maximum time after a leader disconnects that requests wait for the next leader. When a process dies, its
@@ -31,8 +32,8 @@ const POST_ELECTION_GRACE: Duration = Duration::from_millis(50);
 /// leader or none, it asks again only after a second.
 const ELECTION_WAIT: Duration = Duration::from_millis(500);
 
-/// Time after a refused connection during which clients are told that the broker leads nothing. Then the
-/// metadata image applies again.
+/// Time after a broker refuses a connection during which clients are told that it leads no partitions. After
+/// that, clients get the leaders from the metadata image again.
 const SHOWN_DOWN_TIME: Duration = Duration::from_millis(250);
 
 /// Time for which a broker that is down stays in metadata responses, because it usually returns soon.
@@ -89,9 +90,9 @@ struct Disconnect {
 /// Which side takes a dead broker out of the in-sync replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Death {
-    /// The operator, until this deadline.
+    /// The operator is expected to remove the dead broker from the ISRs before this deadline.
     LeftToOperator(Instant),
-    /// This broker, as the partition leader.
+    /// This broker must remove the dead broker from the ISRs of the partitions that it leads.
     DueHere,
 }
 
@@ -176,8 +177,9 @@ impl Health {
         is_new
     }
 
-    /// Handles a tick of length `round`. An `expected` follower that sends nothing for `silence` becomes
-    /// silent. The timers of all other brokers are reset.
+    /// Handles a health check tick of length `round`. `expected` lists the brokers that should be fetching.
+    /// Such a follower counts as silent once it has sent nothing for the duration `silence`. The timers of
+    /// all other brokers are reset.
     pub fn on_round(&mut self, expected: &BTreeSet<i32>, round: Duration, silence: Duration) {
         for broker in expected {
             let heard = &mut self.brokers.entry(*broker).or_default().heard;

@@ -74,7 +74,7 @@ pub async fn receive(connection: Connection, peers: &Peers) -> io::Result<Proven
             format!("{from} expected broker {to} at this address"),
         ));
     }
-    // Set once, here.
+    // Setting the peer's identity cannot fail, because this is the only place that sets it.
     let _ = connection.peer().member.set(from);
     let connection =
         if reception.encrypt { connection } else { connection.leave_tls(INTRODUCTION_STEP_TIMEOUT).await? };
@@ -120,8 +120,8 @@ pub async fn until_replaced(peers: &Peers, member: Member, key: PublicKey) {
     }
 }
 
-/// Returns whether this broker requires encryption after the handshake: as configured, or else if any client
-/// listener uses TLS.
+/// Returns whether this broker requires encryption on the internal port after the handshake. Unless
+/// configured explicitly, it does if any client listener uses TLS.
 pub fn encrypts(peers: &Peers) -> bool {
     let for_clients = || {
         let wanted = peers.node.control.listeners(peers.node.id);

@@ -40,7 +40,7 @@ pub async fn maintain(
     let mut views = peers.node.view_changes();
     let mut seen = peers.node.view();
     let mut relief = IsolationDetector::new(peers.replication.relief.clone());
-    // The health against which all partitions were last checked.
+    // The snapshot of broker health with which all ISRs were last checked.
     let mut health = peers.replication.current_health();
     loop {
         let due = health.next_due();
@@ -54,8 +54,8 @@ pub async fn maintain(
                 let view = peers.node.view();
                 let before = std::mem::replace(&mut seen, view.clone());
                 health = peers.replication.current_health();
-                // A returning broker must report its offsets again. Reports from before its removal do not
-                // count.
+                // A broker that has come back must report its offsets again, because reports from before its
+                // removal from the ISR do not count.
                 let back = up(&view.image).filter(|(id, _)| before.image.live_broker(**id).is_none());
                 back.for_each(|(id, _)| peers.replication.close_sessions(*id));
                 if !up(&before.image).eq(up(&view.image)) {
@@ -136,7 +136,8 @@ fn led_partitions(view: &View, wanted: impl Fn(&Partition) -> bool) -> Vec<Arc<P
     view.hosted.replicas().filter(wanted).cloned().collect()
 }
 
-/// Returns the led replicas of topics that changed since `before`, to avoid checking thousands of others.
+/// Returns the replicas that this broker leads in topics that changed since the view `before`. This avoids
+/// checking thousands of unchanged partitions.
 fn led_since(view: &View, before: &View, wanted: impl Fn(&Partition) -> bool) -> Vec<Arc<Partition>> {
     let (changed, _) = before.image.differences(&view.image);
     let open =
@@ -179,7 +180,9 @@ async fn propose_changes(
         partition.answered(change, outcome);
     };
     peers.node.control.change_isr(changes, Box::new(answered)).await;
-    // A follower may have reconnected during its removal, and would send nothing more for idle partitions.
+    // Close the sessions of followers that were removed as dead, so that they report their offsets again. A
+    // follower that reconnected during its removal would otherwise send no fetch for idle partitions, and
+    // never rejoin their ISRs.
     taken_for_dead(&proposed, health).into_iter().for_each(|id| peers.replication.close_sessions(id));
     info!(
         me = peers.node.id,
@@ -192,7 +195,8 @@ async fn propose_changes(
     proposed.into_iter().filter_map(moved).collect()
 }
 
-/// Returns the brokers that these changes remove as dead. Only later fetches can bring them back.
+/// Returns the brokers that these changes remove from an ISR because they are considered dead. Only a fetch
+/// after the removal can bring such a broker back into the ISR.
 fn taken_for_dead(proposed: &[(Arc<Partition>, Change)], health: &Health) -> BTreeSet<i32> {
     let mut dead = BTreeSet::new();
     for (partition, Change { old, new }) in proposed {

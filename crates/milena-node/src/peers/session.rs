@@ -205,8 +205,8 @@ impl Session {
         let mut held = HeldBack::default();
         let mut share = FairShare::default();
         let mut soon = pin!(sleep(Duration::ZERO));
-        // Whether high watermark updates wait for the timer, and whether they have been sent with records
-        // meanwhile.
+        // `waits` is true while high watermark updates wait for the timer. `gone` is true if a frame has
+        // carried them since the timer started.
         let (mut waits, mut gone) = (false, false);
         loop {
             let mut alive = false;
@@ -222,7 +222,8 @@ impl Session {
                     () = self.signal.stirred(), if !waits => continue,
                     () = &mut soon, if waits => {
                         waits = false;
-                        // While records flow, watermarks go with them.
+                        // A frame with records has already carried the high watermarks, so no extra frame is
+                        // needed.
                         if gone {
                             continue;
                         }
@@ -249,9 +250,9 @@ impl Session {
         });
     }
 
-    /// Builds the next frame up to the size limit, leaving the remaining partitions in `backlog` and
-    /// throttled partitions in `held`. If `alive` is true, returns an empty frame as a heartbeat when there
-    /// is nothing to send.
+    /// Builds the next frame, up to the size limit. Partitions that do not fit stay in `backlog`, and
+    /// throttled partitions go to `held`. If there is nothing to send and `alive` is true, returns an empty
+    /// frame as a heartbeat.
     fn next_frame(
         &self,
         peers: &Peers,

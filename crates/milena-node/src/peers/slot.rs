@@ -16,11 +16,11 @@ use super::{
     wire::PartitionResponse,
 };
 
-/// Maximum number of in-flight responses per partition, so that the next one travels while the follower
-/// writes.
+/// Maximum number of in-flight responses per partition. Allowing several lets the next response travel while
+/// the follower writes the previous one.
 const MAX_IN_FLIGHT: usize = 4;
-/// Minimum bytes for a pipelined response. Less data waits until the follower confirms the responses in
-/// flight.
+/// Minimum size in bytes of a response that is sent while others are in flight. Smaller amounts wait until
+/// the follower confirms the earlier responses.
 const MIN_PIPELINED_BYTES: usize = 256 * 1024;
 
 /// The leader's state for one partition of a follower's replication session.
@@ -249,7 +249,7 @@ mod tests {
     use super::*;
     use crate::testing;
 
-    /// A broker may be back before its leader has heard that it was gone.
+    /// A broker can restart with an empty disk before its leader has removed it from the ISR.
     #[tokio::test]
     async fn an_empty_disk_is_throttled_while_the_state_still_names_the_lost_one() {
         let folder = tempfile::tempdir().unwrap();

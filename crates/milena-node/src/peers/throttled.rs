@@ -45,8 +45,9 @@ impl Growth {
         usize::try_from(self.unsent).unwrap_or(0)
     }
 
-    /// Records sent bytes and returns how many count against the rate. If the rate had no capacity, all are
-    /// charged to the allowance, or else each small produced record would release a large batch.
+    /// Records sent bytes and returns how many count against the throttle rate. If the rate had no capacity
+    /// left, all bytes are charged to the allowance for newly produced bytes. Otherwise each small produced
+    /// record would release a large batch.
     pub(super) fn send(&mut self, bytes: usize, rate_has_room: bool) -> usize {
         let own = if rate_has_room { bytes.min(self.unsent()) } else { bytes };
         self.unsent = self.unsent.saturating_sub(i64::try_from(own).unwrap_or(i64::MAX));

@@ -49,7 +49,8 @@ impl CopiedGeneration {
         let group = &mut self.0;
         if group.generation != response.generation_id {
             group.generation = response.generation_id;
-            // Keep the other local members, because their JoinGroup responses are about to arrive.
+            // Keep the other members that connect through this cluster, because their JoinGroup responses are
+            // about to arrive.
             group.members.retain(is_local);
             group.members.iter_mut().for_each(|member| member.assignment.clear());
         }
@@ -98,8 +99,8 @@ impl CopiedGeneration {
         }
     }
 
-    /// Removes a member. Also clears the leader, which forces a rebalance after the cutover that reassigns
-    /// the member's partitions.
+    /// Removes a member from the local copy of the source's group. Also clears the leader, so that the group
+    /// rebalances after the cutover and reassigns the member's partitions.
     pub(crate) fn remove(&mut self, member_id: &str) {
         let before = self.0.members.len();
         self.0.members.retain(|member| member.member_id != member_id);
@@ -108,14 +109,16 @@ impl CopiedGeneration {
         }
     }
 
-    /// Returns whether every member of the generation is local and has an assignment. The leader must be
-    /// local, because only its response lists all members.
+    /// Returns whether every member of the generation connects through this cluster and has an assignment.
+    /// That is known only if the leader also connects here, because only the leader's JoinGroup response
+    /// lists all members.
     fn is_fully_local(&self) -> bool {
         self.members().any(|member| self.0.leader.as_ref() == Some(&member.member_id))
             && self.0.members.iter().all(|member| !member.assignment.is_empty())
     }
 
-    /// Returns the record to persist. Without local members it is an ordinary empty group.
+    /// Returns the group record to persist. If no member connects through this cluster, the record describes
+    /// an ordinary empty group.
     pub(crate) fn record(&self, wall_clock_ms: i64) -> GroupValue {
         let group = self.0.clone();
         if self.members().next().is_some() {
@@ -125,15 +128,15 @@ impl CopiedGeneration {
         GroupValue { protocol, leader, members, current_state_timestamp_ms: wall_clock_ms, ..group }
     }
 
-    /// Builds a group from the local members.
+    /// Builds a group from the members that connect to the mirror's source through this cluster.
     pub(crate) fn group<R>(&self, group_id: std::sync::Arc<str>, wall_clock_ms: i64) -> Group<R> {
         let mut value = self.record(wall_clock_ms);
         value.members.retain(is_local);
         Group::load(group_id, value)
     }
 
-    /// Builds the group that this coordinator serves from now on. It rebalances unless the local members hold
-    /// all assignments.
+    /// Builds the group that this coordinator serves in place of the mirror's source. The group rebalances
+    /// unless the members that connect through this cluster hold all assignments.
     pub(crate) fn resume<R>(&self, group_id: std::sync::Arc<str>, cx: &mut Context<'_, R>) -> Group<R> {
         let mut group = self.group(group_id, cx.wall_clock_ms());
         group.renew_all_sessions(cx.now_ms);

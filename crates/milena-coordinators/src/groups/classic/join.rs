@@ -12,7 +12,7 @@ use crate::groups::effects::Response;
 impl<R> Group<R> {
     /// Handles JoinGroup. Responds immediately or when the next generation starts.
     pub(crate) fn join(&mut self, mut request: JoinRequest, token: R, cx: &mut Context<'_, R>) {
-        // A duplicate protocol name would be counted twice in `offers`.
+        // Remove duplicate protocol names, because the group counts how many members offer each protocol.
         let mut seen = HashSet::new();
         request.protocols.retain(|protocol| seen.insert(protocol.name.clone()));
 

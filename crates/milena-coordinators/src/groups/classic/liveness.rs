@@ -160,7 +160,8 @@ impl<R> Group<R> {
     }
 }
 
-/// A [`Timer`] that borrows its member id, because deadlines are scanned far more often than they expire.
+/// A [`Timer`] that borrows its member id. This avoids a copy for each deadline that is scanned but has not
+/// expired.
 enum TimerRef<'a> {
     PendingMember(&'a str),
     Session(&'a str),

@@ -17,13 +17,15 @@ pub(super) struct Member<R> {
     pub(super) rebalance_timeout_ms: i32,
     pub(super) protocols: Vec<Protocol>,
     pub(super) assignment: Bytes,
-    /// Whether the member has not received a JoinGroup response yet. It cannot send heartbeats without an id.
+    /// Whether the member has not received a JoinGroup response yet. Until then it does not know its member
+    /// id, so it cannot send heartbeats.
     pub(super) is_new: bool,
     /// Whether the member is waiting to take over the partitions of a leaving member.
     pub(super) is_spare: bool,
-    /// The pending JoinGroup. Set it through the group, which maintains `awaiting_join`.
+    /// The reply token of the member's pending JoinGroup. Set it only through the group's methods, because
+    /// the group counts pending joins in `awaiting_join`.
     pub(super) join: Option<R>,
-    /// The pending SyncGroup.
+    /// The reply token of the member's pending SyncGroup.
     pub(super) sync: Option<R>,
     pub(super) session_deadline_ms: i64,
 }

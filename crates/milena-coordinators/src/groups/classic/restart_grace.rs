@@ -114,8 +114,8 @@ impl<R> Group<R> {
         } else {
             let topics = self.topics_of(member);
             let left_ms = cx.config.restart_grace_ms(&self.group_id).saturating_sub(silent_ms);
-            // A waiting replacement learns of the reserved assignment with its next heartbeat, so reserve it
-            // at least that long.
+            // A new member that waits for this assignment learns of it only with its next heartbeat. So
+            // reserve the assignment for at least that member's session timeout.
             let spares = self.members.values().filter(|one| one.is_spare && self.topics_of(one) == topics);
             let wait_ms = spares.map(|spare| i64::from(spare.session_timeout_ms)).fold(left_ms, i64::max);
             if wait_ms <= 0 {
@@ -144,7 +144,8 @@ impl<R> Group<R> {
             return false;
         }
         let active = self.members.values().filter(|member| !member.is_spare);
-        // A rolling restart never adds more members at once than the group already has.
+        // A rolling restart never adds more members at once than the group already has. More new members mean
+        // a scale-up, which needs a rebalance.
         let is_roll = self.reservations.spares_until_ms.len() < active.clone().count();
         let is_like_a_member = || active.into_iter().any(|member| self.topics_of(member) == topics);
         self.reservations.vacancies.iter().any(|vacancy| vacancy.topics == topics)
@@ -170,15 +171,15 @@ impl<R> Group<R> {
         self.offer_vacancy(member_id, token, cx);
     }
 
-    /// Returns whether the request is from a member that is waiting to replace another (a spare) and rejoins
-    /// with the same topics.
+    /// Returns whether the request comes from a spare (a member waiting to replace another) that rejoins with
+    /// the same topics.
     pub(super) fn is_rejoining_spare(&self, request: &JoinRequest) -> bool {
         let spare = self.members.get(&request.member_id).filter(|member| member.is_spare);
         spare.is_some_and(|spare| self.topics_of(spare) == self.topics_in(request))
     }
 
     /// Returns whether a static member rejoins with different topics. Kafka defers that change to the next
-    /// rebalance, but a group with a grace period may never have one.
+    /// rebalance, but a group with `milena.restart.grace.ms` may never rebalance.
     pub(super) fn wants_other_topics(
         &self,
         member_id: &str,
@@ -311,8 +312,8 @@ impl<R> Group<R> {
         Some(wanted.all(|topic| (0..topic.partitions).all(|index| assigned.contains(&(topic.id, index)))))
     }
 
-    /// Returns the index of the reserved assignment that a waiting member would take over: its own if it is a
-    /// static member, otherwise the oldest.
+    /// Returns the index of the reserved assignment that a waiting member would take over. A static member
+    /// gets its own former assignment, and any other member gets the oldest.
     fn vacancy_for(&self, member_id: &str) -> Option<usize> {
         let spare = self.members.get(member_id).filter(|member| member.is_spare)?;
         let topics = self.topics_of(spare);

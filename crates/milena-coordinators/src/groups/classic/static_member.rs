@@ -12,8 +12,8 @@ pub(crate) struct StaticMemberWrite {
     generation_id: i32,
     new_member_id: String,
     supports_skip_assignment: bool,
-    /// The previous leader id. Without KIP-814, a rejoining leader gets its old id as the leader id so that
-    /// it does not reassign.
+    /// The leader's member id before this rejoin. If a rejoining leader lacks KIP-814, the response names
+    /// this old id as the leader, so the client acts as a follower and computes no assignment.
     old_leader: Option<String>,
 }
 
@@ -49,7 +49,7 @@ impl<R> Group<R> {
             State::Stable => {
                 self.prepare_rebalance("static member changed the protocol", &new_member_id, cx);
             }
-            // The leader may be computing an assignment for the old id.
+            // Rebalance, because the leader may be computing an assignment for the old member id.
             State::CompletingRebalance => {
                 self.prepare_rebalance("static member rejoined", &new_member_id, cx);
             }

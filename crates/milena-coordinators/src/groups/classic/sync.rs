@@ -67,7 +67,7 @@ impl<R> Group<R> {
         if let Some(member) = self.members.get_mut(&request.member_id)
             && let Some(old) = member.sync.replace(token)
         {
-            // The earlier request came from an abandoned connection.
+            // The member's earlier SyncGroup came from an abandoned connection, so fail it.
             let response = SyncResponse::failed(Error::RebalanceInProgress);
             cx.out.reply(old, Response::Sync(response));
         }

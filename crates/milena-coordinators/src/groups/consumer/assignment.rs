@@ -66,7 +66,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// Bumps the group epoch if `must` is set or the subscribed topics have changed.
+    /// Bumps the group epoch if the subscribed topics have changed. If `must` is true, always bumps it.
     pub(super) fn bump_epoch(
         &mut self,
         must: bool,
@@ -83,8 +83,8 @@ impl<R> Group<R> {
         if !must && hash == last_hash {
             return;
         }
-        // No member has to wait for a departed member's partitions any longer, because the assignor gives
-        // partitions to all members.
+        // New members stop waiting to replace a departed member, because the next assignment gives partitions
+        // to all members.
         self.spares_until_ms.clear();
         let epoch = self.state.epoch().saturating_add(1);
         let value = GroupEpoch { epoch, metadata_hash: hash.unwrap_or(0) };
@@ -181,8 +181,8 @@ impl<R> Group<R> {
             return;
         }
         self.assigning = None;
-        // An empty assignment does not start the assignment interval, because topics whose regular expression
-        // is still being resolved may follow.
+        // An empty assignment does not start the assignment interval. A regular expression may still be
+        // resolving, and its topics should be assigned without that delay.
         if done.targets.iter().any(|target| !target.is_empty()) {
             self.assigned_at_ms = Some(cx.now_ms);
         }

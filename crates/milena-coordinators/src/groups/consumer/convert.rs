@@ -32,7 +32,8 @@ impl<R> Group<R> {
         for (id, metadata, _) in &members {
             group.put(ConsumerRecord::Member(id.clone(), Some(metadata.clone())), &mut records);
         }
-        // A mismatched hash makes the first heartbeat bump the group epoch.
+        // If assignments were reserved for a rolling restart, store a hash that does not match the topics.
+        // The first heartbeat then bumps the group epoch, which reassigns the reserved partitions.
         let metadata_hash = if has_reservations { 0 } else { group.state.metadata_hash(topics) };
         group.put(ConsumerRecord::Epoch(Some(GroupEpoch { epoch, metadata_hash })), &mut records);
         for (id, _, current) in &members {
@@ -65,7 +66,8 @@ impl<R> Group<R> {
             };
             MigratingMember { value, protocols: classic.protocols }
         });
-        // Members continue in the epoch that they know. The group epoch may be higher.
+        // Use the members' own epochs for the classic generation, because the group epoch may be higher than
+        // any epoch that they know.
         let epochs = self.state.members.values().map(|member| member.current.epoch);
         Handover {
             generation_id: epochs.max().unwrap_or(0),

@@ -120,8 +120,8 @@ impl<R> Group<R> {
         }
         match self.state.members.get(request.member_id.as_str()) {
             Some(member) => {
-                // librdkafka times out a heartbeat that waits for a cutover, and retries it without its owned
-                // partitions. The first attempt has bumped the member epoch by then, which happens only after
+                // If a cutover delays a heartbeat, librdkafka times out and retries without listing its owned
+                // partitions. By then the first attempt has bumped the member epoch, which happens only after
                 // all revocations are complete. So it is safe to assume that the member owns nothing outside
                 // its assignment.
                 let nothing_else = self.was_copy.then(Partitions::new);
@@ -153,7 +153,8 @@ impl<R> Group<R> {
         let had_left = self.state.members.get(&id).is_some_and(|member| member.is_vacancy());
         self.reclaim_vacancy(&id, &mut records);
         let member = self.state.members.get(&id);
-        // A member that sends a full request or an old epoch may have missed a response.
+        // A member that sends all fields or an old epoch may have missed a response, so it needs its
+        // assignment again.
         let is_full = request.is_full();
         let up_to_date = member.filter(|member| !is_full && request.member_epoch == member.current.epoch);
         let known = up_to_date.map(|member| member.current.assigned.clone());
@@ -252,7 +253,7 @@ impl Member {
     /// Checks the member epoch of a request, taking the reported partitions into account.
     fn check_epoch(&self, epoch: i32, owned: Option<&Partitions>) -> Result<(), Refusal> {
         let current = &self.current;
-        // The response with the new epoch may have been lost.
+        // Accept the previous member epoch, because the response with the new epoch may have been lost.
         let has_missed_one = epoch < current.epoch
             && epoch == current.previous_epoch
             && owned.is_some_and(|owned| {

@@ -11,7 +11,8 @@ use crate::groups::classic::{Context, JoinResponse};
 use crate::groups::effects::Response;
 use crate::groups::log::{ConsumerRecord, HeldPartitions, MemberState, Partitions};
 
-/// Maximum time that a request waits for the assignor. It blocks the client's later requests meanwhile.
+/// Maximum time that a request waits for the assignor. The client's later requests are blocked during the
+/// wait.
 pub(super) const MAX_WAIT_MS: i64 = 1_000;
 
 /// The shortened heartbeat interval for a member that waits for partitions.
@@ -31,9 +32,10 @@ pub(super) struct PendingRequest<R> {
 
 #[derive(Debug)]
 pub(super) enum ResponseKind {
-    /// ConsumerGroupHeartbeat. The assignment is omitted if it equals `known`.
+    /// A ConsumerGroupHeartbeat. The response omits the assignment if it equals `known`, the assignment that
+    /// the member already has.
     Heartbeat { known: Option<HeldPartitions> },
-    /// JoinGroup.
+    /// A JoinGroup from a classic-protocol member.
     Join,
 }
 
@@ -120,7 +122,8 @@ impl<R> Group<R> {
             interval_ms = interval_ms.min(SHORT_HEARTBEAT_INTERVAL_MS);
         }
         if self.assigning.is_none() && self.state.epoch() > self.state.target_epoch() {
-            // Have the member return as soon as the next assignment is due.
+            // Shorten the interval, so that the member's next heartbeat arrives as soon as the next
+            // assignment is due.
             let left_ms = self
                 .assignment_due_ms(cx)
                 .saturating_sub(cx.now_ms)
@@ -129,9 +132,10 @@ impl<R> Group<R> {
         }
         let has_changed = known.map_or(!assigned.is_empty(), |known| known != assigned);
         if has_changed {
-            // Keep the normal interval. The member sends a heartbeat on its own after applying this
-            // assignment. If it got the next assignment before that, its report of owned partitions would be
-            // mistaken for a revocation of partitions that it is only about to take.
+            // Keep the normal interval, because the member sends a heartbeat on its own after applying this
+            // assignment. An earlier heartbeat could fetch the next assignment before this one is applied.
+            // The member's report of owned partitions would then look like a revocation of partitions that it
+            // is only about to take.
             interval_ms = usual_ms;
         }
         // librdkafka waits only one heartbeat interval for a response, then sends the next heartbeat as if

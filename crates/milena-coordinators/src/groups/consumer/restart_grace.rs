@@ -92,8 +92,8 @@ impl<R> Group<R> {
             let mut spares = others.filter(|(other, _)| self.is_spare(other));
             let has_successor =
                 spares.any(|(_, spare)| is_interchangeable(&spare.metadata, &member.metadata));
-            // A waiting replacement learns of the reserved assignment with its next heartbeat, so reserve it
-            // at least that long.
+            // A new member that waits for this assignment learns of it only with its next heartbeat. So
+            // reserve the assignment for at least one heartbeat interval.
             let to_learn_ms = cx.config.timeouts(&self.group_id).heartbeat_interval_ms;
             let least_ms = if has_successor { i64::from(to_learn_ms).saturating_mul(2) } else { 0 };
             let wait_ms = grace_ms.saturating_sub(silent_ms).max(least_ms);
@@ -128,7 +128,8 @@ impl<R> Group<R> {
         }
         let active = self.state.members.iter().filter(|(id, _)| !self.is_spare(id)).map(|(_, member)| member);
         let mut alike = active.clone().filter(|member| is_interchangeable(&member.metadata, metadata));
-        // A rolling restart never adds more members at once than the group already has.
+        // A rolling restart never adds more members at once than the group already has. More new members mean
+        // a scale-up, which needs a reassignment.
         let is_roll = self.spares_until_ms.len() < active.count();
         let may_wait = is_roll && self.state.epoch() == self.state.target_epoch();
         alike.any(|member| may_wait || member.is_away())
@@ -175,7 +176,8 @@ impl<R> Group<R> {
         });
         let until_ms = |id: &Arc<str>| self.deadlines.get(id).map(|deadlines| deadlines.session_ms);
         let Some(gone) = fitting.map(|(id, _)| id).min_by_key(|id| until_ms(id)).cloned() else { return };
-        // In this state the member picks up its new target although the epoch is unchanged.
+        // `UnreleasedPartitions` makes the member pick up its new target assignment although the epoch is
+        // unchanged.
         let current = CurrentAssignment { state: MemberState::UnreleasedPartitions, ..spare.current.clone() };
         let target = self.state.target(&gone);
         self.delete_member(&gone, records);

@@ -30,7 +30,7 @@ pub(crate) struct State {
     subscriptions: BTreeMap<Arc<Subscription>, usize>,
     /// The number of owners of each partition. It is 1 unless another implementation wrote the log.
     holders: HashMap<(Uuid, i32), usize>,
-    /// Whether the log has a record that only Kafka 4.0 reads.
+    /// Whether the log has the group's partition metadata record, which only Kafka 4.0 reads.
     has_partition_metadata: bool,
 }
 

@@ -70,8 +70,8 @@ pub struct OffsetChange {
     pub topic: Arc<str>,
     /// The partition.
     pub partition: i32,
-    /// The offset in `__consumer_offsets` of the local commit when the source was queried. A newer local
-    /// commit is kept.
+    /// The position in `__consumer_offsets` of the local commit at the time the source was queried. If a
+    /// newer local commit exists, the change is skipped.
     pub replaces: Option<i64>,
     /// The source's value, or `None` if it has none.
     pub value: Option<OffsetValue>,
@@ -209,9 +209,9 @@ impl<R> Coordinator<R> {
         places
     }
 
-    /// Applies the source's offsets, and deletes an empty group with its last offset. The response is a
-    /// [`Response::Copied`], with UNSTABLE_OFFSET_COMMIT if a newer local commit caused a change to be
-    /// skipped.
+    /// Applies the committed offsets of a mirror's source. An empty group is deleted when its last offset is
+    /// deleted. The response is a [`Response::Copied`], with UNSTABLE_OFFSET_COMMIT if a change was skipped
+    /// because of a newer local commit.
     pub fn copy_offsets(
         &mut self,
         group_id: &str,

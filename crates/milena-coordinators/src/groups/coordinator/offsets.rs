@@ -103,7 +103,8 @@ impl<R> Coordinator<R> {
         rows.map(|(topic, partition, offset, time, _)| (topic, partition, offset, time)).collect()
     }
 
-    /// Like [`Self::offsets_reached`], followed by the commit interval in milliseconds (0 if unknown).
+    /// Returns the same values as [`Self::offsets_reached`], plus each partition's usual interval between
+    /// commits in milliseconds (0 if unknown).
     #[must_use]
     pub fn offsets_with_intervals(&self, group_id: &str) -> Vec<(String, i32, i64, i64, i64)> {
         let offsets = self.groups.get(group_id).into_iter().flat_map(|slot| slot.offsets.iter());

@@ -102,7 +102,8 @@ impl<R> Coordinator<R> {
         self.run_share(&group_id, now_ms, effects, |group, cx| group.assigned(done, cx));
     }
 
-    /// Takes the jobs announced by [`crate::groups::Event::ShareJobsDue`]. Each job is returned once.
+    /// Takes the share partition state changes that the broker must send to the share coordinators, as
+    /// announced by [`crate::groups::Event::ShareJobsDue`]. Each job is returned once.
     pub fn take_share_jobs(&mut self) -> Vec<Arc<StateJob>> {
         std::mem::take(&mut self.share_jobs)
     }

@@ -73,7 +73,7 @@ impl<R> Writes<R> {
                 Completion::GroupDeleted(Some(token)) => {
                     replies.push((token, Response::DeleteGroup(Err(error))));
                 }
-                // These requests are parked in their group, which fails them.
+                // The group itself holds these waiting requests and fails them.
                 _ => {}
             }
         }
@@ -114,7 +114,8 @@ impl<R> Coordinator<R> {
         self.reschedule(&group_id);
     }
 
-    /// Assigns ids to the outbox's writes and moves everything into `effects`.
+    /// Assigns ids to the writes of a group operation, and moves its writes, responses and events into
+    /// `effects`.
     pub(super) fn submit(&mut self, out: Outbox<R>, now_ms: i64, effects: &mut Effects<R>) {
         for submission in out.writes {
             let (records, transaction) = match submission.part {

@@ -70,7 +70,7 @@ const REGEX: i16 = 16;
 const VERSION: i16 = 0;
 
 impl ConsumerRecord {
-    /// Writes the key, and returns the value.
+    /// Appends the record's encoded key to `key`, and returns the encoded value (`None` for a tombstone).
     pub(super) fn encode(&self, group_id: &str, key: &mut Vec<u8>) -> Result<Option<Vec<u8>>, EncodeError> {
         let (version, name, value) = match self {
             Self::Epoch(value) => (EPOCH, None, value.as_ref().map(GroupEpoch::encode)),

@@ -80,7 +80,7 @@ const STABLE: u8 = 0;
 const NO_TAGGED_FIELDS: u32 = 0;
 
 impl ShareRecord {
-    /// Writes the key, and returns the value.
+    /// Appends the record's encoded key to `key`, and returns the encoded value (`None` for a tombstone).
     pub(super) fn encode(&self, group_id: &str, key: &mut Vec<u8>) -> Result<Option<Vec<u8>>, EncodeError> {
         let (version, member_id, value) = match self {
             Self::Epoch(value) => (EPOCH, None, value.map(|epoch| Ok(encode_epoch(epoch)))),

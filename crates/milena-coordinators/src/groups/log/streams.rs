@@ -63,7 +63,7 @@ const VALIDATED_TAG: u32 = 0;
 const SETTINGS_TAG: u32 = 1;
 
 impl StreamsRecord {
-    /// Writes the key, and returns the value.
+    /// Appends the record's encoded key to `key`, and returns the encoded value (`None` for a tombstone).
     pub(super) fn encode(&self, group_id: &str, key: &mut Vec<u8>) -> Result<Option<Vec<u8>>, EncodeError> {
         let (version, member_id, value) = match self {
             Self::Epoch(value) => (EPOCH, None, value.as_ref().map(GroupEpoch::encode)),

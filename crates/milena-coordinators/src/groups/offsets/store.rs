@@ -15,7 +15,8 @@ pub struct CommittedOffset {
     pub value: OffsetValue,
     /// The offset of its record in `__consumer_offsets`.
     pub record_offset: i64,
-    /// When the group first committed this offset. Stalled consumers commit the same offset repeatedly.
+    /// When the group first committed this offset. It differs from the commit timestamp because stalled
+    /// consumers commit the same offset repeatedly.
     pub reached_ms: i64,
     /// The usual time between the group's commits for this partition, in milliseconds, or 0 after the first
     /// commit.

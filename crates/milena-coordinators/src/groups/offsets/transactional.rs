@@ -5,12 +5,13 @@ use super::Offsets;
 use crate::DeletedTopic;
 use crate::groups::log::{OffsetKey, OffsetValue};
 
-/// Offsets in the log that belong to open transactions. Each also counts as in flight in its group's
-/// [`Offsets`].
+/// Offset commits that are in the log but belong to open transactions. Each such offset also counts as in
+/// flight in its group's [`Offsets`].
 #[derive(Debug, Default)]
 pub(crate) struct TransactionalOffsets {
     by_key: HashMap<OffsetKey, Vec<TransactionalOffset>>,
-    /// The keys that each producer has written. Some may have been deleted since.
+    /// The offset keys (group, topic, partition) that each producer id has written. Some of these offsets may
+    /// have been deleted since.
     by_producer: HashMap<i64, Vec<OffsetKey>>,
 }
 

@@ -94,8 +94,8 @@ fn assign_pool(had: &[&Partitions], partitions: &[Partition]) -> Vec<Vec<Partiti
     for share in &mut shares {
         openings.fill(share, least);
     }
-    // Every partition gets all its members. A partition that still needs a member has fewer members than
-    // there are members with only `least` partitions, so one of those can take it.
+    // This last pass fills all remaining openings. Members with only `least` partitions outnumber the members
+    // of any unfilled partition, so at least one of them does not have that partition yet and can take it.
     for share in &mut shares {
         openings.fill(share, least + 1);
     }

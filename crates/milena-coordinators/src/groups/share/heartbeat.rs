@@ -9,8 +9,8 @@ use crate::groups::consumer::{Heartbeat, HeartbeatResponse, JOINING, LEAVING, Re
 use crate::groups::effects::{Event, Response};
 use crate::groups::log::{ShareAssignment, ShareMember, ShareRecord, TargetEpoch};
 
-/// Maximum time that a heartbeat waits for its target assignment. It blocks the client's later requests
-/// meanwhile.
+/// Maximum time that a heartbeat waits for its target assignment. The client's later requests are blocked
+/// during the wait.
 const MAX_WAIT_MS: i64 = 1_500;
 
 /// A heartbeat that bumped the group epoch and waits for the new target, which saves its member a heartbeat
@@ -40,7 +40,8 @@ impl<R> Group<R> {
         }
         let (epoch, mut records) = (self.state.epoch(), Vec::new());
         let member = self.state.members.get(&id);
-        // A member that sends a full request or an old epoch may have missed a response.
+        // A member that sends its subscription or an old epoch may have missed a response, so it needs its
+        // assignment again.
         let is_full = request.topics.is_some()
             || member.is_none_or(|known| known.current.epoch != request.member_epoch);
         let last = member.map(|member| &member.metadata);
@@ -164,7 +165,8 @@ impl<R> Group<R> {
         }
         self.follow_topics(true, &mut records, cx);
         if self.is_empty() {
-            // Share state may be deleted from now on, so discard any running assignment.
+            // An empty group's share state may be deleted at any time. Discard a running assignment, because
+            // it could assign partitions that no longer have state.
             (self.assigning, self.assigned_at_ms) = (None, None);
             let epoch = TargetEpoch { epoch: self.state.epoch(), timestamp_ms: 0 };
             self.put(ShareRecord::TargetEpoch(Some(epoch)), &mut records);

@@ -22,8 +22,8 @@ const NO_START_OFFSET: i64 = -1;
 /// Maximum time that a request waits for the share coordinators to apply its state changes.
 const MAX_WAIT_MS: i64 = 25_000;
 
-/// A job for the share coordinators. The broker reports the result to
-/// [`crate::groups::Coordinator::share_job_done`].
+/// A set of changes to a group's share partition state, which the broker sends to the share coordinators. The
+/// broker reports the result to [`crate::groups::Coordinator::share_job_done`].
 #[derive(Debug)]
 pub struct StateJob {
     /// The group id.
@@ -281,7 +281,8 @@ impl<R> Group<R> {
         self.write(&records, cx);
     }
 
-    /// Stops tracking deleted topics. Share coordinators delete their state on their own.
+    /// Stops tracking deleted topics. The share coordinators delete the state of those topics without being
+    /// asked.
     pub(crate) fn topics_deleted(&mut self, topics: &[DeletedTopic], cx: &mut Context<'_, R>) {
         let mut partitions = self.state_partitions();
         for topic_id in topics.iter().filter_map(|topic| topic.topic_id) {

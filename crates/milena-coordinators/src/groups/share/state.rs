@@ -9,7 +9,8 @@ use crate::groups::log::{
 };
 use crate::groups::memory::{MEMBER_BYTES, TOPIC_BYTES};
 
-/// The initial group and target epoch. It is 1 because a member without a target needs an epoch above 0.
+/// The initial group and target epoch. It is 1 because epoch 0 means joining, so even a member without a
+/// target assignment needs a higher epoch.
 const FIRST_EPOCH: i32 = 1;
 
 /// Names of topics.

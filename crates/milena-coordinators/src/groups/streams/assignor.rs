@@ -13,8 +13,9 @@ use crate::groups::log::streams::{Role, Task, Tasks};
 pub(super) fn assign(tasks: &[(Task, bool)], members: &[Candidate], standby_replicas: usize) -> Vec<Tasks> {
     let mut table = AssignmentTable::new(members);
     let mut jobs = jobs(tasks, members);
-    // Overloaded members lose the tasks that sort last: first those whose state a new member has, then some
-    // of each subtopology.
+    // Sort the tasks, because an overloaded member loses the tasks that sort last. Tasks whose state a new
+    // member already has come last. The rest sort by partition, so that the member loses some tasks of each
+    // subtopology.
     let is_new = |slot: usize| members.get(slot).is_some_and(|member| member.target.is_empty());
     let rank =
         |job: &TaskPlacement<'_>| (job.holders.iter().any(|(.., slot)| is_new(*slot)), job.task.partition);
@@ -49,9 +50,9 @@ pub(super) fn assign(tasks: &[(Task, bool)], members: &[Candidate], standby_repl
 struct TaskPlacement<'a> {
     task: &'a Task,
     has_state: bool,
-    /// The members that have its state, best candidate first.
+    /// The members that have the task's state, best candidate first.
     holders: Vec<(Claim, Reverse<i64>, usize)>,
-    /// The processes that it has been assigned to so far.
+    /// The processes that the task has been assigned to so far.
     processes: Vec<usize>,
 }
 

@@ -241,7 +241,7 @@ impl Member {
     /// Checks the member epoch of a request, taking the reported tasks into account.
     fn check_epoch(&self, request: &HeartbeatRequest) -> Result<(), Refusal> {
         let (named, own) = (request.member_epoch, self.current.epoch);
-        // The response with the new epoch may have been lost.
+        // Accept the previous member epoch, because the response with the new epoch may have been lost.
         let has_missed_one = || {
             named < own
                 && named == self.current.previous_epoch

@@ -10,8 +10,8 @@ use crate::groups::log::streams::{
     Endpoint, InternalTopic, MemberMetadata, Pairs, Role, Task, Tasks, Topology,
 };
 
-/// Maximum number of tasks per group, because one member's tasks must fit in a record. The limits below do
-/// the same for the topology and the client tags.
+/// Maximum number of tasks per group, because one member's tasks must fit in a log record. The limits below
+/// make the topology and the client tags fit as well.
 pub const MAX_TASKS: usize = 50_000;
 const MAX_TOPOLOGY_BYTES: usize = 512 * 1024;
 const MAX_TAG_BYTES: usize = 32 * 1024;
@@ -34,7 +34,7 @@ pub struct HeartbeatRequest {
     pub member_id: String,
     /// The member epoch, with the same special values as in the consumer protocol.
     pub member_epoch: i32,
-    /// The epoch of the endpoints that the member knows.
+    /// The version of the group's interactive query endpoints that the member last received.
     pub endpoints_epoch: i32,
     /// The instance id of a static member.
     pub instance_id: Option<String>,
@@ -54,7 +54,7 @@ pub struct HeartbeatRequest {
     pub tags: Option<Pairs>,
     /// The changelog offsets of the member's local state, for tasks that it does not run.
     pub offsets: Option<TaskOffsets>,
-    /// The changelog end offsets of those tasks.
+    /// The changelog end offsets of the tasks in `offsets`.
     pub end_offsets: Option<TaskOffsets>,
     /// Whether the member requests an application shutdown.
     pub shutdown: bool,
@@ -193,7 +193,7 @@ pub struct Heartbeat {
     pub tasks: Option<Tasks>,
     /// The topology epoch for which the member must send a description.
     pub wants_description: Option<i32>,
-    /// The epoch of the endpoints.
+    /// The current version of the group's interactive query endpoints.
     pub endpoints_epoch: i32,
     /// The partitions of each endpoint, or `None` if they are unchanged.
     pub endpoints: Option<Vec<EndpointPartitions>>,

@@ -16,7 +16,8 @@ use crate::groups::effects::Response;
 use crate::groups::log::Record;
 use crate::groups::log::streams::{MemberMetadata, Role, StreamsRecord, Tasks, by_subtopology};
 
-/// Maximum time that a heartbeat waits for the assignor. It blocks the client's later requests meanwhile.
+/// Maximum time that a heartbeat waits for the assignor. The client's later requests are blocked during the
+/// wait.
 const MAX_WAIT_MS: i64 = 1_000;
 /// Initial and maximum delay before the topology description is requested again. The delay doubles each time,
 /// because an application may be configured not to send one.
@@ -102,7 +103,9 @@ impl<R> Group<R> {
         let epoch_before = self.member(&context.id)?.current.epoch;
         let layout = self.layout.clone().filter(|_| epoch_before != AWAY).ok_or(Error::UnknownMemberId)?;
         let has_new_tasks = self.reconcile(context, records, cx)?;
-        // The previous coordinator's last response may have been lost, and it had its own endpoints epoch.
+        // A member's first response from this coordinator may have to repeat its tasks and endpoints. The
+        // previous coordinator's last response may have been lost, and each coordinator counts endpoint
+        // epochs separately.
         let is_first_here = self.sessions.get_mut(&context.id).is_some_and(|session| session.take_loaded());
         let member = self.member(&context.id)?;
         let has_endpoint = member.metadata.endpoint.is_some();

@@ -118,7 +118,8 @@ fn cold_moves(
             let is_ready = match member.progress.as_deref() {
                 progress if has_begun => is_warm(task, progress, member.is_overdue, config),
                 Some(progress) => expected_lag(task, progress, &ends, processed) <= config.acceptable_lag,
-                // A client that reports no offsets would never appear caught up.
+                // Do not wait for a warm-up, because a client that reports no offsets would never appear
+                // caught up.
                 None => true,
             };
             if !is_ready {
@@ -134,7 +135,8 @@ fn cold_moves(
 fn expected_lag(task: &Task, progress: &Progress, ends: &TaskOffsets, processed: &TaskOffsets) -> i64 {
     let end = known(ends, task).unwrap_or(0);
     progress.lag(task).unwrap_or_else(|| match known(&progress.offsets, task) {
-        // Changelog offsets are not comparable with input offsets, so ignore `processed`.
+        // The member has restored part of the changelog. Ignore `processed`, which counts input records and
+        // cannot be compared with changelog offsets.
         Some(reached) if reached > 0 => end.saturating_sub(reached),
         _ => end.max(known(processed, task).unwrap_or(0)),
     })

@@ -311,7 +311,8 @@ proptest! {
             for op in ops {
                 sim.apply(match (op, all_classic) {
                     (Op::Restart { client, in_order, .. }, Some(classic)) => Op::Restart { client, in_order, classic },
-                    // These clients' leaders do not watch for partitions.
+                    // Do not add partitions, because the simulated classic group leaders do not watch for new
+                    // ones.
                     (Op::Grow(_), None | Some(true)) => Op::Work,
                     (op, _) => op,
                 });

@@ -42,12 +42,12 @@ impl Classic {
         self.step = Step::Join;
     }
 
-    /// Returns whether it has received its assignment.
+    /// Returns whether the consumer has received its assignment.
     pub fn is_member(&self) -> bool {
         self.step == Step::Stable
     }
 
-    /// Returns whether it has learned that it is no longer a member.
+    /// Returns whether the consumer has learned that it is no longer a member.
     pub fn is_lost(&self) -> bool {
         self.is_lost
     }

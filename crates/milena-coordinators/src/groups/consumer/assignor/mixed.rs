@@ -40,7 +40,8 @@ pub(super) fn assign(group: &AssignorGroup) -> Vec<Partitions> {
     table.into_targets()
 }
 
-/// Returns the topics with the most partitions per subscriber first, because they leave the least choice.
+/// Returns the subscribed topics, ordered by partitions per subscriber, highest first. Topics with a high
+/// ratio are assigned first because they leave the least choice of members.
 fn topics(group: &AssignorGroup) -> Vec<Subscribed> {
     let mut by_id = BTreeMap::<Uuid, Subscribed>::new();
     for (index, member) in group.members.iter().enumerate() {

@@ -214,7 +214,7 @@ impl KafkaClusterSpec {
     }
 }
 
-/// Returns the default broker count. It is the minimum that works, because more brokers are a cost decision.
+/// Returns the default broker count, 1. More brokers cost money, so the user must ask for them.
 fn one_broker() -> i32 {
     1
 }
@@ -238,7 +238,7 @@ pub struct ZooKeeper {
 
 impl ZooKeeper {
     /// Returns the reason to disable the ZooKeeper endpoint if it would bypass a listener's authentication.
-    /// `asked` is `spec.zookeeper`.
+    /// `asked` is the KafkaCluster's `spec.zookeeper`.
     #[must_use]
     pub fn refused(asked: Option<&ZooKeeper>, listeners: &[Listener]) -> Option<String> {
         let listener = listeners.iter().find(|listener| listener.authentication.is_some())?;

@@ -11,10 +11,10 @@ const MAX_KEY: usize = 253;
 pub struct UserCredentials {
     /// Kafka user name.
     pub user: String,
-    /// For SCRAM-SHA-256.
+    /// The password verifier for SCRAM-SHA-256.
     #[serde(rename = "SCRAM-SHA-256", default, skip_serializing_if = "Option::is_none")]
     pub sha256: Option<ScramCredential>,
-    /// For SCRAM-SHA-512.
+    /// The password verifier for SCRAM-SHA-512.
     #[serde(rename = "SCRAM-SHA-512", default, skip_serializing_if = "Option::is_none")]
     pub sha512: Option<ScramCredential>,
     /// Name and version of the password Secret from which the operator derived these credentials, such as

@@ -44,14 +44,16 @@ pub struct DeletedTopic {
     pub cut_over_from: Option<String>,
     /// Partition count across all KafkaPartitions objects.
     pub count: i32,
-    /// States of the partitions in the KafkaPartitions object that stores this record.
+    /// States of the topic's partitions, limited to the KafkaPartitions object that stores this soft-deleted
+    /// topic.
     #[serde(default)]
     pub partitions: BTreeMap<i32, String>,
-    /// Partitions that are on hold because their newest state is unknown, as after an etcd restore (rule 13).
+    /// Partitions that must not get a leader yet, because their newest state is unknown, as after an etcd
+    /// restore (rule 13).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub held: BTreeSet<i32>,
-    /// Whether the `held` partitions are on hold because their KafkaPartitions object was created from a
-    /// backup copy.
+    /// Whether the newest state of the `held` partitions is unknown because their KafkaPartitions object was
+    /// re-created from a backup.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub copied: bool,
 }

@@ -20,10 +20,12 @@ const RETENTION_CONFIGS: [&str; 7] = [
     "retention.ms",
 ];
 
-/// Returns a merge patch with which `manager` gives up its fields, after it changed a topic from `before` to `after`.
-/// Returns `None` if nothing is left to give up, or if no tool applies the topic.
+/// Returns a merge patch with which the field manager `manager` gives up its fields, after it changed a topic
+/// from `before` to `after`. Returns `None` if nothing is left to give up, or if no tool manages the
+/// KafkaTopic with server-side apply.
 ///
-/// `manager` keeps a config if reverting it could delete records. The conflict is then the user's only warning.
+/// `manager` keeps owning a config if reverting the config could delete records. The next apply then fails
+/// with a conflict, which is the user's only warning.
 #[must_use]
 pub fn release_patch(manager: &str, before: &KafkaTopic, after: &KafkaTopic) -> Option<Value> {
     let own = entry_of(manager, after)?;
@@ -31,7 +33,8 @@ pub fn release_patch(manager: &str, before: &KafkaTopic, after: &KafkaTopic) -> 
     if !is_applied || before.uid() != after.uid() {
         return None;
     }
-    // A config that was kept earlier may still be above the manifest's value, even if this change lowered it.
+    // Keep owning a retention config that was kept after an earlier change. Even if this change lowered it,
+    // it may still be above the value in the user's YAML.
     let was_kept = |name: &str| entry_of(manager, before).is_some_and(|entry| owns_config(entry, name));
     let is_lowered =
         |name: &str| limit(before, name).zip(limit(after, name)).is_some_and(|(old, new)| new <= old);

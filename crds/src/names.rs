@@ -23,7 +23,7 @@ pub const BROKER: &str = "milena.dev/broker";
 /// Label on the pods, PersistentVolumeClaims and StatefulSet of a pool: its name.
 pub const POOL: &str = "milena.dev/pool";
 /// Label on a broker's Lease: `true` if the last write was only a renewal. Other brokers watch only Leases
-/// without it.
+/// without this label, so they do not receive every renewal.
 pub const RENEWAL: &str = "milena.dev/renewal";
 /// Label on a broker's pod: `true` while Services should route to it. The operator removes it before the pod
 /// terminates.
@@ -102,7 +102,7 @@ pub const OWN_UID: &str = "milena.dev/own-uid";
 pub const PAUSED: &str = "milena.dev/paused";
 /// Annotation of a user's Secret: the renewal time of its certificate, and the CA that signed it.
 pub const CERTIFICATE: &str = "milena.dev/certificate";
-/// Annotation of objects that the operator applied: hash of what it applied.
+/// Annotation of objects that the operator manages: a hash of the content that the operator last applied.
 pub const APPLIED: &str = "milena.dev/applied";
 /// Annotation of the pod template: hash of the configs that require a restart.
 pub const RESTART_SETTINGS: &str = "milena.dev/restart-settings";

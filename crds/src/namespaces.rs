@@ -7,16 +7,17 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Annotation of a delegate: its original, as `NAMESPACE/NAME`. Users set it to hand a topic or user over to
-/// a namespace.
+/// Annotation of a delegate: the KafkaTopic or KafkaUser that it represents, as `NAMESPACE/NAME`. Users set
+/// the annotation to hand a topic or user over to a namespace.
 pub const DELEGATE_OF: &str = "milena.dev/delegate-of";
-/// Annotation of a delegate: what the operator has recorded about the original, as JSON.
+/// Annotation of a delegate: JSON with what the operator has recorded about the KafkaTopic or KafkaUser that
+/// the delegate represents.
 pub const ORIGINAL: &str = "milena.dev/original";
-/// Label of a delegate: the namespace of its original.
+/// Label of a delegate: the namespace of the KafkaTopic or KafkaUser that it represents.
 pub const NAMESPACE: &str = "milena.dev/namespace";
 
 /// Other namespaces that may contain KafkaTopics and KafkaUsers for a cluster.
-// Atomic to preserve `selector: {}`; see `ZooKeeper`.
+// The map is atomic, because server-side apply would otherwise not preserve an empty `selector: {}`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]

@@ -20,7 +20,7 @@ const MAX_TEXT: usize = 256 * 1024;
 pub struct OwnReplicas {
     /// The value of `spec.replicas` for which the annotation was written.
     pub asked: i32,
-    /// The partitions whose replica count differs from `asked`.
+    /// The partitions whose replica count differs from the topic's `spec.replicas`.
     pub partitions: BTreeSet<i32>,
 }
 
@@ -30,8 +30,8 @@ pub struct OwnReplicas {
 pub struct ParseOwnReplicasError(String);
 
 impl OwnReplicas {
-    /// Reads the annotation of a topic with `asked` replicas. The result is empty if it was written for
-    /// another count.
+    /// Reads the partitions with a custom replica count from a KafkaTopic's annotations. The result is empty
+    /// if the annotation was written for another `spec.replicas` than `asked`.
     #[must_use]
     pub fn of(annotations: Option<&BTreeMap<String, String>>, asked: i32) -> Self {
         let text = annotations.and_then(|all| all.get(names::OWN_REPLICAS));
@@ -39,7 +39,7 @@ impl OwnReplicas {
         read.unwrap_or(Self { asked, partitions: BTreeSet::new() })
     }
 
-    /// Updates the set for a new replica assignment.
+    /// Updates the partitions with a custom replica count after a new replica assignment.
     #[must_use]
     pub fn with(mut self, placed: &Moves) -> Self {
         for (partition, replicas) in &placed.0 {

@@ -31,7 +31,8 @@ pub const MAX_REPLICAS: usize = 64;
 /// Maximum length of a serialized partition state, in bytes.
 pub const MAX_TEXT: usize = 8192;
 
-/// Generation of a data directory: it changes whenever the log may have lost what the broker acknowledged.
+/// Generation of a data directory. It changes whenever the logs may have lost records that the broker
+/// acknowledged.
 ///
 /// Text form `9f2c41d7-1`: the disk id in eight hex digits, the number of unclean starts in decimal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

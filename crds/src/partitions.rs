@@ -74,8 +74,9 @@ pub struct KafkaPartitionsSpec {
 }
 
 impl KafkaPartitionsSpec {
-    /// Returns the keys of the partitions on which no replica may act because their state may be outdated:
-    /// those on hold, or all partitions if this object has not yet processed the `declared` etcd restore.
+    /// Returns the keys of the partitions on which no replica may act, because their state may be outdated.
+    /// These are the partitions in `held`, or all partitions if this object has not yet processed the
+    /// `declared` etcd restore.
     pub fn not_settled(&self, declared: Option<&str>) -> impl Iterator<Item = &String> {
         let all = declared.is_some_and(|declared| declared != self.restored);
         let every = all.then(|| self.partitions.keys());

@@ -13,7 +13,8 @@ use uuid::Uuid;
 use crate::deleted::DeletedTopic;
 use crate::{KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, names};
 
-/// The reason for putting partitions on hold if their KafkaPartitions object was created from a backup copy.
+/// The reason recorded for partitions that stay without a leader because their KafkaPartitions object was
+/// re-created from a backup.
 pub const COPIED: &str = "copied";
 /// The label that Velero sets on restored objects.
 const VELERO: &str = "velero.io/restore-name";
@@ -88,8 +89,9 @@ impl KafkaPartitions {
         }
     }
 
-    /// Puts every partition on hold if the object was created from a backup copy (rule 13), because its
-    /// states may be older or newer than the volumes.
+    /// If the KafkaPartitions object was re-created from a backup, keeps all its partitions without a leader
+    /// until their newest state is known (rule 13). The backed-up states may be older or newer than the data
+    /// on the volumes.
     pub fn hold_if_copy(&mut self) {
         if !self.is_copy() {
             return;
@@ -102,8 +104,9 @@ impl KafkaPartitions {
 }
 
 impl KafkaPartitionsSpec {
-    /// Puts the partitions of soft-deleted topics on hold and restarts their retention at `restored`, because
-    /// the topics may have been undeleted since the backup.
+    /// Marks the partition states of soft-deleted topics as possibly outdated, because the topics may have
+    /// been undeleted since the backup. If `restored` is given, their soft-delete period starts over at that
+    /// time.
     pub fn hold_deleted(&mut self, restored: Option<&Time>, is_copy: bool) {
         for text in self.restorable.values_mut() {
             let Some(mut topic) = DeletedTopic::read(text) else { continue };

@@ -240,7 +240,8 @@ const USER: &[Rule] = &[
 const CONNECT: &[Rule] = &[
     Rule {
         path: &[],
-        // Its StatefulSet is called <name>-connect.
+        // The name is limited because the workers' StatefulSet is called <name>-connect, and pod names must
+        // stay DNS labels.
         rule: "size(self.metadata.name) <= 44 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')",
         message: "'the name of a KafkaConnect has at most 44 characters: lower-case letters, digits and \"-\", \
                   beginning with a letter'",

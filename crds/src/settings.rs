@@ -96,9 +96,9 @@ pub enum Update {
 pub enum Effect {
     /// It behaves as in Kafka.
     Works,
-    /// Valid values are accepted, stored and shown, but have no effect. Contains the reason.
+    /// Valid values are accepted, stored and shown, but have no effect. The string says why.
     None(&'static str),
-    /// Only the default is accepted. Contains the reason and what to do.
+    /// Only the config's default value is accepted. The string says why, and what to do.
     DefaultOnly(&'static str),
 }
 
@@ -140,9 +140,9 @@ pub enum SettingError {
     Fixed {
         /// The config key.
         name: &'static str,
-        /// The kind of update that is not allowed.
+        /// The kind of update that is not allowed, as a phrase for the error message.
         how: &'static str,
-        /// Where to change it instead.
+        /// Where the user can change the config instead.
         instead: &'static str,
     },
     /// Two configs contradict each other.

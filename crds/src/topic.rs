@@ -184,7 +184,7 @@ impl KafkaTopic {
         self.annotations().get(names::MIRROR).map(String::as_str).filter(|name| !name.is_empty())
     }
 
-    /// Returns the object's UID, which is a topic id that no other object has.
+    /// Returns the KafkaTopic's UID, which can serve as a topic id that no other KafkaTopic has.
     #[must_use]
     pub fn own_id(&self) -> Option<Uuid> {
         self.metadata.uid.as_deref().and_then(|uid| Uuid::parse_str(uid).ok())

@@ -283,7 +283,7 @@ pub struct SharedQuotas {
 }
 
 /// Cluster-wide authorization: `spec.authorization` of a KafkaCluster.
-// Atomic to preserve `{}`; see `ZooKeeper`.
+// The map is atomic, because server-side apply would otherwise turn `{}` into null if a field was set before.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]

@@ -47,7 +47,8 @@ impl<'de> Deserialize<'de> for ConfigValue {
     }
 }
 
-/// Reads any scalar; `f64` prints the shortest text that reads back as the same number.
+/// A serde visitor that reads any scalar as a string. A float becomes the shortest text that parses to the
+/// same number.
 struct Scalar;
 
 impl Visitor<'_> for Scalar {

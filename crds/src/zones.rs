@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 pub type RangesByZone = BTreeMap<String, Vec<String>>;
 
 /// Configuration for reducing cross-zone traffic.
-// Atomic to preserve `{}`; see `ZooKeeper`.
+// The map is atomic, because server-side apply would otherwise turn `{}` into null if a field was set before.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
@@ -144,7 +144,7 @@ impl fmt::Display for AddressRange {
 /// Maps addresses to zones by longest prefix match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ZoneMap {
-    /// Zone by range. `None` if several zones have the range.
+    /// The zone of each address range, or `None` if several zones list the same range.
     zones: BTreeMap<AddressRange, Option<Arc<str>>>,
     /// Prefix lengths of the ranges, longest first.
     prefixes: Vec<u8>,

@@ -61,7 +61,8 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
     }
 }
 
-/// Wakes the cluster reconciler to update the status if the message changed.
+/// Stores the message about brokers that share a node. If it changed, wakes the cluster reconciler to update
+/// the status.
 fn update_shared_node_message(handle: &Handle, shared: Option<String>) {
     let mut state = handle.state();
     if state.shared_nodes != shared {

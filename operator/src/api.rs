@@ -25,8 +25,8 @@ pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 pub const NODES_PER_PAGE: u32 = 50;
 /// Page size of other lists that grow with the number of topics or users.
 pub const PAGE_SIZE: u32 = 500;
-/// The status field that only the `requests` module may write. Writing a stale copy would make a request run
-/// again.
+/// The status field that lists completed one-time requests. Only the `requests` module may write it, because
+/// writing a stale list would make a request run again.
 pub const CARRIED_OUT: &str = "carriedOut";
 
 /// User-Agent header sent to the API server.

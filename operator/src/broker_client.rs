@@ -188,8 +188,8 @@ impl Broker {
             });
         }
         if wanted.disk_topics {
-            // Request the topics on disk before the partition states. Once the last state is known, the
-            // topics may be the only input that the controller still lacks.
+            // Request the topics on disk before the partition states. Otherwise the controller could have all
+            // partition states and still have to wait for the topics.
             let response = self.disk_topics().await;
             self.apply_response(handle, response, |state, response| {
                 let disk_topics::Response { epoch, generation, topics, .. } = response;

@@ -40,11 +40,11 @@ pub struct Brokers {
     zones: BTreeMap<String, Option<String>>,
     /// The registered keys and addresses of the brokers and the operator.
     members: Members,
-    /// Whether the operator and all brokers have registered in the membership object, so that keys and
-    /// addresses in Leases are no longer trusted.
+    /// Whether the operator and all brokers have registered in the membership object, which lists their
+    /// public keys and addresses. From then on, keys and addresses in Leases are not trusted.
     are_members_known: bool,
-    /// Number of times the `Members` condition disappeared. An operator of version 0.1.0 removes it with
-    /// every status write.
+    /// Number of times the KafkaCluster's `Members` condition disappeared. This reveals a competing operator
+    /// of version 0.1.0, which removes the condition with every status write.
     pub members_condition_removals: u32,
     /// Brokers with an open, authenticated connection.
     connected: ConnectedBrokers,
@@ -161,8 +161,8 @@ impl MislabeledPod {
     }
 }
 
-/// The brokers that have an open, authenticated connection. They are running, regardless of their Leases.
-/// Clones share the same state.
+/// The brokers to which the operator has an open, authenticated connection. These brokers are running,
+/// whatever their Leases say. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct ConnectedBrokers(Arc<Mutex<BTreeMap<i32, u32>>>);
 
@@ -200,8 +200,8 @@ impl Drop for ConnectionGuard {
 }
 
 impl Brokers {
-    /// Applies a Lease from a watch event (`live`) or a list. Returns whether it contains more than a
-    /// renewal.
+    /// Stores a broker's Lease. `live` is true if it comes from a watch event, and false if from a list.
+    /// Returns whether the broker's liveness or published state changed.
     pub fn apply_lease(&mut self, cluster: &str, lease: &Lease, live: bool, now: Instant) -> bool {
         let Some((id, parsed)) = read(cluster, lease) else { return false };
         let before = self.liveness(id, now);
@@ -346,9 +346,9 @@ impl Brokers {
         all
     }
 
-    /// Returns brokers that are connected and renewed their Leases recently. If such a Lease is released or
-    /// deleted, another writer did it, because a broker that stops disconnects first. The broker repairs its
-    /// Lease within a second, and no decision is based on it until then.
+    /// Returns brokers that are connected and renewed their Leases recently. A broker that stops disconnects
+    /// first, so if the Lease of a connected broker is released or deleted, another writer did that. The
+    /// broker repairs its Lease within a second, and until then the operator ignores the Lease.
     fn contradicted(&self, now: Instant) -> impl Iterator<Item = (i32, Instant, &Broker)> {
         self.records.iter().filter_map(move |(id, record)| {
             let (renewed, broker) = record.renewed.as_ref()?;
@@ -422,8 +422,8 @@ impl Brokers {
         self.parsed_leases().filter_map(missing_key).collect()
     }
 
-    /// Returns the process of each broker. A broker that is not in the membership object has no address,
-    /// because a Lease could contain an attacker's address and key.
+    /// Returns the process of each broker. A broker that has not registered in the membership object gets no
+    /// address, because the address and key in its Lease could be an attacker's.
     pub fn processes(&self) -> BTreeMap<i32, Process> {
         let process =
             |id: i32, PublishedState { epoch, pod_ip, internal, serves_schemas, .. }: &PublishedState| {
@@ -446,7 +446,8 @@ impl Brokers {
         self.records.values().filter_map(|record| record.node.clone().zip(record.address)).collect()
     }
 
-    /// Applies the membership object, or its deletion if `object` is None.
+    /// Stores the membership object, which lists the public keys and addresses of the brokers and the
+    /// operator. None means that it was deleted.
     pub fn apply_members(&mut self, object: Option<&KafkaPartitions>) {
         self.members = object.map(|object| Members::read(object.annotations())).unwrap_or_default();
     }

@@ -112,8 +112,9 @@ impl<K: Object> Cache<K> {
         self.pending_lists.load(Ordering::SeqCst) == 0
     }
 
-    /// Returns a stream of the current objects, then of each object that is added, removed, or gets another spec or other
-    /// annotations. An update yields both the old and the new version. Status changes yield nothing.
+    /// Returns a stream that yields the current objects, then each object that is added or removed, or whose
+    /// spec or annotations change. An update yields both the old and the new version. Status changes yield
+    /// nothing.
     pub fn subscribe(&self) -> UnboundedReceiver<Arc<K>> {
         let (sender, receiver) = mpsc::unbounded();
         let mut publisher = self.publisher();

@@ -122,8 +122,8 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
                 Ok(settled) => {
                     waits = RECONCILE_BACKOFF.build();
                     if !settled {
-                        // The cluster waits for something that is not watched, such as a StorageClass or a
-                        // foreign object.
+                        // Poll, because the cluster waits for something that is not watched, such as a
+                        // StorageClass or the removal of someone else's object.
                         saved.next_check = Some(POLL_INTERVAL);
                     }
                 }

@@ -107,7 +107,8 @@ pub fn start(context: &Context, clusters: &Arc<Clusters>, claimed: &NamespaceCla
         connectors: Arc::clone(&connectors),
         workers: Mutex::default(),
     });
-    // A KafkaConnect provides the Secrets of its connectors, and deletes connectors that have no resource.
+    // A connector change also reconciles its KafkaConnect, which provides the connector's Secrets and deletes
+    // connectors that have no KafkaConnector.
     let parents = Arc::clone(&connects);
     let parents = connectors
         .subscribe()

@@ -121,8 +121,8 @@ impl Context {
         Ok(Some(trim(with_timeout(api.patch_status(&name, &parameters, &Patch::Merge(patch))).await?)))
     }
 
-    /// Publishes an Event on a best-effort basis; failures are only logged. It does not require leadership,
-    /// because no other replica knows what this replica has done.
+    /// Publishes an Event on a best-effort basis; failures are only logged. A replica that has just lost
+    /// leadership may still publish, because no other replica could report what it did.
     pub async fn publish_event(
         &self,
         about: &ObjectReference,

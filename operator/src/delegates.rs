@@ -106,10 +106,12 @@ pub struct DelegateRecord {
     pub of: ObjectName,
     /// UID of the object that the delegate represents.
     pub uid: String,
-    /// The delegate's own UID. It is only set while the delegate must be deleted with its original.
+    /// The delegate's own UID. It is only set while deleting the KafkaTopic or KafkaUser that the delegate
+    /// represents must also delete the delegate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delegate_uid: Option<String>,
-    /// The last spec that the delegate and its original had in common, used as the base of a three-way merge.
+    /// The last spec that the delegate had in common with the KafkaTopic that it represents. It is the base
+    /// of a three-way merge.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub agreed: Option<KafkaTopicSpec>,
     /// Whether the user was issued a certificate, which cannot be revoked.
@@ -144,20 +146,23 @@ impl<K: Kind> Delegate<K> {
         let mut record: DelegateRecord =
             text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
         if record.of != of {
-            // The delegate was reassigned and has not seen its new original yet.
+            // The delegate was handed over to another KafkaTopic or KafkaUser, so what it recorded about the
+            // previous one no longer applies.
             record = DelegateRecord { has_certificate: record.has_certificate, ..DelegateRecord::default() };
         }
         Some(Arc::new(Self { object: object.clone(), of, record }))
     }
 
-    /// Returns whether this delegate, with its current UID, is bound to the object that it represents (its
-    /// original). If so, a missing original was deleted, even if no operator saw the deletion. A delegate
-    /// restored from a backup has a new UID, and its original may not be restored yet.
+    /// Returns whether this delegate must be deleted with the KafkaTopic or KafkaUser that it represents. If
+    /// so, and that object is missing, it was deleted, even if no operator saw the deletion. Returns false
+    /// for a delegate that was restored from a backup and has a new UID, because the object that it
+    /// represents may not be restored yet.
     pub fn is_bound(&self) -> bool {
         self.record.delegate_uid.is_some() && self.record.delegate_uid == self.object.uid()
     }
 
-    /// Returns the record for a delegate that must no longer be deleted with its original.
+    /// Returns the annotation content for a delegate that must survive the deletion of the object that it
+    /// represents.
     pub fn unbound(&self) -> DelegateRecord {
         DelegateRecord { delegate_uid: None, ..self.record.clone() }
     }

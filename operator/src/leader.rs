@@ -32,9 +32,9 @@ pub use namespaces::NamespaceClaims;
 /// Label on the Lease of an operator that watches all namespaces.
 const WATCHES_ALL: &str = "milena.dev/watches-all-namespaces";
 
-/// Duration of the leader election Lease. A broker's Lease lasts one second longer, because a failed node may
-/// run both the operator's leader and a broker. The new leader, which has been watching the brokers all
-/// along, must be active when that broker's Lease expires.
+/// Duration of the leader election Lease. It is one second shorter than a broker's Lease, because a failed
+/// node may run both the active operator replica and a broker. Another replica is then already active when
+/// the broker's Lease expires, and can elect new partition leaders immediately.
 const DURATION: Duration = Duration::from_secs(2);
 /// Interval between renewals or checks of the Lease.
 const PERIOD: Duration = Duration::from_millis(500);
@@ -130,9 +130,9 @@ impl Candidate {
         }
     }
 
-    /// Polls the Lease during a slow write, until a read fails. A hanging admission webhook only blocks
-    /// writes, including those of other replicas, so the leader stays active as long as it reads its own
-    /// name.
+    /// Polls the Lease during a slow write, until a read fails. A hanging admission webhook blocks the writes
+    /// of all replicas but no reads, so this replica stays active as long as the Lease still names it as the
+    /// holder.
     fn poll_during_write(&self) -> impl Future<Output = Error> + use<> {
         let (api, name, identity) = (self.api.clone(), self.name.clone(), self.identity.clone());
         let (holds_lease, known) = (self.holds_lease.clone(), self.version);

@@ -56,8 +56,8 @@ pub struct ElectionLabels {
 pub struct ClusterLabels {
     /// Namespace of the KafkaCluster.
     pub namespace: String,
-    /// Name of the KafkaCluster, under the label of earlier releases. Many setups use this label for the
-    /// Kubernetes cluster.
+    /// Name of the KafkaCluster, under the label that earlier releases used. It duplicates `kafka_cluster`,
+    /// because many monitoring setups use `cluster` for the Kubernetes cluster.
     pub cluster: String,
     /// Name of the KafkaCluster.
     pub kafka_cluster: String,

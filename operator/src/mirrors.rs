@@ -54,7 +54,8 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
             statuses: Statuses::default(),
             reports: Reports::new(),
         };
-        // Drop the task's state when leadership is lost, because it would be stale by the next term.
+        // Drop the task's state when this replica loses leadership, because the state would be stale when it
+        // leads again.
         tokio::select! {
             () = task.run() => return,
             () = context.wait_until_standby() => {}
@@ -141,7 +142,7 @@ impl Task<'_> {
         let is_calm =
             records.values().all(|record| matches!(record.plan.phase, Phase::Following | Phase::Here));
         let wanted = self.sources.resolve(self.context, &cluster.namespace, objects, is_calm).await?;
-        // A cutover that is already decided needs no reports from brokers.
+        // A cutover that can no longer be aborted needs no reports from brokers.
         if !records.values().any(|record| record.decided && record.plan.phase == Phase::Holding) {
             self.collect_reports().await;
         }

@@ -39,7 +39,8 @@ pub struct Owner {
 pub enum Claim {
     /// The object has an owner reference to the KafkaCluster or KafkaUser.
     Own,
-    /// The object was created for an owner of the same name, and has no owner or a deleted one.
+    /// The object was created for a KafkaCluster or KafkaUser of the same name. It has no owner, or its owner
+    /// was deleted.
     Orphan,
     /// The object belongs to another controller or another cluster.
     Foreign,

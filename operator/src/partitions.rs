@@ -94,7 +94,8 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
         }
         let span = reconciler::span("partitions", &task.handle.name);
         let is_idle = task.reconcile().instrument(span).await;
-        // Do this after the plan, so that no election waits for a label or a node's zone.
+        // Label pods after the partition changes are written, so that no election waits for a label or a
+        // node's zone.
         task.liveness.label_pods().await;
         task.liveness.write_zones().await;
         task.liveness.connect();
@@ -121,8 +122,8 @@ struct Task {
     terminating_waits: backon::ExponentialBackoff,
 }
 
-/// The state that a plan was based on: the KafkaCluster, if any, and the versions of the KafkaPartitions
-/// objects that the plan changes.
+/// The state from which the controller computed its writes: the KafkaCluster, if any, and the versions of the
+/// KafkaPartitions objects to change.
 struct PlanBasis {
     cluster: Option<Arc<KafkaCluster>>,
     versions: Versions,
@@ -137,7 +138,8 @@ impl Task {
         self.liveness.disconnect();
     }
 
-    /// Plans, writes, and feeds back the responses. Returns false if another reconcile is needed immediately.
+    /// Asks the controller for its next writes, performs them, and passes the responses back to it. Returns
+    /// false if another reconcile is needed immediately.
     async fn reconcile(&mut self) -> bool {
         let begun = std::time::Instant::now();
         let (processes, brokers) = {
@@ -290,13 +292,15 @@ impl Task {
         }
     }
 
-    /// Returns the time until the next deadline, and whether a plan is then needed even if nothing changed.
+    /// Returns the time until the next deadline, and whether the controller must then run even if nothing
+    /// changed.
     fn until_next_check(&self) -> (Duration, bool) {
         let now = self.clock.now();
         let state = self.handle.state();
         let until = |time: Instant| time.saturating_sub(now);
         let expiry = state.brokers.next_expiry(now).map_or(LONGEST_WAIT, until);
-        // A terminating cluster is never planned, so a deadline that has passed would stay due forever.
+        // The controller never runs for a terminating cluster, so a deadline that has passed would stay due
+        // forever.
         let is_deleted =
             state.cluster.as_ref().is_some_and(|cluster| cluster.metadata.deletion_timestamp.is_some());
         let deadline =

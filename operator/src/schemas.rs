@@ -124,7 +124,7 @@ impl Reconciler for SchemasReconciler {
         self.operator.wait_until_active().await
     }
 
-    /// Registers the schemas that are due. If none is, it sends no request.
+    /// Registers the schemas that are due for a check. If no schema is due, sends no request.
     async fn reconcile(&mut self, _: Arc<ClusterKey>) -> Result<Requeue, Error> {
         let handle = self.find_cluster();
         self.context.may_write()?;

@@ -227,7 +227,8 @@ struct PendingLists {
 }
 
 impl PendingLists {
-    /// Starts with one extra pending list, which the caller completes after it has started all watches.
+    /// Creates the counter at 1, so that it cannot reach 0 while watches are still being started. The caller
+    /// subtracts that 1 after it has started all watches.
     fn new(synced: Sender<bool>) -> Self {
         Self { missing: AtomicUsize::new(1), synced }
     }

@@ -66,11 +66,11 @@ pub struct State {
     pub backup: Ledger,
     /// A message about brokers that share a node.
     pub shared_nodes: Option<String>,
-    /// The address ranges by zone, as annotated on the membership object. None while that object does not
-    /// exist.
+    /// The address ranges of each zone, as they are currently published to brokers in an annotation of the
+    /// membership object. None while that object does not exist.
     pub node_ranges: Option<String>,
-    /// Whether partitions have been planned since this replica became the leader. Until then, the summary is
-    /// incomplete.
+    /// Whether the partition controller has run since this replica became the leader. Until then, the
+    /// partition counts for the status are incomplete.
     pub planned: bool,
     /// Whether nothing is left of the cluster, so that its tasks must end.
     pub closed: bool,
@@ -236,7 +236,8 @@ impl Clusters {
             if is_over {
                 state.controller = Controller::new(&name.1);
             }
-            // Secrets outlive a cluster, and their watch would not deliver them again.
+            // Keep the state while the cluster has Secrets. They can outlive the cluster, and their watch
+            // would not deliver them again.
             let empty = is_over && state.secrets.is_empty();
             state.closed = empty;
             (wake, empty, std::mem::take(&mut state.backup.has_changes))
@@ -360,7 +361,7 @@ impl Clusters {
             };
             let is_users = known.iter().chain(&before).all(|known| known.component == Component::User.name());
             match () {
-                // This is the echo of this process's own write.
+                // The watch is delivering this process's own write, which is already cached.
                 () if known == before => Wake::Neither,
                 () if is_users => Wake::Users,
                 () => Wake::ObjectsAndUsers,

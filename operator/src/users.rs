@@ -94,7 +94,7 @@ pub fn start(
 struct UsersReconciler {
     clusters: Arc<Clusters>,
     context: Context,
-    /// Keeps this operator installation's Lease on the namespace while the reconciler exists.
+    /// A guard that makes the operator keep renewing the Lease that lets it manage this namespace.
     _claim: Arc<()>,
     /// The namespaces whose Secrets have been listed. The first reconcile waits for its namespace and sets
     /// this to None.

@@ -60,7 +60,7 @@ pub struct Origin {
 }
 
 impl KafkaClusterSpec {
-    /// Returns the source that the cluster is restored or copied from.
+    /// Returns the other cluster's bucket that this cluster is initialized from (`restoreFrom` or `copyOf`).
     #[must_use]
     pub fn origin(&self) -> Option<&Origin> {
         self.restore_from.as_ref().or(self.copy_of.as_ref())

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::names;
 
 /// The brokers' schema registry.
-// Atomic to preserve `{}`; see `ZooKeeper`.
+// The map is atomic, because server-side apply would otherwise turn `{}` into null if a field was set before.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
 pub struct SchemaRegistry {

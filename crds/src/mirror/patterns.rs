@@ -91,7 +91,7 @@ fn name_for_both(one: &str, other: &str) -> String {
 }
 
 fn matches_pattern(pattern: &str, name: &str) -> bool {
-    // MirrorMaker's pattern for all names.
+    // MirrorMaker users write `.*` to match all names.
     if pattern == ".*" {
         return true;
     }

@@ -29,7 +29,7 @@ pub struct MirrorPlan {
     pub transactional_ids: Patterns,
     /// Topics that the mirror may take over although another mirror cut them over.
     pub reclaim: Patterns,
-    /// Existing topics that the mirror is about to take over, so that they follow the source.
+    /// Existing local topics that the mirror is about to take over and keep in sync with the source cluster.
     pub claims: Claims,
     /// Partitions with records that the source no longer has. The list outlives the leaders that noticed the divergence.
     pub diverged: PartitionSet,
@@ -40,7 +40,8 @@ pub struct MirrorPlan {
     pub phase: Phase,
     /// Number of the cutover or failback attempt. Readiness reported in earlier attempts does not count.
     pub round: i64,
-    /// Whether the cutover is or was made without the source.
+    /// Whether the cutover is or was made without waiting for the source cluster
+    /// (`milena.dev/cut-without-source`).
     pub without_source: bool,
     /// Maximum bytes per second that all brokers combined fetch.
     pub bytes_per_second: Option<i64>,
@@ -60,18 +61,19 @@ impl fmt::Debug for ClientProperties {
     }
 }
 
-/// How brokers handle requests that concern a mirror. Only a partition's own state decides whether it accepts
-/// writes.
+/// The phase of a mirror's cutover or failback, which decides how brokers handle requests that concern the
+/// mirror. Whether a partition accepts writes depends only on the partition's own state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Phase {
-    /// The source serves, and requests are proxied to it.
+    /// The source cluster serves the topics, and brokers proxy requests to it.
     #[default]
     Following,
     /// A cutover has begun: requests that may end a transaction wait, and open transactions stay open.
     Draining,
-    /// Nothing is proxied, and the remaining records are fetched.
+    /// The cutover is under way: brokers proxy nothing, and fetch the remaining records from the source
+    /// cluster.
     Holding,
-    /// This cluster serves.
+    /// The cutover is complete, and this cluster serves the topics.
     Here,
     /// A failback has begun: writes wait until the source has caught up with this cluster.
     Returning,

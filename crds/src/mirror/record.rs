@@ -10,7 +10,7 @@ use super::{Blocker, MirrorPlan, MirrorPlans, MissingRecords};
 /// user's entry, because user keys contain no dot.
 pub const MIRRORS_KEY: &str = "mirrors.json";
 
-/// The persisted state of a cluster's mirrors, by mirror name. All records change together, by
+/// The persisted state of a cluster's mirrors, by mirror name. The whole map is written at once, by
 /// compare-and-swap (rule 15).
 pub type MirrorRecords = BTreeMap<String, MirrorRecord>;
 
@@ -23,7 +23,8 @@ pub struct MirrorRecord {
     /// Whether the cutover or failback attempt is committed: it can no longer be aborted, and partitions
     /// switch clusters.
     pub decided: bool,
-    /// Whether `serving: Source` dates from before the cutover and is therefore not a request for failback.
+    /// Whether the spec still says `serving: Source` from before the cutover. If so, that value must not
+    /// start a failback.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_stale_spec: bool,
     /// Records that may be missing after a cutover without the source.

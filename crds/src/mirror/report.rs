@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::{Phase, TopicsReport};
 
-/// One broker's view of one mirror.
+/// One broker's report on the progress and problems of one mirror.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct MirrorReport {
@@ -25,7 +25,7 @@ pub struct MirrorReport {
     pub ends: Vec<(Uuid, i32, i64)>,
 }
 
-/// The findings of one of a broker's mirror tasks.
+/// The readiness, lag and problems that one of a broker's mirror tasks reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct MirrorFindings {
@@ -34,7 +34,7 @@ pub struct MirrorFindings {
     /// Descriptions of what the next cutover or failback phase is waiting for. The phase does not start while
     /// any broker lists something.
     pub waits_for: Vec<String>,
-    /// Findings about which cluster owns the topics.
+    /// Findings about whether this cluster or the source cluster owns the mirror's topics.
     pub topics: TopicsReport,
     /// Lag by topic, for the partitions that this broker leads.
     pub lag: BTreeMap<String, Lag>,

@@ -15,8 +15,8 @@ pub struct Claims {
     pub round: i64,
     /// Ids of the topics that the mirror is taking over. Empty if no attempt is in progress.
     pub topics: BTreeSet<Uuid>,
-    /// Whether all logs matched the source's, so that the operator is setting `mirror=` in the partitions'
-    /// states.
+    /// Whether the takeover is final because all logs matched the source's. The operator then marks the
+    /// partitions as mirrored (`mirror=` in their states).
     pub decided: bool,
 }
 
@@ -40,7 +40,7 @@ pub enum ClaimOutcome {
     Matches,
     /// The log differs from the source's, so the partition must not follow the mirror.
     Differs,
-    /// The leader has applied the state with `mirror=`.
+    /// The leader has seen that the partition is now marked as mirrored (`mirror=` in its state).
     Follows,
 }
 
@@ -72,7 +72,8 @@ impl PartitionSet {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct TopicsReport {
-    /// Existing topics whose logs looked like prefixes of the source's while writes were still allowed.
+    /// Existing topics that the mirror may take over, because their logs looked like prefixes of the
+    /// source's. Writes were still allowed during that comparison.
     pub candidates: BTreeSet<Uuid>,
     /// The number of the takeover attempt ([`Claims::round`]) that `outcomes` belongs to.
     pub claim_round: i64,

@@ -67,9 +67,9 @@ pub fn metric_name(name: &str) -> String {
 
 /// Returns the KafkaTopic name for a topic that a Kafka client creates.
 ///
-/// This is the topic name if it is a valid object name and does not look derived. Otherwise it is the closest
-/// valid name plus a hash of the topic name: `__consumer_offsets` becomes `consumer-offsets--` and 8 hex
-/// digits.
+/// This is the topic name itself if it is a valid object name and does not look like a name that this
+/// function generates. Otherwise it is the closest valid name plus a hash of the topic name:
+/// `__consumer_offsets` becomes `consumer-offsets--` and 8 hex digits.
 #[must_use]
 pub fn object_name(topic: &str) -> String {
     if is_object_name(topic) && !looks_derived(topic) {

@@ -11,13 +11,13 @@ use super::{
 };
 use crate::KafkaPartitionsSpec;
 
-/// What the bucket holds of a partition.
+/// Whether the bucket has records of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RemoteData {
     /// The partition has a manifest, and some of its records may exist only in the bucket.
     Present {
-        /// Log end offset when the partition was recorded as having a manifest. Up to this offset, replicas
-        /// may have applied retention independently.
+        /// The partition's log end offset when it was first recorded as having data in the bucket. Below this
+        /// offset, each replica may have applied retention on its own.
         since: i64,
     },
     /// Every record of the partition is on the disks.
@@ -36,7 +36,7 @@ pub enum RemoteData {
 pub struct RemoteState {
     /// Number of times that this state has changed.
     pub version: u32,
-    /// What the bucket holds.
+    /// Whether the bucket has records of the partition.
     pub data: RemoteData,
 }
 

@@ -18,7 +18,7 @@ impl PartitionState {
     }
 
     /// Removes the `dead` members from the ISR if [`PartitionState::can_remove_dead`] allows it. No epoch
-    /// changes, because this is part of the transition that produced `self`.
+    /// changes, because the removal is written together with the election that produced `self`.
     #[must_use]
     pub fn without_dead(mut self, dead: impl Fn(i32) -> bool, min_insync_replicas: usize) -> Self {
         if self.can_remove_dead(&dead, min_insync_replicas) {
@@ -42,8 +42,8 @@ impl PartitionState {
         self.bump()?.without_dead(dead, min_insync_replicas).checked()
     }
 
-    /// For an election from `old` to `self` that also removed dead ISR members, returns `self` with those
-    /// members restored.
+    /// If the change from `old` to `self` is an election that also removed dead ISR members, returns the
+    /// state that the election alone would have produced.
     pub(super) fn before_removal(&self, old: &Self) -> Option<Self> {
         let by_election = self.leader_epoch > old.leader_epoch && old.in_isr(self.leader?).is_some();
         let gone = |member: &&Member| self.in_isr(member.broker).or(self.in_elr(member.broker)).is_none();

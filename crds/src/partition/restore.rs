@@ -26,8 +26,8 @@ impl PartitionState {
             || (self.leader_epoch >= known.leader_epoch && self.partition_epoch > known.partition_epoch)
     }
 
-    /// Returns this state without a leader and with epochs above its own and all (leader epoch, partition
-    /// epoch) pairs in `seen`. A broker that remembers any of those states accepts the result as newer.
+    /// Returns this state without a leader and with raised epochs, so that brokers accept it as the newest
+    /// state. The epochs exceed this state's and every (leader epoch, partition epoch) pair in `seen`.
     ///
     /// # Errors
     /// [`TransitionError::EpochsUsedUp`].

@@ -200,7 +200,7 @@ fn any_generation() -> impl Strategy<Value = Generation> {
 
 /// Generates valid states: each replica is in the ISR, in the ELR or in neither.
 fn any_state() -> impl Strategy<Value = PartitionState> {
-    // The last number selects whether the replica is being added, being removed, or neither.
+    // The last random number selects whether the replica is being added, being removed, or neither.
     let replica = (any_generation(), 0..3u8, 0..6u8);
     let replicas = prop::collection::btree_map(0..1000i32, replica, 1..6);
     let epochs = (0..i32::MAX, 0..i32::MAX);

@@ -23,8 +23,8 @@ pub enum TransitionError {
         /// The leader epoch in which the change was requested.
         claimed: i32,
     },
-    /// In a recovery election, the broker's log generation belongs to another disk than its ISR or ELR entry,
-    /// or is not newer.
+    /// A recovery election cannot elect the broker, because its disk is not the disk in its ISR or ELR entry,
+    /// or its log generation is not newer than that entry's.
     #[error("broker {0} has a different disk than its ISR or ELR entry, or needs no recovery")]
     OtherDisk(i32),
     /// An epoch would overflow.

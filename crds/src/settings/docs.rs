@@ -139,7 +139,8 @@ fn is_shown_with_topics(setting: &Setting) -> bool {
     setting.update == Update::Dynamic && TOPIC_SETTINGS.iter().any(is_default_of)
 }
 
-/// Writes one row per reason, listing its configs. A name that ends in a dot is a prefix.
+/// Writes a table row for each reason, with the configs that share the reason. A config name that ends in a
+/// dot is a prefix.
 fn by_reason(page: &mut String, settings: impl Iterator<Item = (&'static str, &'static str)>) {
     let mut found = BTreeMap::<_, Vec<String>>::new();
     for (why, name) in settings {
@@ -163,7 +164,7 @@ fn row(page: &mut String, setting: &Setting, column: &str) {
         Some(default) => format!("`{default}`"),
     };
     let allowed = format!("{}: {}", setting.kind.type_name().to_lowercase(), setting.kind.allowed());
-    // Every 32-bit config has this maximum.
+    // Omit the maximum of a 32-bit integer, which every such config has.
     let allowed = allowed.replace(", at most 2147483647", "");
     line(
         page,

@@ -13,21 +13,21 @@ pub type Config = BTreeMap<String, ConfigValue>;
 /// Where a value comes from, as DescribeConfigs names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// The topic sets it (DYNAMIC_TOPIC_CONFIG).
+    /// The value is set on the topic (DYNAMIC_TOPIC_CONFIG).
     Topic,
-    /// The group sets it (DYNAMIC_GROUP_CONFIG).
+    /// The value is set on the group (DYNAMIC_GROUP_CONFIG).
     Group,
-    /// It is set dynamically for one broker (DYNAMIC_BROKER_CONFIG).
+    /// The value is set dynamically for one broker (DYNAMIC_BROKER_CONFIG).
     OneBroker,
-    /// It is set dynamically for all brokers (DYNAMIC_DEFAULT_BROKER_CONFIG).
+    /// The value is set dynamically for all brokers (DYNAMIC_DEFAULT_BROKER_CONFIG).
     AllBrokers,
-    /// Brokers were started with it (STATIC_BROKER_CONFIG).
+    /// The value is in the brokers' startup config (STATIC_BROKER_CONFIG).
     Start,
-    /// It is not set (DEFAULT_CONFIG).
+    /// The config is not set anywhere, so its default applies (DEFAULT_CONFIG).
     Default,
 }
 
-/// The configs from one source.
+/// The configs that are set at one level, such as the topic, one broker or all brokers.
 #[derive(Clone, Copy, Debug)]
 pub struct Layer<'a> {
     /// Where the configs were set.

@@ -5,7 +5,7 @@
 pub struct Refusal {
     /// The config key, or a prefix if it ends with a dot.
     pub name: &'static str,
-    /// Why, and what to do.
+    /// Why the config is rejected, and what to do instead.
     pub why: &'static str,
 }
 

@@ -5,11 +5,12 @@ use super::row::{
 };
 use super::{Setting, SettingType, Synonym};
 
-/// The subject is TOPIC-key or TOPIC-value.
+/// The schema subject naming strategy in which the subject is TOPIC-key or TOPIC-value.
 pub const TOPIC_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
-/// The subject is the full name of the record's type.
+/// The schema subject naming strategy in which the subject is the full name of the record's type.
 pub const RECORD_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.RecordNameStrategy";
-/// The subject is the topic, a hyphen, and the full name of the record's type.
+/// The schema subject naming strategy in which the subject is the topic, a hyphen, and the full name of the
+/// record's type.
 pub const TOPIC_RECORD_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy";
 
 const STRATEGY: SettingType =

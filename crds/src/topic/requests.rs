@@ -22,13 +22,13 @@ const MAX_TEXT: usize = 4096;
 enum Form {
     /// Comma-separated requests.
     List,
-    /// The whole value is one request, ignoring its `without=` part.
+    /// The whole value is one declaration of an etcd restore. Its `without=` part is ignored.
     Restore,
     /// The whole value is one request.
     Whole,
 }
 
-/// Annotations whose requests are harmful to repeat.
+/// The annotations whose one-time requests would be harmful to repeat, each with the format of its value.
 const ANNOTATIONS: [(&str, Form); 7] = [
     (names::ELECT_LEADERS, Form::List),
     (names::REPLACE_BROKERS, Form::List),
@@ -90,9 +90,9 @@ pub fn keep_open(annotations: &mut BTreeMap<String, String>, carried_out: &Compl
     }
 }
 
-/// Records an annotation's requests as completed. Elections with `@` are not recorded, because they apply to
-/// only one leader epoch. Neither are preferred elections, which are harmless and which scripts request
-/// repeatedly.
+/// Records an annotation's one-time requests as completed. Elections that name a leader epoch (`@`) are not
+/// recorded, because they apply only in that epoch. Preferred elections are not recorded either, because they
+/// are harmless and scripts request them repeatedly.
 pub fn remember(carried_out: &mut CompletedRequests, annotation: &str, text: &str) {
     let Some((_, form)) = ANNOTATIONS.iter().find(|(name, _)| *name == annotation) else { return };
     let known = carried_out.entry(annotation.to_owned()).or_default();

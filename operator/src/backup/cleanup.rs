@@ -39,7 +39,8 @@ pub async fn delete_backup_secrets(context: &Context, handle: &Handle) -> Result
     if !owns_brokers && !handle.state().backup.had_cluster {
         return Ok(());
     }
-    // Bypass the cache, because this deletion removes the brokers.
+    // Check with the API server, not the cache, that the KafkaCluster is gone. Deleting the backup Secrets
+    // also deletes the brokers.
     let clusters: Api<KafkaCluster> = Api::namespaced(context.client.clone(), namespace);
     let exists = with_timeout(clusters.get_opt(cluster)).await?.is_some();
     let now = CrdUids::read(&context.client).await?;
@@ -78,9 +79,9 @@ pub async fn delete_backup_secrets(context: &Context, handle: &Handle) -> Result
     Ok(())
 }
 
-/// Returns whether the KafkaCluster was deleted with `--cascade=orphan`. The KafkaCluster is the only owner
-/// of the membership object, so that object survives only such a deletion. This also works if the operator
-/// was down during the deletion.
+/// Returns whether the KafkaCluster was deleted with `--cascade=orphan`. The check looks for the membership
+/// object, which lists the brokers' keys. The KafkaCluster is its only owner, so it survives only such a
+/// deletion. This also works if the operator was down during the deletion.
 async fn was_orphaned(context: &Context, handle: &Handle) -> Result<bool, Error> {
     let api: Api<KafkaPartitions> = Api::namespaced(context.client.clone(), &handle.name.0);
     let found = with_timeout(api.get_metadata_opt(&members::object_name(&handle.name.1))).await?;

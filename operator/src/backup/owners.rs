@@ -100,8 +100,8 @@ fn pending_owner_changes(
             OwnerPolicy::Users => {
                 match state.users.get(&name.1).and_then(|user| user.controller_owner_ref(&())) {
                     Some(user) => (has(&user) && !has(first)).then_some(OwnerChange::SetBoth(user)),
-                    // The KafkaUser is gone. Kubernetes garbage collects its Secret unless the backup Secret
-                    // is a second owner.
+                    // The KafkaUser is gone. If the backup Secret is a second owner of the user's Secret,
+                    // Kubernetes does not garbage collect the user's Secret, so the operator deletes it.
                     None => has(first).then_some(OwnerChange::Delete),
                 }
             }

@@ -29,8 +29,9 @@ const MISSING_CRD_DELAY: Duration = Duration::from_secs(1);
 /// Maximum number of resources created concurrently.
 const CONCURRENT_RECREATIONS: usize = 16;
 
-/// Sets `leader` once this replica has `held` the Lease and all resources are re-created. Until then,
-/// reconcilers would treat missing resources as deleted.
+/// Sets `leader` to true once this replica holds the leader election Lease (`held`) and has re-created all
+/// resources that were deleted with their CRDs. If reconcilers started earlier, they would treat the missing
+/// resources as deleted by a user.
 pub async fn lead_after_restore(
     client: Client,
     scope: Scope,
@@ -113,8 +114,8 @@ async fn recreate_if_crds_replaced(
         }
         Err(error) => return Err(error),
     };
-    // Backup Secrets that were themselves restored own nothing and record outdated or foreign CRD UIDs. In
-    // that case the restore tool brings back the resources.
+    // If the backup Secrets own no StatefulSet, a tool such as Velero restored them, and their CRD UIDs are
+    // outdated or from another Kubernetes cluster. That tool also brings back the custom resources.
     let owns_brokers = first.uid().is_some_and(|uid| owners.contains(&uid));
     match owns_brokers
         && recorded_crd_uids(first.annotations())

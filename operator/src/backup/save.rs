@@ -68,12 +68,13 @@ pub async fn write(context: &Context, handle: &Handle) -> Result<(), Error> {
         let opened = open_ledger(context, handle, &api).await;
         opened.inspect_err(|_| handle.state().backup.close())?;
     }
-    // Backup Secrets that own nothing are new or restored. Their CRD UIDs may come from another Kubernetes
-    // cluster.
+    // Backup Secrets that own no StatefulSet are new or were restored. The CRD UIDs that they record may come
+    // from another Kubernetes cluster.
     let owns_brokers = handle.state().backup.owns_brokers(&first.uid);
     if !owns_brokers || handle.state().backup.has_due() {
         let now = CrdUids::read(&context.client).await?;
-        // A missing resource may have been deleted with its CRD, so its copy must not be removed.
+        // If a CRD was replaced, a missing resource may have been deleted with it. The resource must then
+        // stay in the backup.
         if owns_brokers && noted.replaced_kinds(&now).next().is_some() {
             return Err(Error::Conflict);
         }

@@ -25,7 +25,7 @@ const SCHEMAS_VERSION: u32 = 6;
 /// A parsed Lease.
 #[derive(Clone, Debug)]
 pub struct ParsedLease {
-    /// The fields whose changes require a reconcile.
+    /// The Lease fields that require a reconcile when they change.
     pub published: PublishedState,
     /// The Lease's resourceVersion.
     pub version: String,

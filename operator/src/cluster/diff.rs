@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::hash::fnv1a;
 
-/// The last apply of one object by this process.
+/// Hashes of this process's last server-side apply of one object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Applied {
     /// Hash of the object that was sent.
@@ -29,7 +29,8 @@ pub enum Reason {
     Edited,
 }
 
-/// Returns why `desired`, whose hash is `sent`, must be applied over `live`, or None if it is up to date.
+/// Returns why the `desired` object must be applied over the `live` object, or None if the live object is up
+/// to date. `sent` is the hash of the desired object.
 ///
 /// An apply leaves fields of other managers alone, so the result of an apply always counts as up to date.
 pub fn decide(
@@ -41,7 +42,8 @@ pub fn decide(
     let Some(live) = live else { return Some(Reason::Absent) };
     let known = last.filter(|last| last.sent == sent);
     if live.annotations().get(names::APPLIED) != Some(&format_hash(sent)) {
-        // If this process last sent the same hash, another writer changed the annotation.
+        // The hash annotation differs. If this process already applied the desired object, another writer
+        // changed the annotation. Otherwise the spec changed.
         return Some(if known.is_some() { Reason::Edited } else { Reason::SpecChanged });
     }
     let right = match known {

@@ -148,8 +148,8 @@ pub fn pod_options(spec: &KafkaClusterSpec, pool: Option<&cluster::Pool>) -> Pod
     pool.and_then(overlay).unwrap_or_else(|| spec.pod.clone())
 }
 
-/// Extends a pool to keep existing volumes and brokers that hold partitions. `taken` has the ids of all
-/// existing and desired StatefulSets.
+/// Extends a pool so that it keeps its existing volumes and the brokers that still hold partitions. `taken`
+/// has the broker ids of all existing and desired StatefulSets.
 fn retain_used_brokers_and_volumes(
     pool: &mut Pool,
     live: &StatefulSets,

@@ -35,8 +35,8 @@ pub struct Replacement {
 }
 
 impl Replacement {
-    /// Returns the replacement state stored in the status, for a reconcile that could not advance the
-    /// replacement because of `why`.
+    /// Returns the progress of a volume replacement as stored in the status, for a reconcile that could not
+    /// advance it. `why` is the reason to report.
     pub fn before(cluster: &KafkaCluster, why: &str) -> Self {
         let is_lost = stored_replacement(cluster).is_some_and(|known| known.lost_node.is_some());
         let asked = is_lost || cluster.annotations().contains_key(names::REPLACE_BROKERS);
@@ -92,7 +92,8 @@ pub async fn step(
     };
     let lost_node = lost.iter().find(|(lost, _)| *lost == broker).map(|(_, node)| node.as_str());
     let claims = claims(context, resolved, pod).await?;
-    // Abandon this attempt if the node of the new volumes is also lost, or if the old node has returned.
+    // Abandon this volume replacement if the node of the new volumes is also lost, or if the old node has
+    // returned.
     let has_old_claims = |known: &Replacing| claims.iter().any(|claim| known.claims.contains(&claim.uid));
     let known =
         known.filter(|known| known.broker == broker && (lost_node.is_none() || has_old_claims(known)));

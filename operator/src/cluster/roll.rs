@@ -38,8 +38,8 @@ pub struct RollStatus {
 /// What a rolling restart is waiting for, and since when.
 pub type Waiting = Option<(String, Instant)>;
 
-/// Returns which brokers may be evicted. During a rolling restart no ready broker may be, unless the restart
-/// is suspended (`is_suspended`).
+/// Returns which brokers may be evicted. During a rolling restart, no ready broker may be evicted unless the
+/// restart is suspended.
 pub fn evictable(observed: &Observed, is_suspended: bool) -> Evictable {
     let by_partitions = observed.summary.evictable;
     if observed.sets.have_old_pods() && !is_suspended {
@@ -121,8 +121,8 @@ pub async fn step(
     }
 }
 
-/// Returns whether a pod that was evicted before the rolling restart set the PodDisruptionBudget to allow no
-/// evictions still exists.
+/// Returns whether the PodDisruptionBudget still lists an evicted pod. Such a pod was evicted before the
+/// rolling restart blocked evictions.
 fn is_evicting(handle: &Handle, resolved: &ResolvedCluster) -> bool {
     let budget = ("poddisruptionbudgets".to_owned(), resolved.name.clone());
     let state = handle.state();

@@ -23,8 +23,8 @@ use crate::state::OwnedName;
 pub const STATEFUL_SETS: &str = "statefulsets";
 /// Pod label with the StatefulSet revision that created the pod.
 const REVISION: &str = "controller-revision-hash";
-/// Time past a pod's deletion deadline after which its node counts as lost. A wrong clock does no harm,
-/// because a broker that the partitions need is never restarted.
+/// Time past a pod's deletion deadline after which the pod's node counts as lost. If a wrong clock makes this
+/// happen too early, no harm is done, because a broker that the partitions need is never restarted.
 const POD_END_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 
 /// The StatefulSets of one cluster, by name.

@@ -81,8 +81,8 @@ struct Readiness {
 }
 
 /// Writes the status if it changed, and an Event if the reason changed. Does nothing if the spec has changed
-/// since `acted_on`, because the status would claim that the change is applied. The next reconcile reports
-/// it.
+/// since the version that this reconcile `acted_on`, because the status would wrongly claim that the new spec
+/// is applied. The next reconcile writes the status.
 pub async fn report(
     handle: &Handle,
     context: &Context,
@@ -351,8 +351,9 @@ fn restored_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condi
     Some(condition(cluster, RESTORED, "False", reason, message))
 }
 
-/// Returns the `Members` condition, which tells brokers to stop trusting Leases for the keys and addresses of
-/// other members. Once set, the condition stays, because a starting broker is briefly unregistered.
+/// Returns the `Members` condition, which tells brokers to stop trusting the keys and addresses in each
+/// other's Leases. Once set, the condition stays. Otherwise it would disappear whenever a starting broker has
+/// not registered its key yet.
 fn members_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
     (summary.has_all_members || members::are_known(cluster)).then(|| {
         let object = members::object_name(&cluster.name_any());

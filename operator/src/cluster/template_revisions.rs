@@ -21,14 +21,14 @@ use super::validate::ResolvedCluster;
 use crate::brokers::CONTAINER;
 use crate::hash::fnv1a;
 
-/// Spreads brokers across zones. Used by the 0.1.0 releases.
+/// The pod template revision of the 0.1.0 releases, which spreads brokers across zones.
 const FIRST: u8 = 1;
-/// Also spreads brokers across nodes.
+/// The pod template revision that also spreads brokers across nodes.
 pub const OVER_NODES: u8 = 2;
-/// Adds resource requests, the image annotation and the operator's pull Secrets, and omits the fixed user on
-/// OpenShift.
+/// The pod template revision that adds resource requests, the image annotation and the operator's pull
+/// Secrets, and omits the fixed user id on OpenShift.
 pub const WITH_REQUESTS: u8 = 3;
-/// The revision of new pods.
+/// The pod template revision for new pods.
 const NEWEST: u8 = WITH_REQUESTS;
 
 /// The inputs of a pod template other than the KafkaCluster.
@@ -60,8 +60,8 @@ pub struct Template {
 /// Templates by StatefulSet name.
 pub type Templates = BTreeMap<String, Template>;
 
-/// Gives each pool the pod template revision that leaves its pods unchanged, or else the newest revision, and
-/// updates the rollout record.
+/// Gives each pool the pod template revision that leaves its pods unchanged, or else the newest revision.
+/// Records the chosen templates for the next reconcile.
 ///
 /// # Errors
 /// Fails if a template cannot be serialized.
@@ -119,7 +119,8 @@ fn unchanged_inputs(
     Ok(None)
 }
 
-/// Derives the templates of StatefulSets that were created by an operator without a rollout record.
+/// Derives the pod templates from the live StatefulSets, if an earlier operator release created them without
+/// recording its templates.
 ///
 /// # Errors
 /// Fails if a template cannot be serialized.

@@ -317,7 +317,7 @@ fn up_to_date_object_is_not_applied() {
     let sent = diff::hash(&desired);
     let live = applied(&desired);
     assert_eq!(decide(&desired, sent, None, None), Some(Reason::Absent));
-    // First after an operator restart, then with a recorded apply.
+    // Check first without a recorded apply, as after an operator restart, and then with a recorded apply.
     assert_eq!(decide(&desired, sent, Some(&live), None), None);
     let last = Applied { sent, got: diff::fingerprint(&live) };
     assert_eq!(decide(&desired, sent, Some(&live), Some(last)), None);

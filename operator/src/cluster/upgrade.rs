@@ -49,7 +49,7 @@ pub struct Outcome {
     pub next_check: Option<Duration>,
 }
 
-/// Chooses the image for the pod templates and stores it in the rollout record.
+/// Chooses the broker image for the pod templates, and records it with the pods' config and templates.
 pub async fn step(
     context: &Context,
     observed: &Observed,

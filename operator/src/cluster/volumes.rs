@@ -52,7 +52,8 @@ pub struct Outcome {
     pub in_progress: bool,
 }
 
-/// Resizes PVCs, and sets each pool's storage to the values for its claim templates.
+/// Resizes PVCs, and sets each pool's storage to the size and class that its volume claim templates must
+/// have.
 pub async fn step(
     context: &Context,
     observed: &Observed,

@@ -191,7 +191,7 @@ fn acls(connect: &KafkaConnect) -> Vec<Value> {
         rule("group", &group, "literal", &["Read"]),
         // The consumer groups of sink connectors. An offset reset deletes them.
         rule("group", "connect-", "prefix", USE_GROUP),
-        // The transactional ids of the leader and of source tasks.
+        // The transactional ids of the Connect cluster's leader and of source tasks.
         rule("transactionalId", &format!("connect-cluster-{group}"), "literal", &["Write", "Describe"]),
         rule("transactionalId", &format!("{group}-"), "prefix", &["Write", "Describe"]),
     ]);

@@ -55,7 +55,7 @@ pub struct ConnectorReconciler {
     /// The newest version of the KafkaConnector that the running reconcile knows.
     object: Arc<KafkaConnector>,
     context: Context,
-    /// Keeps this operator installation's Lease on the namespace while the reconciler exists.
+    /// A guard that makes the operator keep renewing the Lease that lets it manage this namespace.
     _claim: Arc<()>,
     restarts: Restarts,
     /// The spec generation that `restarts` belongs to.
@@ -308,8 +308,8 @@ impl ConnectorReconciler {
         Ok(Ok(()))
     }
 
-    /// Marks the request in an annotation as handled. The connector stays stopped until this is written, so
-    /// running an offset request twice loses nothing.
+    /// Marks the one-time request in an annotation as handled. If this write fails, an offset request runs
+    /// again. That is harmless, because the connector stays stopped until the write succeeds.
     async fn finish(&mut self, request: &Request) -> Result<(), Error> {
         let (connector, Request { annotation, text, .. }) = (Arc::clone(&self.object), request);
         let done = HandledRequest {

@@ -213,7 +213,8 @@ pub struct StepInputs<'a> {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Create the connector directly in this state, so that it moves no records too early.
+    /// Create the connector directly in this state, so that a paused or stopped connector never processes
+    /// records.
     Create(ConnectorState),
     Configure,
     SetState(ConnectorState),

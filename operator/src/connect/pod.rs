@@ -129,7 +129,8 @@ fn container(connect: &KafkaConnect, options: &WorkerPod, access: &Access, mount
     let sizes_heap = |option: &String| option.starts_with("-Xms") || option.contains("RAMPercentage=");
     let heap = match resources.pointer("/limits/memory") {
         Some(_) => "-XX:MaxRAMPercentage=70",
-        // -Xmx would override a percentage, and the JVM does not start if -Xms is larger.
+        // Set no default heap size if the user sizes the heap. A default -Xmx would override the user's
+        // percentage, and the JVM does not start if the user's -Xms is larger.
         None if spec.jvm_options.iter().any(sizes_heap) => "",
         None => "-Xmx1g",
     };

@@ -60,7 +60,8 @@ pub fn value_of(secret: Option<&Secret>, reference: &Reference) -> Result<Secret
     // A KafkaUser's Secret has the `connection` label if its cluster is in another namespace.
     let is_of_user =
         [Some(Component::User.name()), Some(CONNECTION_COMPONENT)].contains(&label(names::COMPONENT));
-    // With the key of the cluster CA, a connector could impersonate any user.
+    // Refuse the operator's own Secrets, except those of users. With the key of the cluster CA, a connector
+    // could impersonate any user.
     if label(names::MANAGED_BY) == Some(MANAGER) && !is_of_user {
         return Err(format!("the Secret {name} is internal to the operator and cannot be passed to workers"));
     }
@@ -71,8 +72,8 @@ pub fn value_of(secret: Option<&Secret>, reference: &Reference) -> Result<Secret
     Ok(SecretValue::new(&secret.uid().unwrap_or_default(), &value.0))
 }
 
-/// Returns the content of the Secret that workers mount. An old file is kept while it `is_used`, because
-/// anything that still has the old config reads it on every restart.
+/// Returns the content of the Secret that workers mount. An old key is kept while `is_used` returns true,
+/// because a worker or connector that still has the old config reads the key on every restart.
 pub fn content(
     values: &Values,
     before: Option<&Secret>,

@@ -50,7 +50,7 @@ pub struct ConnectReconciler {
     /// The newest version of the KafkaConnect that the running reconcile knows.
     object: Arc<KafkaConnect>,
     context: Context,
-    /// Keeps this operator installation's Lease on the namespace while the reconciler exists.
+    /// A guard that makes the operator keep renewing the Lease that lets it manage this namespace.
     _claim: Arc<()>,
     applier: Applier,
     /// The referenced values in the Secret that workers mount.
@@ -205,7 +205,8 @@ impl ConnectReconciler {
         };
         let set = objects::stateful_set(&connect, &pod::template(&connect, &basis));
         let set = self.applier.apply(&context, &set).await?;
-        // Old workers authenticate as this user until they are replaced.
+        // Delete a KafkaUser that is no longer needed only after the rollout, because old workers still
+        // authenticate with it.
         let is_needless =
             access.own_user.is_none() && connect.spec.user != Some(objects::base_name(&connect));
         if is_needless && !self.is_settled && readiness(&connect, &set, pods, true).is_ok() {
@@ -283,8 +284,8 @@ impl ConnectReconciler {
         let content = worker_secrets::content(&values, before.as_ref(), is_used);
         let got = self.applier.apply(&context, &objects::secret(&connect, &content)).await?;
         self.secrets = values;
-        // Annotate the pods in the next reconcile, because the kubelet must see the Secret before the pod
-        // update.
+        // If the Secret just changed, annotate the pods only in the next reconcile. The annotation makes the
+        // kubelet refresh the mount, so the kubelet must see the new Secret first.
         match before.filter(|before| before.resource_version() == got.resource_version()) {
             Some(secret) => worker_secrets::refresh_mounts(&context, pods, &secret).await?,
             None => self.has_new_secrets = true,

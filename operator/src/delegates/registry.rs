@@ -29,7 +29,7 @@ impl<K> Default for KindCache<K> {
 }
 
 impl<K: Kind> KindCache<K> {
-    /// Returns whether there are no originals and no delegates.
+    /// Returns whether the cache has no objects of other namespaces and no delegates.
     pub fn is_empty(&self) -> bool {
         self.originals.is_empty() && self.delegates.is_empty()
     }
@@ -60,7 +60,7 @@ fn is_newer<K: Resource>(known: &K, other: &K) -> bool {
     known.meta().uid == other.meta().uid && version(known) > version(other)
 }
 
-/// The originals and delegates of both kinds.
+/// The KafkaTopics and KafkaUsers of other namespaces, and their delegates.
 #[derive(Default)]
 pub struct KindCaches {
     /// KafkaTopics.
@@ -99,11 +99,11 @@ impl DelegateCache {
     }
 }
 
-/// The caches of all clusters that have originals or delegates.
+/// The caches of all clusters that have topics or users in other namespaces, or delegates for them.
 #[derive(Default)]
 pub struct DelegateRegistry {
     clusters: Mutex<HashMap<ObjectName, Arc<DelegateCache>>>,
-    /// Caches whose task has not been started yet.
+    /// The caches of clusters for which no task reconciles delegates yet.
     new: Mutex<Vec<Arc<DelegateCache>>>,
     has_new: Notify,
 }
@@ -174,7 +174,7 @@ impl DelegateRegistry {
         }
     }
 
-    /// Waits for caches whose task has not been started yet.
+    /// Waits until there are clusters for which no task reconciles delegates yet, and returns their caches.
     pub async fn opened(&self) -> Vec<Arc<DelegateCache>> {
         self.has_new.notified().await;
         std::mem::take(&mut *lock(&self.new))

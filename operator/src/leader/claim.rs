@@ -27,7 +27,8 @@ pub enum Claim {
     Renew,
     /// The Lease is free and should be acquired.
     Take,
-    /// Another candidate holds the Lease. Pass this value to the next call.
+    /// Another candidate holds the Lease. Pass the value to the next call of [`decide`], which uses it to
+    /// detect expiry.
     Wait(ObservedLease),
 }
 

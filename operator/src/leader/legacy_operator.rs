@@ -51,7 +51,8 @@ pub async fn is_reconciled_by_other(
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
     let began = Instant::now();
     with_timeout(api.patch_status(&name, &parameters, &Patch::Merge(patch))).await?;
-    // The other operator's write takes about as long as this write did.
+    // Extend the wait by the duration of this status write, because the other operator's write takes about as
+    // long.
     let until = Instant::now() + wait + began.elapsed();
     while Instant::now() < until {
         sleep(POLL_INTERVAL).await;

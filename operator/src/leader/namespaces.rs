@@ -55,7 +55,7 @@ struct NamespaceEntry {
     /// Whether this replica is active in the namespace.
     is_active: watch::Receiver<bool>,
     clusters: Vec<Weak<Handle>>,
-    /// Keeps the namespace's Lease in use. Each task that belongs to no cluster holds a clone.
+    /// A guard that keeps the namespace's Lease renewed. Each task that belongs to no cluster holds a clone.
     claim: Arc<()>,
     wake: Arc<Notify>,
 }
@@ -173,7 +173,8 @@ impl Claimant {
                 // Probe for the 0.1.0 operator less often, because each probe causes two status writes.
                 Ok(()) if self.other == Some(OtherOperator::Legacy) => DURATION / 2,
                 Ok(()) | Err(Error::NotFound) => PERIOD,
-                // A quota or a terminating namespace must not leave brokers without elections.
+                // A quota or a terminating namespace prevents creating the Lease. Manage the namespace
+                // without it, because brokers still need elections.
                 Err(error @ (Error::Refused(_) | Error::Terminating)) => {
                     if !self.ours.send_replace(true) {
                         tracing::warn!(namespace = self.namespace, %error, "cannot create the namespace's Lease; managing the namespace without it");
@@ -349,7 +350,7 @@ impl Claimant {
     }
 }
 
-/// Keeps `gate` true while both inputs are true, until either channel closes.
+/// Sets `gate` to the logical AND of the two input channels, until either channel closes.
 async fn open_while_both(
     gate: &watch::Sender<bool>,
     mut one: watch::Receiver<bool>,

@@ -29,7 +29,7 @@ use crate::state::Handle;
 /// Delay before the next attempt.
 const MEMBERS_WRITE_RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// Whether a membership update is in progress.
+/// Whether the operator is currently updating the registered keys and addresses of the cluster's members.
 #[derive(Clone, Default)]
 pub struct MembersUpdateInProgress(Arc<AtomicBool>);
 

@@ -81,7 +81,8 @@ async fn write_key(
             true
         }
         Err(error) => {
-            // Otherwise the Lease is gone or leadership was lost, which the watches will report.
+            // A benign error means that the Lease is gone or leadership was lost, which the watches will
+            // report.
             if !error.is_benign() {
                 let broker = missing_key.broker;
                 tracing::warn!(namespace, cluster, broker, %error, "failed to write the operator's key to a broker's Lease; retrying");

@@ -20,7 +20,7 @@ pub struct Records {
     current: MirrorRecords,
     /// The resourceVersion of the Secret, or None if it does not exist.
     version: Option<String>,
-    /// Whether the Secret no longer has `current`, because it was deleted.
+    /// Whether the mirrors' state exists only in memory, because the credentials Secret was deleted.
     is_lost: bool,
     is_read: bool,
 }
@@ -66,9 +66,9 @@ impl Records {
         (self.version, self.is_read) = (found.and_then(Secret::resource_version), true);
     }
 
-    /// Replaces the mirrors' persisted records. If they are unchanged and `confirm` is set because partitions
-    /// are about to switch between mirrored and local, verifies that they are still the latest version (rule
-    /// 15).
+    /// Replaces the mirrors' persisted state. Set `confirm` if partitions are about to switch between
+    /// mirrored and local. Then, even if the state is unchanged, this verifies that it is still the latest
+    /// version (rule 15).
     ///
     /// # Errors
     /// [`Error::Conflict`] if the Secret has changed since it was read.

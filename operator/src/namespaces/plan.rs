@@ -55,7 +55,7 @@ pub struct PlanInputs<'a> {
 /// One write to the API server.
 #[derive(Debug)]
 pub enum Write {
-    /// Creates a delegate, and then writes this record to its annotation, which binds it to the object that
+    /// Creates a delegate, and then annotates it so that it is deleted with the KafkaTopic or KafkaUser that
     /// it represents.
     Create(Value, Box<DelegateRecord>),
     /// Applies a merge patch to the named delegate.
@@ -87,9 +87,9 @@ pub struct Job<K> {
 /// A KafkaTopic or KafkaUser of another namespace, with its delegate if it has one.
 pub type Pair<'a, K> = (&'a Arc<K>, Option<&'a Arc<Delegate<K>>>);
 
-/// Pairs each object of another namespace (original) with its delegate, and also returns the delegates
-/// without an original. Originals are sorted by their priority for a free name: previous holders first, then
-/// by age.
+/// Pairs each KafkaTopic or KafkaUser of another namespace with its delegate, and also returns the delegates
+/// that are left over. The pairs are sorted by their priority for a free topic or user name: previous holders
+/// of the name first, then by age.
 pub fn pair<K: Kind>(
     cache: &KindCache<K>,
     had_it: fn(&K) -> bool,
@@ -174,9 +174,8 @@ pub fn adopt(delegate: String, (namespace, name): &ObjectName) -> Write {
     Write::PatchDelegate(delegate, json!({ "metadata": { "annotations": annotations } }))
 }
 
-/// Returns the write that updates what a delegate records about its original, its other annotations and its
-/// spec, provided that it is unchanged since it was read. `spec` is a merge patch. Returns None if nothing
-/// would change.
+/// Returns the write that updates a delegate's annotations and spec, provided that the delegate is unchanged
+/// since it was read. `spec` is a merge patch. Returns None if nothing would change.
 pub fn change<K: Kind>(
     delegate: &Delegate<K>,
     record: &DelegateRecord,

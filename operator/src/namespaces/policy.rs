@@ -39,7 +39,8 @@ pub enum Permit {
     NoCluster(Rejection),
     /// The namespace does not exist, or the watch has not delivered it yet.
     NoNamespace,
-    /// The result cannot be determined, so everything stays unchanged.
+    /// The operator cannot determine whether the namespace is allowed, so its topics and users stay
+    /// unchanged.
     Unknown(Rejection),
 }
 

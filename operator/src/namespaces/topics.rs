@@ -44,7 +44,8 @@ pub fn plan(
                 Err(rejection) => report_rejection(inputs, original, rejection).into_iter().collect(),
             },
             (Permit::Denied(rejection), _) => {
-                // Unbind the delegate, so that nothing in the namespace can delete the topic from now on.
+                // Detach the delegate from the namespace's KafkaTopic, so that deleting that KafkaTopic no
+                // longer deletes the topic.
                 let unbind = delegate.and_then(|one| plan::change(one, &one.unbound(), None, Vec::new()));
                 unbind.into_iter().chain(report_rejection(inputs, original, rejection)).collect()
             }
@@ -97,8 +98,8 @@ fn plan_orphan(inputs: &PlanInputs<'_>, delegate: &Arc<Delegate<KafkaTopic>>) ->
     (delegate.is_bound() && !is_open).then(|| Write::Dispose(Arc::clone(delegate)))
 }
 
-/// Decides again, based on uncached reads, what to do with a delegate whose original seems to be deleted.
-/// `found` is the KafkaTopic that now has the original's name.
+/// Decides again, based on uncached reads, what to do with a delegate whose KafkaTopic in the application's
+/// namespace seems to be deleted. `found` is the KafkaTopic that now has that name, if any.
 pub fn dispose(
     delegate: &Delegate<KafkaTopic>,
     found: Option<&KafkaTopic>,
@@ -110,8 +111,8 @@ pub fn dispose(
     match permit {
         Permit::Unknown(_) => None,
         Permit::Denied(_) => keep(),
-        // The original now refers to another topic or cluster, or was restored from a backup. Nobody asked to
-        // delete the data.
+        // The application's KafkaTopic now refers to another topic or cluster, or was restored from a backup.
+        // Keep the data, because nobody asked to delete it.
         _ if (is_there || is_restored) && may_have_records(&delegate.object) => keep(),
         _ => Some(plan::delete(delegate)),
     }
@@ -166,7 +167,7 @@ fn claim(
 enum ExistingData {
     None,
     Of(Uuid),
-    /// The topic's deletion is about to be recorded.
+    /// The outcome is not known yet, because the topic's deletion is about to be recorded.
     Undecided,
 }
 
@@ -180,7 +181,8 @@ fn existing_data(
     let here = Some(inputs.policy.reference());
     let status = original.status.as_ref().filter(|status| status.partitions > 0 && status.cluster == here);
     if let Some(id) = status.and_then(|status| status.topic_id.as_ref()?.parse().ok()) {
-        // The original had a delegate, which was deleted or lost with the cluster's namespace.
+        // The application's KafkaTopic had a delegate, which was deleted or lost with the cluster's
+        // namespace.
         let is_lost = matches!(use_of(id), TopicIdUse::Missing | TopicIdUse::Unknown);
         return Ok(if is_lost { ExistingData::Of(id) } else { ExistingData::None });
     }
@@ -222,7 +224,7 @@ fn sync_delegate(
     let (topic, uid) = (&delegate.object, original.uid().unwrap_or_default());
     let is_same = delegate.record.uid == uid;
     if !is_same && delegate.is_bound() && named_id(original) != topic.topic_id() {
-        // The original was deleted and re-created, so it is a different topic.
+        // The application's KafkaTopic was deleted and re-created, so it is a different topic.
         return vec![Write::Dispose(Arc::clone(delegate))];
     }
     if has_lost_name(topic) && !may_have_records(topic) {

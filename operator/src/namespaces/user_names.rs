@@ -154,8 +154,9 @@ impl Holder<'_> {
     fn has_priority(&self, namespace: &str, delegate: Option<&Delegate<KafkaUser>>) -> Option<ObjectName> {
         let age = |one: &Delegate<KafkaUser>| (one.object.creation_timestamp(), one.object.name_any());
         match self {
-            // A later KafkaUser without authentication only adds ACLs. With authentication it is a different
-            // user, whose ACLs the namespace must not get.
+            // A KafkaUser that is later created in the cluster's namespace only adds ACLs if it has no
+            // authentication. With authentication it is a different user and takes the name, because the
+            // other namespace must not get its ACLs.
             Self::Own(own) => {
                 (delegate.is_none() || own.spec.authentication.is_some()).then(|| name_of(*own))
             }

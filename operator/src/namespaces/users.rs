@@ -85,8 +85,8 @@ impl Planner<'_> {
         if delegate.is_bound() {
             return remove_user(delegate, self.names.is_shared(&delegate.object));
         }
-        // The delegate was restored from a backup or after a CRD deletion, and its original may follow.
-        // Applications keep their access in the meantime.
+        // The delegate was restored from a backup or after a CRD deletion, and the application's KafkaUser
+        // may be restored later. Applications keep their access in the meantime.
         match self.inputs.permit(namespace) {
             Permit::Allowed
                 if self.names.check_name(namespace, &delegate.object, Some(delegate)).is_none() =>

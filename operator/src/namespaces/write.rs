@@ -56,8 +56,8 @@ type Version = (Option<String>, Option<i64>);
 /// Executes the planned writes for one cluster's topics and users in other namespaces.
 #[derive(Default)]
 pub struct Writer {
-    /// When to retry each original whose writes were rejected. The key None stands for delegates without an
-    /// original.
+    /// When to retry rejected writes, by the KafkaTopic or KafkaUser that they are for. The key None stands
+    /// for delegates whose KafkaTopic or KafkaUser is gone.
     refused: HashMap<Option<Version>, Instant>,
 }
 
@@ -240,8 +240,8 @@ impl Executor<'_> {
             }
             made => made?,
         };
-        // Bind the delegate to its original immediately, because the original may be deleted before the next
-        // reconcile.
+        // Tie the delegate to the application's object immediately. That object may be deleted before the
+        // next reconcile, and the delegate must then be deleted too.
         let record = DelegateRecord { delegate_uid: made.uid(), ..record.clone() };
         let patch = json!({ "metadata": { "uid": made.uid(), "annotations": { ORIGINAL: record.text() } } });
         self.delegate_cache.apply_response(made);

@@ -74,7 +74,7 @@ async fn pin(context: &Context, done: &HandledRequest<'_>, placed: &BTreeSet<i32
     with_timeout(api.patch(done.name, &parameters, &Patch::Merge(body))).await.map(drop)
 }
 
-/// Removes election requests that were handled or rejected. It runs concurrently with later plans.
+/// Removes election requests that were handled or rejected. Later reconciles do not wait for it.
 pub async fn remove_election_requests(
     context: Context,
     handle: Arc<Handle>,

@@ -24,7 +24,7 @@ impl Events {
         (Self(queue), write(context, notes))
     }
 
-    /// Logs and queues the Events in the controller's plan. If the queue is full, they are only logged.
+    /// Logs and queues the Events that the controller produced. If the queue is full, they are only logged.
     pub fn put(&self, handle: &Handle, cluster: Option<&KafkaCluster>, plan: &Plan) {
         let (namespace, name) = &handle.name;
         for note in &plan.notes {

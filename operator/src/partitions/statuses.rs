@@ -52,8 +52,8 @@ struct Queues {
     /// Topics with a delayed write that only reports out-of-sync replicas, ordered by when to evaluate them
     /// again.
     minor: VecDeque<(Instant, String)>,
-    /// Topics whose minor status write has already been delayed. Until the given time, their next minor write
-    /// is not delayed again.
+    /// Topics whose status write about out-of-sync replicas has already been delayed. Until the given time,
+    /// their next such write is not delayed again.
     waited: HashMap<String, Instant>,
 }
 
@@ -81,7 +81,8 @@ impl Queues {
         let count = self.minor.partition_point(|(until, _)| *until <= now);
         let names: Vec<String> = self.minor.drain(..count).map(|(_, name)| name).collect();
         if !names.is_empty() {
-            // Most delayed changes have become obsolete and never come back, so drop their expired entries.
+            // Drop expired entries, because most topics are back in sync after the delay and never repeat
+            // their write.
             self.waited.retain(|_, until| now < *until);
             self.waited.extend(names.iter().map(|name| (name.clone(), now + MINOR_WAIT)));
         }

@@ -27,9 +27,9 @@ const PARTITIONS_READ_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Maximum number of independent objects written concurrently.
 const CONCURRENT_WRITES: usize = 4;
 
-/// Writes the KafkaPartitions objects of a plan, each on the version that the plan was based on. Objects that
-/// share the new partitions of a topic (`runs`) are written in order, so that a conflict or a crash leaves no
-/// gap in the topic.
+/// Writes the KafkaPartitions objects that the controller changed, each by compare-and-swap. If a topic's new
+/// partitions span several objects (`runs`), these objects are written in order, so that a conflict or a
+/// crash leaves no gap in the partition numbers.
 pub async fn write_all(
     context: &Context,
     handle: &Handle,
@@ -70,7 +70,8 @@ async fn write_and_apply(
             Ok(())
         }
         Err(error) => {
-            // Whether or not the write succeeded, the next plan must start from the current state.
+            // Read the object again, because the controller must continue from its current state whether or
+            // not the write succeeded.
             match read(context, cluster, change.chunk).await {
                 Ok(Some(object)) => handle.state().apply_chunk_response(object),
                 Ok(None) => {
@@ -85,7 +86,8 @@ async fn write_and_apply(
     }
 }
 
-/// Writes a KafkaPartitions object, provided that it still has the version that the plan was based on.
+/// Writes a KafkaPartitions object, provided that it still has the version that the controller's decision was
+/// based on.
 ///
 /// # Errors
 /// [`Error::Conflict`] if the version has changed, and [`Error::NotFound`] if the object was deleted.

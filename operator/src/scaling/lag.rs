@@ -76,7 +76,7 @@ pub async fn find(
 
 async fn only_cluster(context: &Context, namespace: &str) -> Result<String, ErrorResponse> {
     let api: Api<KafkaCluster> = Api::namespaced(context.client.clone(), namespace);
-    // A second cluster is enough to reject the query.
+    // List at most 2 clusters, because a second cluster already makes the query ambiguous.
     let names: Vec<String> = match with_timeout(api.list_metadata(&ListParams::default().limit(2))).await {
         Ok(list) => list.iter().map(|cluster| cluster.name_any()).collect(),
         // The operator does not watch this namespace.

@@ -97,7 +97,8 @@ pub async fn add_backup_owner(context: &Context, copies: &Owner) -> Result<(), E
     // Use a different field manager, so that this owner is added and does not replace the first.
     let parameters = PatchParams::apply(&format!("{MANAGER}-copies")).force();
     match with_timeout(api.patch(&name_of(copies), &parameters, &Patch::Apply(&binding))).await {
-        // Without the chart's ClusterRole, other roles grant the access.
+        // The chart's ClusterRole is missing or cannot be bound, so the operator's access to Secrets comes
+        // from other roles.
         Ok(_) | Err(Error::Refused(_) | Error::NotFound) => Ok(()),
         Err(error) => Err(error),
     }

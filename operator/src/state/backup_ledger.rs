@@ -65,7 +65,7 @@ pub enum OwnerPolicy {
     /// For the CA and credentials: the KafkaCluster and the first backup Secret if the volumes are deleted
     /// with the cluster, and otherwise none.
     WithVolumes,
-    /// For the membership object: only the KafkaCluster.
+    /// For the membership object, which lists the brokers' keys: only the KafkaCluster.
     Members,
     /// For a user's Secret: the KafkaUser.
     Users,
@@ -132,8 +132,9 @@ impl Ledger {
         }
     }
 
-    /// Records the result of a list that started after [`Ledger::open`]. Entries that are not in the list are
-    /// removed, except for `unlisted`. Changes that a watch delivered in the meantime take precedence.
+    /// Records the result of listing all resources after [`Ledger::open`]. Backup entries of resources that
+    /// are not in the list are removed, except for the entry with the key `unlisted`. Changes that a watch
+    /// delivered in the meantime take precedence.
     pub fn record_listed(&mut self, mut listed: Changes, unlisted: &str) {
         let watched = self.watched.take().unwrap_or_default();
         for key in self.stored.keys().filter(|key| *key != unlisted) {

@@ -43,7 +43,7 @@ impl ChunkIndex {
     }
 }
 
-/// The resourceVersion preconditions of a plan's writes, in the same order.
+/// The resourceVersion preconditions of the controller's KafkaPartitions writes, in the order of the writes.
 pub type Versions = Vec<Option<String>>;
 
 impl State {

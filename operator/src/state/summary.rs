@@ -24,9 +24,10 @@ pub struct Summary {
     pub brokers_in_use: BTreeSet<i32>,
     /// Brokers that cannot serve some of their partitions, with the number of those partitions if known.
     pub with_offline_partitions: BTreeMap<i32, Option<usize>>,
-    /// Partitions that are on hold after an etcd restore.
+    /// Partitions that stay without a leader after an etcd restore, until their newest state is recovered.
     pub held: i32,
-    /// Brokers that must report their last known states before the partitions on hold can be recovered.
+    /// Brokers that must report their last known partition states before the recovery from an etcd restore
+    /// can finish.
     pub awaited: BTreeSet<i32>,
     /// Whether the KafkaCluster's `milena.dev/restored` annotation declares an etcd restore.
     pub declared: bool,

@@ -38,8 +38,8 @@ impl Deletions {
         }
     }
 
-    /// Returns whether the object was deleted after `version`. An object that only lost its cluster label
-    /// still exists at the version at which it left the watch.
+    /// Returns whether the object was deleted after `version`. A deletion at exactly `version` does not
+    /// count, because a watch also reports a deletion when a write only removes the object's cluster label.
     fn has_since(&self, uid: &str, version: &str) -> bool {
         self.0
             .iter()

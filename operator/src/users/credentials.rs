@@ -21,7 +21,8 @@ use crate::secrets::Secrets;
 #[derive(Debug, Default)]
 pub struct Entries {
     version: String,
-    /// The Secret version that each entry was derived from, or None if a broker wrote it.
+    /// For each entry, the version of the user's password Secret that it was derived from, or None if a
+    /// broker wrote the entry.
     made_from: HashMap<String, Option<String>>,
 }
 

@@ -24,8 +24,8 @@ pub struct NewPassword {
     pub entry: (String, String),
 }
 
-/// Creates the user's Secret, or applies the password in it. Returns None if the user's entry in the
-/// credentials Secret `is_current` and the Secret is unchanged.
+/// Creates the user's Secret, or computes the credentials entry for the password in it. Returns None if the
+/// user's Secret is unchanged and the existing entry is up to date (`is_current`).
 pub async fn sync_password(
     secrets: &Secrets<'_>,
     owner: &Owner,

@@ -34,7 +34,7 @@ fn rules() -> Value {
     ])
 }
 
-/// Starts an operator whose ServiceAccount has those rules.
+/// Starts an operator whose ServiceAccount has the RBAC rules of the first release.
 pub async fn start(plane: &ControlPlane) -> Operator {
     let create = PostParams::default();
     let accounts: Api<ServiceAccount> = Api::default_namespaced(plane.client.clone());

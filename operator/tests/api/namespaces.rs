@@ -267,7 +267,8 @@ async fn user_names_cannot_be_taken_over(fixture: &Fixture) {
     fixture
         .patch("Secret", "kafka/demo-credentials", json!({ "stringData": { "dave": r#"{"user": "dave"}"# } }))
         .await;
-    // Once the operator has reacted to a later Secret change in this namespace, it has seen that entry too.
+    // Once the operator has reacted to a later Secret change in this namespace, it has also seen the new
+    // credentials entry.
     let source = qualified_name(&fixture.delegate(USER, "billing/brought").await);
     fixture.patch("Secret", &source, json!({ "stringData": { "password": "other" } })).await;
     until("the password is restored", async || {

@@ -34,7 +34,7 @@ fn section(definition: &Value) -> String {
 fn add_fields(rows: &mut Vec<String>, prefix: &str, schema: &Value) {
     let required = schema.get("required").and_then(Value::as_array);
     let fields = schema.get("properties").and_then(Value::as_object).into_iter().flatten();
-    // Only config keys have a dot in their name.
+    // Skip config keys, which are the only fields with a dot in their name.
     for (name, field) in fields.filter(|(name, _)| !name.contains('.')) {
         let is_required = required.is_some_and(|names| names.iter().any(|required| required == name));
         let (path, required) = (format!("{prefix}{name}"), if is_required { ", required" } else { "" });

@@ -18,7 +18,7 @@ pub const FILE: &str = "broker.properties";
 /// KafkaCluster.
 ///
 /// # Errors
-/// Fails if the rollout record cannot be serialized.
+/// Fails if the record of the pods' image, config and templates cannot be serialized.
 pub fn config_map(cluster: &ResolvedCluster) -> Result<ConfigMap, serde_json::Error> {
     let mut metadata = metadata(cluster, names::config_map(&cluster.name));
     metadata

@@ -44,7 +44,8 @@ pub struct LogVolume {
     pub path: String,
 }
 
-/// Returns the log volumes. The first has the same name as in clusters with a single volume.
+/// Returns the volumes for a broker's log directories. The first volume's name does not depend on the number
+/// of volumes.
 pub fn volumes(pool: &Pool) -> impl Iterator<Item = LogVolume> {
     (0..pool.storage.volumes).map(|number| match number {
         0 => LogVolume { name: DATA.to_owned(), path: DATA_DIR.to_owned() },

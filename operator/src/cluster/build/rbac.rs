@@ -45,8 +45,9 @@ pub fn role(cluster: &ResolvedCluster) -> Role {
     role
 }
 
-/// Builds the Role for a cluster with only anonymous clients. It is also the fallback for an operator that
-/// lacks the permissions for authentication and authorization and therefore cannot grant them.
+/// Builds the brokers' Role for a cluster with only anonymous clients. It is also the fallback if the
+/// operator cannot grant the full Role, because the operator itself lacks the permissions that authentication
+/// and authorization need.
 pub fn role_without_users(cluster: &ResolvedCluster) -> Role {
     let own_leases = cluster.brokers().map(|broker| names::lease(&cluster.name, broker)).collect();
     let leases = "coordination.k8s.io";

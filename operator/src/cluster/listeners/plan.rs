@@ -21,7 +21,7 @@ const MAX_NAMED_BROKERS: usize = 200;
 /// Seconds before a user-provided certificate expires at which the operator starts to warn.
 const EXPIRY_WARNING_SECONDS: i64 = 10 * 24 * 3600;
 
-/// The inputs for planning listeners.
+/// The inputs for computing the listener config that brokers serve.
 pub struct PlanInputs<'a> {
     /// The cluster CA.
     pub authority: Option<&'a Authority>,
@@ -37,7 +37,7 @@ pub struct PlanInputs<'a> {
     pub now: i64,
 }
 
-/// The result of planning listeners.
+/// The computed listener config, with its status entries and problems.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
     /// The listener config for brokers.
@@ -80,8 +80,8 @@ fn user_certificate(listener: &Listener) -> Option<&CertificateAndKeySecret> {
     listener.configuration.as_ref()?.broker_cert_chain_and_key.as_ref()
 }
 
-/// Plans all listeners. If part of a listener's new config is invalid, the previous value of that part is
-/// kept.
+/// Computes the config of all listeners. If part of a listener's new config is invalid, the previous value of
+/// that part is kept.
 pub fn plan(cluster: &ResolvedCluster, inputs: &PlanInputs<'_>) -> Plan {
     let mut plan = Plan { renewal: i64::MAX, ..Plan::default() };
     if let Some(message) = cluster.without_zookeeper.clone() {

@@ -23,7 +23,7 @@ const PREFIX: &str = "milena:";
 /// The state of the ClusterRoleBinding that lets brokers create TokenReviews, as far as this process knows.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub enum BindingState {
-    /// Not checked yet.
+    /// The operator has not checked yet whether the ClusterRoleBinding exists.
     #[default]
     Unknown,
     /// The binding exists, or the operator may not create it.

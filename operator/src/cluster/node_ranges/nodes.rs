@@ -9,7 +9,8 @@ use milena_crds::zones::{AddressRange, RangesByZone};
 
 use crate::api::ZONE_LABEL;
 
-/// Half of the size limit for an object's annotations. The rest is left for the brokers' keys.
+/// Maximum size of the address ranges annotation, in bytes. It is half of Kubernetes' limit for an object's
+/// annotations, because the same object also holds the brokers' keys.
 const MAX_ANNOTATION_BYTES: usize = 128 * 1024;
 
 /// Nodes that have a zone, by name.

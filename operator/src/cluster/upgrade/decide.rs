@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The images of a cluster.
+/// A cluster's current broker image, its last working image, and the image of a failed upgrade.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Images {
     /// The image in the pod templates.
@@ -49,7 +49,8 @@ pub struct UpgradeTarget<'a> {
     pub has_served: bool,
 }
 
-/// Broker counts. `taken` and `in_sync` are only set during an upgrade.
+/// The desired number of brokers and how many are upgraded. `taken` and `in_sync` are only set during an
+/// upgrade.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BrokerCounts {
     /// The desired number of brokers.
@@ -78,7 +79,8 @@ pub enum Progress {
     RolledBack,
 }
 
-/// Returns the new images and the phase. `must_wait` is only called if brokers have to restart for an image.
+/// Decides which broker image to run, and returns it with the phase of the upgrade. `must_wait` says whether
+/// the upgrade has to wait. It is only called if brokers have to restart for an image.
 pub fn decide(
     before: &Images,
     target: &UpgradeTarget<'_>,
@@ -94,8 +96,8 @@ pub fn decide(
         return (before.clone(), Progress::RolledBack);
     }
     let is_current = before.current == target.image;
-    // Nothing is at risk if no broker has ever been ready or no broker should run. A rollback is allowed at
-    // any time.
+    // Switch the image immediately if no broker has ever been ready or no broker should run, because nothing
+    // is at risk. A return to the last working image never waits either.
     let Some(good) = before.good.as_deref().filter(|_| brokers.wanted > 0) else {
         return (Images::running(target.image, is_current && target.has_served), Progress::Done);
     };

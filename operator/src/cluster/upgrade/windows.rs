@@ -18,11 +18,11 @@ pub struct Windows {
 
 #[derive(Clone, Debug)]
 struct Window {
-    /// An empty list means every day.
+    /// The days on which the maintenance window starts. An empty list means every day.
     days: Vec<Weekday>,
-    /// Start, as time since midnight.
+    /// Start of the maintenance window, as time since midnight.
     begins: SignedDuration,
-    /// End, as time since the same midnight.
+    /// End of the maintenance window, as time since the midnight before its start.
     ends: SignedDuration,
 }
 

@@ -85,8 +85,9 @@ impl PoolClaims {
                 if has < wanted && asks < wanted {
                     survey.resize.push(resize(pool.storage.size.0.clone(), true));
                 } else if has < asks && wanted < asks && asks == in_template {
-                    // Lower the PVC's request. It equals the size in the claim template, so no other
-                    // controller has raised it.
+                    // The user has lowered the size before the volume grew, so lower the PVC's request too.
+                    // The request still equals the size in the claim template, so no other controller has
+                    // raised it.
                     let least = wanted.unwrap_or(0).max(bytes.saturating_add(MIN_GROWTH_BYTES));
                     survey.resize.extend((Some(least) < asks).then(|| resize(least.to_string(), false)));
                 } else if has < wanted {

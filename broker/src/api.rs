@@ -134,7 +134,8 @@ pub enum CallError {
     /// The response cannot be encoded in the requested version. This is a bug in the broker.
     #[error(transparent)]
     Answer(#[from] EncodeError),
-    /// The request does not fit the memory budget, and its API has no error code for that or the client should retry.
+    /// The request exceeds the memory budget, and either its API has no error code for that or the client
+    /// should retry on a new connection.
     #[error(transparent)]
     Memory(#[from] MemoryError),
     /// The broker does not support the API, or not in this version.
@@ -154,7 +155,7 @@ pub enum CallError {
     },
 }
 
-/// An encoded response, or the reason to close the connection instead.
+/// An encoded response, or the error for which the connection is closed without a response.
 pub type Answer = Result<ResponseFrame, CallError>;
 
 /// Handles a request of any API except Produce.
@@ -290,8 +291,8 @@ impl Call {
     }
 }
 
-/// APIs whose responses need little memory, each with the first version for which that holds. These responses
-/// are small or are sent from files.
+/// APIs whose responses need little memory, because they are small or are sent from files. Each API is listed
+/// with the first version for which that is true.
 const SMALL_RESPONSES: &[(ApiKey, i16)] = &[
     (ApiKey::Produce, 0),
     (ApiKey::Fetch, fetch::UNCONVERTED_VERSION),

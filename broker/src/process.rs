@@ -1,4 +1,4 @@
-//! The view of a broker process that probes, metrics and the web console use.
+//! The interface through which probes, metrics and the web console access a broker process.
 
 use std::sync::Arc;
 

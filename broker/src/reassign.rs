@@ -110,9 +110,11 @@ fn check(
     Ok(replicas)
 }
 
-/// Returns the topic's new replication factor, if all partitions will have the same one and it differs from
-/// the spec. If they differ from each other, or the spec sets none, the spec is unchanged and the control
-/// plane leaves them alone.
+/// Returns the replication factor to write to the KafkaTopic's spec, if all partitions will have the same
+/// number of replicas and it differs from the spec.
+///
+/// Returns `None` if the partitions' replica counts differ from each other, or if the spec sets no
+/// replication factor. The control plane then leaves the replica counts alone.
 fn new_count(topic: &Topic, moves: &BTreeMap<i32, Vec<i32>>) -> Option<i32> {
     let count = |index: i32| match moves.get(&index) {
         Some(target) => target.len(),

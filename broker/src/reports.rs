@@ -1,7 +1,7 @@
 //! Answers the operator's queries:
 //! - log end offsets, for a recovery election (rule 8)
 //! - the latest known partition states, after etcd was restored (rule 13)
-//! - unserved topics on disk, before topics are created (rule 12)
+//! - topics that have logs on disk but are not served, before topics are created (rule 12)
 //! - disk usage and traffic, for load balancing
 //! - mirror progress (rule 15)
 
@@ -64,14 +64,16 @@ pub fn mirror_reports(broker: &Broker) -> Vec<MirrorReport> {
     reports
 }
 
-/// Reports the log ends of the requested partitions that are open here and, in their latest state, are
-/// leaderless at the requested leader epoch or later. Afterward, each reported replica rejects all leader
-/// epochs up to that one.
+/// Reports log end offsets to the operator for a recovery election. `asked` maps each partition to a leader
+/// epoch.
+///
+/// A partition is reported only if its log is open here and its latest state has no leader, at the requested
+/// epoch or later. Afterward, the replica rejects all leader epochs up to the requested epoch.
 pub fn log_ends(node: &Node, asked: &BTreeMap<PartitionKey, i32>) -> BTreeMap<PartitionKey, Report> {
     let view = node.view();
     if view.image.unkept {
-        // The latest metadata is not on disk, so a restart would forget the fencing that a report promises.
-        // Report nothing.
+        // The latest metadata is not saved on disk. A replica that reports its log end promises to reject
+        // older leader epochs, and a restart would forget that promise. Report nothing.
         return BTreeMap::new();
     }
     let report = |(key, epoch): (&PartitionKey, &i32)| {
@@ -86,8 +88,9 @@ pub fn log_ends(node: &Node, asked: &BTreeMap<PartitionKey, i32>) -> BTreeMap<Pa
     asked.iter().filter_map(report).collect()
 }
 
-/// Returns the unserved topics with IDs above `after` that are on disk or in the saved state. Returns `None`
-/// if the metadata is not loaded yet, or a directory cannot be read.
+/// Returns the topics that this broker does not serve, but has logs for or remembers from its saved cluster
+/// state. Only topic IDs above `after` are included. Returns `None` if the metadata is not loaded yet, or a
+/// directory cannot be read.
 fn disk_topics(node: &Node, after: Option<Uuid>) -> Option<BTreeMap<Uuid, DiskTopic>> {
     let view = node.view();
     if !node.is_ready() || view.image.from_memory {

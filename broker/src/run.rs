@@ -147,9 +147,9 @@ impl Running {
     /// Performs a controlled shutdown: calls `ask` to request new leaders, and serves for up to 10 seconds
     /// until leadership has moved. Partitions without another in-sync replica cannot move.
     ///
-    /// It then keeps redirecting clients briefly. A client that only sees a closed connection refreshes its
-    /// metadata from another broker, whose response omits this one, and librdkafka forgets the new leaders in
-    /// such a response.
+    /// The broker then keeps redirecting clients to the new leaders for a short time. Otherwise a client
+    /// would only see a closed connection, and would refresh its metadata from another broker. That response
+    /// omits the stopped broker, which makes librdkafka forget the new leaders.
     pub async fn hand_over(&self, ask: impl FnOnce()) {
         let can_move = || {
             let view = self.broker.node.view();

@@ -40,7 +40,8 @@ const LONG_BODY: usize = 16 * 1024;
 /// Held while a request parses or lists schemas, because the memory limit for that applies to the whole process.
 static PARSING: Mutex<()> = Mutex::const_new(());
 
-/// Waits until no other request parses or lists schemas, if this request may do so. The guard is not held across I/O.
+/// Takes the process-wide lock for parsing or listing schemas, if this request may need to do either. The
+/// guard must not be held across I/O.
 async fn parsing_turn(request: &Request) -> Option<MutexGuard<'static, ()>> {
     if request.may_use_much_memory() { Some(PARSING.lock().await) } else { None }
 }
@@ -168,8 +169,8 @@ impl Schemas {
         if outcome.records.is_empty() {
             return Ok(outcome.reply);
         }
-        // Reserve memory, because many requests can wait to write, each holding a schema that it inherited
-        // from the latest version.
+        // Reserve memory for the records to write. Even a small request can inherit a large schema from the
+        // subject's latest version, and many such requests can be waiting to write.
         let records = outcome.records.iter().filter_map(|record| record.value.as_ref()).map(String::len);
         let bytes = outcome.reply.body.len() + records.sum::<usize>();
         let _memory = self.node.request_memory.reserve(bytes).map_err(|error| match error {

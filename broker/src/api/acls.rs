@@ -165,7 +165,8 @@ pub async fn delete(call: &Call, request: DeleteAclsRequest) -> DeleteAclsRespon
     DeleteAclsResponse::default().with_filter_results(results.collect())
 }
 
-/// Estimates the memory of an ACL that is deleted: the match, its copies for the control plane, and the response.
+/// Estimates the bytes of memory needed to delete one ACL: the matched ACL, its copies for the control plane,
+/// and its entry in the response.
 fn memory_bytes(binding: &Binding) -> usize {
     4 * (ENTRY_BYTES + binding.user.len() + binding.name.len() + binding.host.len())
 }

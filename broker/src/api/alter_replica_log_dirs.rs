@@ -71,8 +71,8 @@ fn begin(
     let replica = match view.replica(topic, index) {
         Ok(replica) => replica,
         Err(error) if error.code == ResponseError::NotLeaderOrFollower => {
-            // Remember the directory: reassignment tools set it before the replica is assigned to this
-            // broker.
+            // Remember the requested log directory, because reassignment tools choose it before the replica
+            // is assigned to this broker.
             moves.wish(PartitionKey { topic_id: topic.id, partition: index }, to);
             return Err(ResponseError::ReplicaNotAvailable);
         }

@@ -85,8 +85,8 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
             .with_min_version_level(level)
             .with_max_version_level(level)
     });
-    // Clients use the features with the highest epoch, so the epoch must not decrease. It is the sum of the
-    // feature levels before any config limits them.
+    // Clients use the feature levels with the highest epoch, so the epoch must not decrease. The epoch is
+    // therefore the sum of the levels before any config lowers them.
     let epoch = levels().map(|(_, level)| i64::from(level)).sum();
     ApiVersionsResponse::default()
         .with_api_keys(served(call).to_vec())

@@ -94,8 +94,8 @@ async fn describe(
         .await;
     match found {
         Ok(Ok(group)) => described(&call.node.view().image, group),
-        // After GROUP_ID_NOT_FOUND, tools try DescribeGroups. They show this message if that finds no group
-        // either.
+        // After GROUP_ID_NOT_FOUND, Kafka's tools try DescribeGroups. If DescribeGroups finds no group
+        // either, the tools show this error message.
         Ok(Err(is_other)) => {
             let what = if is_other { "is not a consumer group" } else { "not found" };
             let message = format!("Group {} {what}.", group_id.as_str());

@@ -41,7 +41,7 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: CreateTopicsRequest
     for topic in &request.topics {
         *times.entry(topic.name.as_str()).or_default() += 1;
     }
-    // Each result lists all topic configs.
+    // Reserve memory for the response, in which each topic's result lists every topic config.
     if !call.memory.grow(times.len() * TOPIC_SETTINGS.len() * CONFIG_BYTES) {
         return CreateTopicsResponse::default();
     }
@@ -152,8 +152,9 @@ async fn create_at_source(
     Ok((NewTopic { name, partitions, replicas, assignment, config, earlier: None, mirrored: None }, made))
 }
 
-/// Authorizes and validates restoring a soft-deleted topic. Restoring it under a new name needs Read on the
-/// old name, because that exposes the records. Replacing an existing topic needs Delete.
+/// Authorizes and validates restoring a soft-deleted topic. Restoring it under a new name needs the Read
+/// permission on the old name, because the new name exposes the old records. Replacing an existing topic
+/// needs the Delete permission.
 async fn check_restore(call: &Call, name: &str, wanted: RestoreRequest) -> Result<NewTopic, Refusal> {
     let kind = AclResourceType::Topic;
     call.node.catch_up(Scope::Topics).await?;
@@ -176,7 +177,8 @@ async fn check_restore(call: &Call, name: &str, wanted: RestoreRequest) -> Resul
     wanted.check(&call.node, name)
 }
 
-/// Returns the topic's replication factor, or the one it would get if the request only validates.
+/// Returns the replication factor of the created topic. For a `validate_only` request, returns the factor
+/// that the topic would get.
 fn replicas(call: &Call, asked: &NewTopic, made: Option<&Topic>) -> i16 {
     let has = made.and_then(|made| made.partition(0)).map(|state| state.target().len());
     let has = has.and_then(|has| i16::try_from(has).ok());

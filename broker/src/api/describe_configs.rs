@@ -222,8 +222,8 @@ pub fn check_broker_name(call: &Call, name: &str) -> Result<(), Refusal> {
     Err(Refusal::new(ResponseError::InvalidRequest, message))
 }
 
-/// Describes the config of a topic with the overrides `own`. Milena's own keys are listed only if they are
-/// set.
+/// Describes the config of a topic whose topic-level overrides are `own`. Config keys that are specific to
+/// Milena are listed only if they are set.
 pub fn topic_settings(
     broker: &BrokerConfig,
     own: &Config,

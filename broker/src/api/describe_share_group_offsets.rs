@@ -105,8 +105,8 @@ async fn describe(
     Ok(topics)
 }
 
-/// Gets the state from the share coordinators, and then the log end offsets from the leaders. In this order
-/// the lag is never understated.
+/// Gets the share partitions' state from the share coordinators, and then the log end offsets from the
+/// leaders. Reading the end offsets last ensures that the lag is never understated.
 async fn find_offsets(
     coordinators: &Coordinators,
     group_id: Arc<str>,

@@ -1,5 +1,5 @@
 //! ElectLeaders (KIP-183, KIP-460). This broker validates each election against its metadata, asks the
-//! control plane to hold it, and responds once it sees the new leader.
+//! control plane to run the election, and responds once it sees the new leader.
 
 use std::{collections::HashMap, time::Duration};
 

@@ -29,7 +29,7 @@ const RACKS: i16 = 11;
 /// First version whose response includes the current leader (KIP-951).
 const REPORTS_LEADER: i16 = 16;
 
-/// Maximum record bytes that a response reads into memory while the response budget is full.
+/// Maximum record bytes that a response reads into memory while the memory budget for responses is full.
 const LOW_MEMORY_RESPONSE_BYTES: usize = 16 * 1024;
 
 /// Handles Fetch.
@@ -81,9 +81,11 @@ async fn answer_in_time(
     }
 }
 
-/// Under a memory limit, reserves a response's memory before reading, because one append can wake thousands
-/// of fetches. If the budget is full, a response that needs conversion waits, and any other sends its records
-/// from the log files.
+/// Reserves a response's memory before its records are read, because one append can wake thousands of
+/// fetches. This applies only if the broker has a memory limit.
+///
+/// If the memory budget is full, a response that needs conversion to an old format waits. Any other response
+/// sends its records directly from the log files.
 async fn reserve_memory<'a>(limits: &'a Limits, asking: &mut FetchParams) -> Option<QueuedResponse<'a>> {
     let budgets = memory::budgets();
     budgets.limit()?;
@@ -111,8 +113,8 @@ fn asking(call: &Call, request: &FetchRequest) -> FetchParams {
         _ => limit,
     };
     let reach = if request.isolation_level == 1 { Reach::LastStableOffset } else { Reach::HighWatermark };
-    // As in Kafka, the replica selector only decides where a leader redirects consumers. Followers serve
-    // anyone.
+    // As in Kafka, `replica.selector.class` only decides where a leader redirects consumers. A follower
+    // serves any consumer that fetches from it, whatever the selector.
     let any_replica = call.head.api_version >= RACKS;
     let nearby =
         any_replica.then(|| Nearby::of(&call.node, &call.requester.peer, &request.rack_id)).flatten();
@@ -129,8 +131,8 @@ fn asking(call: &Call, request: &FetchRequest) -> FetchParams {
     }
 }
 
-/// Builds the response. `confirmed` is the preferred read replica for partitions whose consumer is not
-/// redirected.
+/// Builds the Fetch response. `confirmed` is the broker ID to report as the preferred read replica when the
+/// consumer is not redirected, which keeps kafka-python reading from this follower.
 fn answer(
     call: &Call,
     view: &View,

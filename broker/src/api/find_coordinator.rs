@@ -38,7 +38,8 @@ pub async fn handle(call: &Call, peers: &Peers, request: FindCoordinatorRequest)
         return FindCoordinatorResponse::default().with_coordinators(coordinators);
     }
     let one = coordinators.pop().unwrap_or_default();
-    // Kafka sends "NONE" in these versions, and some clients' tests expect it.
+    // In these versions, Kafka sends "NONE" as the error message on success, and some clients' tests expect
+    // it.
     let message =
         if one.error_code == 0 { Some(StrBytes::from_static_str("NONE")) } else { one.error_message };
     FindCoordinatorResponse::default()

@@ -62,8 +62,8 @@ const MANIFEST_WAIT: Duration = Duration::from_secs(1);
 /// Interval between checks whether the leader has read the tiered storage manifest.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Time that a request waits for a mirrored changelog to catch up with the source, before Streams is told to
-/// retry.
+/// Time that a request waits for a mirrored changelog topic to catch up with the source cluster, before Kafka
+/// Streams is told to retry.
 const SOURCE_END_WAIT: Duration = Duration::from_secs(2);
 
 /// Maximum number of partitions of one request that query the bucket concurrently.
@@ -153,17 +153,23 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: ListOffsetsRequest)
     ListOffsetsResponse::default().with_topics(topics)
 }
 
-/// Returns whether Kafka Streams is restoring a changelog, judging by its naming conventions for topics and
-/// clients. Streams treats the records up to the end offset as a task's complete state and resumes from the
-/// group's offsets, which under a mirror are the source's. So the end offset must not lag behind the source.
+/// Returns whether the client is Kafka Streams restoring state from a changelog topic, judging by the topic
+/// name and client ID.
+///
+/// Streams treats the records up to the end offset as a task's complete state, and then resumes from the
+/// group's committed offsets. While the topic is mirrored, those offsets come from the source cluster. The
+/// end offset must therefore not lag behind the source, or the state would miss updates.
 fn restores_state(call: &Call, topic: &str) -> bool {
     let client = call.head.client_id.as_deref().unwrap_or_default();
     topic.ends_with("-changelog") && (client.ends_with("-admin") || client.ends_with("-restore-consumer"))
 }
 
-/// Authorizes and looks up one partition. `may` says whether the client may describe the topic, and `twice`
-/// has the partitions that the request repeats. With `caught_up_by`, a mirrored partition's end offset is
-/// returned only once it has caught up with the source.
+/// Authorizes and looks up the offset of one partition.
+///
+/// - `may` is whether the client may describe the topic.
+/// - `twice` holds the partitions that the request names more than once, which get an error.
+/// - If `caught_up_by` is set, a mirrored partition's end offset is returned only after the partition has
+///   caught up with the source cluster.
 async fn look(
     asking: LookupParams,
     view: &View,

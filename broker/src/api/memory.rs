@@ -15,9 +15,11 @@ pub const ENTRY_BYTES: usize = 256;
 const BYTES_PER_ENCODED_BYTE: usize = 16;
 
 impl Call {
-    /// Reserves memory for the group that was last added to a response, and returns whether another group may
-    /// follow. The final group is never counted, so a single group can be described however pessimistic the
-    /// estimate is.
+    /// Reserves memory for the group description that was last added to a response. Returns whether the
+    /// reservation succeeded, so that another group may be added.
+    ///
+    /// No memory is reserved for the final group of a response. A request for a single group therefore
+    /// succeeds even if the estimate is far too high.
     pub(super) fn reserve_previous<T>(
         &self,
         groups: &[T],
@@ -41,7 +43,8 @@ impl Call {
         error.into()
     }
 
-    /// Logs and counts that the request is refused because the budget of `state` is full. Returns the explanation.
+    /// Logs and counts a request that is rejected because the memory budget for this kind of client state is
+    /// full. Returns the error message.
     pub(super) fn record_state_full(&self, state: ClientState) -> String {
         let reason = state.explain_refusal();
         self.record_refusal(state.name(), &reason);

@@ -131,7 +131,8 @@ pub fn name_by_id(view: &View, id: Uuid) -> TopicName {
     view.image.topic_by_id(id).map(|topic| topic_name(&topic.name)).unwrap_or_default()
 }
 
-/// Returns the error for all offsets of a topic, if any. With `by_id`, `topic` comes from [`name_by_id`].
+/// Returns the error that rejects all of a topic's offsets, if the topic ID is unknown or the client may not
+/// read the topic. If `by_id` is true, `topic` must be the result of [`name_by_id`].
 pub fn may_not_commit(call: &Call, topic: &str, by_id: bool) -> Option<ResponseError> {
     if by_id && topic.is_empty() { Some(ResponseError::UnknownTopicId) } else { may_not_read(call, topic) }
 }
@@ -172,8 +173,8 @@ pub fn split(
     (Some(commit).filter(|commit| !commit.partitions.is_empty()), answers)
 }
 
-/// Copies the coordinator's results into the partitions that have no error yet. Both lists are in the same
-/// order.
+/// Copies the group coordinator's results into the response, for the partitions that have no error yet. The
+/// results must be in the same order as those partitions.
 pub fn fill(answers: &mut [OffsetCommitResponseTopic], outcome: Result<Vec<CommittedTopic>, Error>) {
     let handed_on = answers
         .iter_mut()

@@ -46,7 +46,7 @@ pub struct Appended {
     request: ProduceRequest,
     /// One outcome per partition, in request order.
     outcomes: Outcomes,
-    /// Number of outcomes at the start of `outcomes` that are final.
+    /// Number of entries at the start of `outcomes` that no longer wait for acknowledgment.
     settled: usize,
     deadline: Instant,
     /// Whether permissions must be fetched from Kubernetes before anything is appended.
@@ -130,7 +130,7 @@ impl Appended {
     }
 
     /// Completes the steps that must precede the append, if any: fetching permissions from Kubernetes, and
-    /// consulting the coordinator about a transaction's first write to a partition.
+    /// consulting the transaction coordinator about a transaction's first write to a partition.
     pub async fn join_transaction(&mut self, coordinators: &Coordinators) {
         if std::mem::take(&mut self.needs_permissions) {
             authorization::prefetch(&self.call, &self.request).await;
@@ -146,8 +146,9 @@ impl Appended {
         }
     }
 
-    /// Appends each partition's records. `guards` has the transaction check for each partition, in request
-    /// order, if a coordinator was consulted. `None` sends all partitions to the slow path.
+    /// Appends each partition's records. If the transaction coordinator was consulted, `guards` holds the
+    /// transaction check that each append must pass, in request order. If `guards` is `None`, all partitions
+    /// are left to the slow path in the `diverted` module.
     fn produce_to_partitions(&mut self, refused: &Codes, guards: Option<&[Guard]>) {
         let (call, acks) = (&self.call, self.request.acks);
         let unasked = transactions::guard(call, &self.request);
@@ -319,7 +320,8 @@ fn append(
     let produced = replica
         .produce_checked(records, acks == -1, version, guard, &|demands, batch| match call.peer().is_broker()
         {
-            // Skip schema validation for brokers, which produce only the dead letters of share groups.
+            // Skip schema validation if the producer is another broker. Brokers produce only the dead-letter
+            // records of share groups.
             true => Ok(()),
             false => check_records(&call.node, &replica, demands, batch, registry),
         })

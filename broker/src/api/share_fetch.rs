@@ -38,7 +38,7 @@ const MODES: [i8; 2] = [0, 1];
 /// Maximum record bytes in a response. Records are read into memory, because their batch headers must be
 /// parsed.
 const MAX_RESPONSE_BYTES: usize = 8 * 1024 * 1024;
-/// Maximum record bytes in a response while the response budget is full.
+/// Maximum record bytes in a response while the memory budget for responses is full.
 const LOW_MEMORY_RESPONSE_BYTES: usize = 16 * 1024;
 
 /// Handles ShareFetch.
@@ -157,7 +157,8 @@ async fn fetch(
                 if call.node.limits.responses.is_full() { most.min(LOW_MEMORY_RESPONSE_BYTES) } else { most };
             let asking = FetchParams {
                 wish,
-                // Batches rarely fill `max_bytes` exactly, so a larger minimum might never be reached.
+                // Cap `min_bytes` at half of `max_bytes`. Batches rarely fill `max_bytes` exactly, so a
+                // larger minimum might never be reached.
                 min_bytes: size(request.min_bytes).min(max_bytes / 2),
                 max_bytes,
                 is_late: Instant::now() >= deadline,

@@ -12,8 +12,8 @@ use uuid::Uuid;
 
 use super::{Call, memory::ENTRY_BYTES};
 
-/// Defines a handler from the coordinator request to make for each partition, and the code that fills in the
-/// partition's result.
+/// Defines the handler of a share coordinator API. The caller supplies the coordinator operation to run for
+/// each partition, and the code that fills in the partition's result.
 macro_rules! handler {
     (
         $(#[$doc:meta])* $name:ident($request:ident) -> $module:ident::$response:ident, $topic:ident,

@@ -57,7 +57,7 @@ pub async fn handle(
             Err(refusal) => refused(refusal),
         },
     };
-    // After a cutover or failback, the cluster that now serves does not have the group. Report
+    // After a mirror's cutover or failback, the cluster that has taken over does not know the group. Report
     // UNKNOWN_MEMBER_ID, the only error that makes a member rejoin.
     if response.error_code == Error::GroupIdNotFound.code()
         && request.member_epoch != JOINING

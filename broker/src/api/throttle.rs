@@ -12,8 +12,8 @@ use milena_protocol::{ApiKey, ResponseFrame};
 use super::{Answer, Call, table::Handler};
 use crate::broker::Broker;
 
-/// APIs whose response body starts with `throttle_time_ms`: the first version that has the field, and the
-/// first with a flexible header. Other APIs are throttled only by delaying the response.
+/// APIs whose response body starts with `throttle_time_ms`, as (API, first version with that field, first
+/// version with a flexible header). Other APIs are throttled only by delaying the response.
 const STARTS_WITH_THROTTLE_TIME: &[(ApiKey, i16, i16)] = &[
     (ApiKey::Fetch, 1, 12),
     (ApiKey::ShareFetch, 0, 0),
@@ -39,8 +39,8 @@ const STARTS_WITH_THROTTLE_TIME: &[(ApiKey, i16, i16)] = &[
     (ApiKey::ConsumerGroupHeartbeat, 0, 0),
 ];
 
-/// First versions that get THROTTLING_QUOTA_EXCEEDED above the controller mutation rate (KIP-599). Older ones
-/// are only delayed.
+/// For each API, the first version that gets THROTTLING_QUOTA_EXCEEDED if the client exceeds its controller
+/// mutation rate (KIP-599). Requests in older versions are only delayed.
 const REFUSED_FROM: &[(ApiKey, i16)] =
     &[(ApiKey::CreateTopics, 6), (ApiKey::DeleteTopics, 5), (ApiKey::CreatePartitions, 3)];
 

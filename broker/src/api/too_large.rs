@@ -16,9 +16,9 @@ const DESCRIBE_GROUPS_MESSAGE: i16 = 6;
 /// First version of OffsetFetch with several groups.
 const OFFSET_FETCH_BATCHED: i16 = 8;
 
-/// Refuses a request with one error per distinct entry. This applies to APIs whose responses can be many
-/// times larger than their requests. For other APIs, or if the client should retry, it closes the connection
-/// instead.
+/// Rejects a request that needs too much memory. For APIs whose responses can be many times larger than their
+/// requests, the response has one error per distinct entry of the request. For other APIs, or if the client
+/// should retry, the connection is closed instead.
 pub fn refuse(call: &Call, body: Bytes, error: MemoryError) -> Answer {
     let close = Err(call.record_too_large(error));
     if matches!(error, MemoryError::Busy { .. }) {
@@ -129,7 +129,8 @@ pub fn refuse(call: &Call, body: Bytes, error: MemoryError) -> Answer {
     }
 }
 
-/// Decodes the request again, because its handler has consumed it. The reservation for the first decoding still covers this.
+/// Builds an error response with `response`. The request is decoded again, because its handler has consumed
+/// it. The memory reserved for the first decoding also covers the second.
 fn respond<R: ApiRequest>(call: &Call, mut body: Bytes, response: impl FnOnce(R) -> R::Response) -> Answer {
     let request = decode_request::<R>(call.head.api_version, &mut body)?;
     Ok(response_frame::<R>(call.head.api_version, call.head.correlation_id, &response(request))?)

@@ -150,8 +150,8 @@ async fn join_transaction(
     let code = join(coordinators, &asked).await.into_values().next().unwrap_or_default();
     if code == 0 {
         let has_ended = !adds && partition.guard(producer).is_some_and(|later| later != now);
-        // Fail now if the transaction has ended. A rejected append would also discard the group coordinator's
-        // later changes.
+        // If the transaction has ended, fail before the offsets reach the group coordinator. Otherwise the
+        // log would reject their append, which also discards the changes that the coordinator made after it.
         return match has_ended {
             true => Err(Error::CoordinatorNotAvailable.code()),
             false => Ok(if adds { unasked } else { now }),
@@ -176,8 +176,8 @@ async fn commit_for(
 ) -> Result<Vec<CommittedTopic>, Error> {
     let groups = &coordinators.groups;
     let group_id = commit.group_id.clone();
-    // Check the producer epoch now. A rejected append would also discard the group coordinator's later
-    // changes.
+    // Check the producer epoch before the offsets reach the group coordinator. Otherwise the log could reject
+    // their append, which also discards the changes that the coordinator made after it.
     if let Some(partition) = groups.replica_of(&group_id).filter(|partition| partition.is_leader())
         && partition.check_producer(producer, None).is_err()
     {

@@ -105,8 +105,8 @@ pub async fn serve(
             Event::ResponseReady => client.answer_oldest().await?,
             Event::Frame(Ok(frame)) => match frame? {
                 Some(frame) if peers::is_exchange(&frame.bytes) => {
-                    // The peer is a broker. Brokers are few, so its socket buffers do not shrink with the
-                    // number of clients.
+                    // The peer is a broker, so size its socket buffers as if it were the only connection.
+                    // Client buffers shrink as connections are added, but there are only a few brokers.
                     client.connection.prepare(&config, 1)?;
                     return peers::serve_first_release(
                         client.connection,

@@ -92,7 +92,8 @@ async fn serve(
     stop: watch::Receiver<bool>,
 ) {
     let from = connection.peer().remote;
-    // Brokers are few, so their socket buffers do not shrink with the number of clients.
+    // Size the socket buffers as if this were the only connection. Client buffers shrink as connections are
+    // added, but there are only a few brokers.
     let proven = match connection.prepare(&broker.node.config(), 1) {
         Ok(()) => receive(connection, &broker.peers).await,
         Err(error) => Err(error),

@@ -25,7 +25,8 @@ use tracing::debug;
 use crate::broker::Broker;
 use security::{RegistryClient, SecurityCache};
 
-/// Maximum number of connections. A new connection evicts another, whose client reconnects.
+/// Maximum number of schema registry connections. At the limit, a new connection evicts an existing
+/// connection, whose client then reconnects.
 const MAX_CONNECTIONS: usize = 1024;
 /// HTTP server config. It allows large headers, because they may include a bearer token.
 const HTTP: ServerConfig = ServerConfig { max_head_bytes: 64 * 1024, ..ServerConfig::DEFAULT };
@@ -168,7 +169,8 @@ async fn read_body(body: Incoming) -> Result<String, Error> {
     if body.is_end_stream() {
         return Ok(String::new());
     }
-    // The body is copied several times before its schema is parsed.
+    // Limit the body to a fraction of the request memory budget, because it is copied several times before
+    // its schema is parsed.
     let limit = MAX_BODY_BYTES.min(memory::process_budgets().request_bytes() / 16);
     let read = timeout(BODY_TIMEOUT, milena_http::read_body(body, limit)).await;
     let read = read

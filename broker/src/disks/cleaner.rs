@@ -28,7 +28,8 @@ use uuid::Uuid;
 /// Interval at which a throttled thread checks for shutdown.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Schedules compaction rounds.
+/// The log cleaner, which periodically finds the logs that are due for compaction and starts threads to
+/// compact them.
 pub struct Cleaner {
     since: Duration,
     pool: Arc<Pool>,
@@ -173,9 +174,10 @@ impl Pool {
             let (now_ms, high_watermark) = (clock::now_ms(), replica.high_watermark());
             let task = replica.with_log(|log| log.clean_task(now_ms, high_watermark));
             let Some(task) = task.transpose()?.flatten() else { return Ok(()) };
-            // Skip the log while a pending restore point has not saved its records, because compaction could
-            // replace them with later records. A restore point that starts after this check includes those
-            // later records.
+            // Skip the log while a pending restore point has not saved the log's records to the bucket.
+            // Compaction could remove those records in favor of newer records that the restore point
+            // excludes. A restore point that starts after this check is safe, because it includes the newer
+            // records.
             if replica.archived().is_some_and(|archived| archived.is_marked()) {
                 return Ok(());
             }
@@ -190,8 +192,8 @@ impl Pool {
                     remove_after(garbage, delay);
                 }
             }
-            // Apply retention here. It skips a log that is being compacted, so it would never run if
-            // compaction is continuous.
+            // Apply retention here, because the periodic retention check skips a log that is being compacted.
+            // A log that is compacted continuously would otherwise never expire records.
             retain(replica);
             metrics.count(&stats);
             let CleanStats { bytes_read, bytes_written, map_percent, complete } = stats;

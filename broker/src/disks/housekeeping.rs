@@ -27,8 +27,8 @@ pub struct Housekeeping {
     since_checkpoint: Duration,
     since_time_noted: Duration,
     cleaner: Cleaner,
-    /// Held while the log mark is raised. The log mark is the counter that reveals a restored volume
-    /// snapshot.
+    /// Lock that is held while the `log-mark` counter is incremented. The counter is stored on disk and in
+    /// the Lease, so a lower value on disk reveals that the volume was restored from a snapshot.
     marking: Arc<Mutex<()>>,
 }
 
@@ -108,8 +108,9 @@ impl Housekeeping {
         node.metrics.clock_ahead.set(doubts::lead_ms() / 1000);
     }
 
-    /// Raises the log mark, the counter that reveals a restored volume snapshot. The write waits for the
-    /// disk, so it runs on a blocking thread and does not delay leader changes.
+    /// Increments the `log-mark` counter, which lets a later start detect that the volume was restored from a
+    /// snapshot. The write waits for the disk, so it runs on a blocking thread and does not delay leader
+    /// changes.
     fn raise_mark(&self, dirs: &Arc<LogDirs>) {
         if dirs.is_beyond_mark() && !self.marking.is_locked() {
             let (dirs, marking) = (dirs.clone(), self.marking.clone());
@@ -135,8 +136,8 @@ impl Housekeeping {
         self.since_checkpoint = Duration::MAX;
     }
 
-    /// Cleanly closes all logs of a directory. The clean shutdown marker, written afterward, makes them
-    /// durable.
+    /// Cleanly closes all logs of a directory. The logs become durable only afterward, when the directory's
+    /// clean shutdown marker is written.
     ///
     /// # Errors
     /// A write failed.
@@ -172,7 +173,7 @@ fn checkpoint(dir: &LogDir, all: &[Arc<Partition>]) -> Result<(), StorageError> 
     write_offsets(dir, all, &cleaned_to(dir, all))
 }
 
-/// Returns the cleaner offset of each compacted log in a directory.
+/// Returns the offset up to which each compacted log in a directory has been cleaned.
 fn cleaned_to(dir: &LogDir, all: &[Arc<Partition>]) -> Vec<(TopicPartition, i64)> {
     let here = all.iter().filter(|replica| replica.lies_in(dir));
     here.filter_map(|replica| Some((name(replica), replica.cleaned_to()?))).collect()

@@ -48,7 +48,8 @@ const TICK: Duration = Duration::from_secs(1);
 /// Housekeeping ticks between attempts to open a log that failed to open.
 const RETRY_TICKS: u32 = 30;
 
-/// The sole owner of a broker's log directories.
+/// Opens, closes and deletes a broker's logs to match the metadata image. It is the sole owner of the log
+/// directories.
 pub struct Manager {
     node: Arc<Node>,
     peers: Arc<Peers>,
@@ -65,7 +66,7 @@ pub struct Manager {
     failure: Arc<Notify>,
     /// Number of directory failures already handled.
     failures: usize,
-    /// Partitions last reported to the control plane as unserved.
+    /// The partitions that this broker cannot serve, as last reported to the control plane.
     reported_unserved: BTreeSet<PartitionKey>,
     /// Whether the scan for orphaned logs has run since the last permanent topic deletion.
     orphans_scanned: bool,
@@ -159,8 +160,8 @@ impl Manager {
         block_in_place(|| self.close());
     }
 
-    /// Applies the latest image, then publishes it to request handlers. With `all`, also revisits unchanged
-    /// topics.
+    /// Applies the latest metadata image, then publishes it to request handlers. If `all` is true, also
+    /// reconciles the topics that have not changed.
     fn apply_newest_image(&mut self, all: bool) {
         let image = self.images.borrow_and_update().clone();
         self.hide_removed_topics(&image);
@@ -266,8 +267,8 @@ impl Manager {
         }
     }
 
-    /// Resumes interrupted moves between log directories, and removes copies of replicas that are no longer
-    /// hosted.
+    /// Resumes interrupted moves between log directories, and removes the partial log copies of replicas that
+    /// this broker no longer hosts.
     fn resume_moves(&mut self) {
         let view = self.node.view();
         for (to, copy) in std::mem::take(&mut self.interrupted) {
@@ -334,7 +335,8 @@ impl Manager {
         (hosted, moved)
     }
 
-    /// Deletes the data of hidden topics whose deletion is recorded.
+    /// Deletes the logs of topics that were hidden because their KafkaTopic was missing, once the control
+    /// plane has recorded their deletion.
     fn drop_deleted(&mut self, image: &ClusterImage) {
         let deleted: Vec<Uuid> =
             self.hidden.keys().copied().filter(|id| image.deleted.contains(id)).collect();
@@ -346,8 +348,8 @@ impl Manager {
         }
     }
 
-    /// Closes hidden topics that are soft-deleted, whose name another topic took, or that were restored under
-    /// a new name.
+    /// Closes the logs of a topic that is hidden from clients if it is soft-deleted, if another topic took
+    /// its name, or if it was restored under a new name.
     fn close_soft_deleted(&mut self, image: &ClusterImage) {
         let closes = |(id, hidden): (&Uuid, &Arc<HostedTopic>)| {
             let name = hidden.open.values().next().map(|replica| &replica.topic);
@@ -370,7 +372,8 @@ impl Manager {
         }
     }
 
-    /// Aborts leftover transactions in the restored partitions that this broker now leads.
+    /// Aborts the transactions that were left open in restored soft-deleted topics, in the partitions that
+    /// this broker now leads.
     fn end_transactions(&mut self) {
         self.returned.retain(|replica| {
             if replica.is_leader() {
@@ -398,8 +401,8 @@ impl Manager {
         }
     }
 
-    /// Applies the topic's configuration unless it is unchanged (`settled`), and returns the replicas that
-    /// must be opened.
+    /// Applies the topic's configuration to its replicas, and returns the replicas that must be opened.
+    /// `settled` is true if the configuration has not changed and need not be applied again.
     fn reconcile_topic(
         &mut self,
         hosted: &mut Hosted,

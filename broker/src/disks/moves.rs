@@ -24,7 +24,8 @@ use tracing::{error, info};
 
 /// Bytes copied per read, unless the throttle is lower.
 const CHUNK: usize = 1 << 20;
-/// Lag in offsets below which the rest is copied with appends blocked.
+/// Lag of the destination log, in offsets, below which a move blocks appends and copies the remaining
+/// records.
 const MAX_SWAP_LAG: i64 = 1000;
 
 /// Maximum number of remembered directory preferences for partitions that are not hosted yet.
@@ -203,9 +204,9 @@ impl Move {
         self.cancelled.store(true, Ordering::Release);
     }
 
-    /// Pauses or resumes cleaning of the source log. The source must keep its tombstones until the swap,
-    /// because the destination log already has the records that they delete. This also applies while a
-    /// partial copy is kept for the next start.
+    /// Pauses or resumes compaction of the source log. The source must keep its tombstones until the move
+    /// ends, because the destination log already has the records that the tombstones delete. Compaction also
+    /// stays paused while a partial destination log is kept for the next start.
     fn pause_cleaning(&self, paused: bool) {
         if paused || !self.stopped.load(Ordering::Acquire) {
             self.replica.with_log(|log| log.pause_cleaning(paused));
@@ -257,7 +258,8 @@ impl Move {
         Ok(Copy { log, truncations: None })
     }
 
-    /// Copies until the copy has nearly caught up, then flushes it. Returns false if the move was canceled.
+    /// Copies records until the destination log has nearly caught up, then flushes it. Returns false if the
+    /// move was canceled.
     fn fill(&self, copy: &mut Copy) -> Result<bool, StorageError> {
         while self.wait() {
             let before = copy.log.size_in_bytes();
@@ -293,7 +295,7 @@ impl Move {
         CHUNK.min(self.throttle.piece())
     }
 
-    /// Returns whether less than one chunk remains to be copied.
+    /// Returns whether the data that remains to be copied fits in one read.
     fn is_small(&self, copy: &Copy) -> bool {
         let left = self.replica.reader().size_in_bytes().saturating_sub(copy.log.size_in_bytes());
         usize::try_from(left).is_ok_and(|left| left < self.chunk())
@@ -346,11 +348,13 @@ impl Copy {
         Ok(Copy { log, truncations: None })
     }
 
-    /// Copies about `chunk` bytes, and at least one batch. Returns false if the copy has caught up.
+    /// Copies about `chunk` bytes, and at least one batch. Returns false if the destination log has caught
+    /// up.
     fn step(&mut self, source: &LogReader, chunk: usize) -> Result<bool, StorageError> {
         let (start, truncations) = (source.log_start_offset(), source.truncations());
         if self.truncations != Some(truncations) || self.log.log_end_offset() < start {
-            // The source was truncated, or retention overtook the copy. Start over.
+            // The source log was truncated, or retention deleted records that were not copied yet. Start
+            // over.
             self.log.truncate_fully_and_start_at(start, clock::now_ms())?;
             self.truncations = Some(truncations);
         }

@@ -31,14 +31,14 @@ pub struct Opening {
 pub struct Opener<'a> {
     /// This broker, and the generation of its logs.
     pub me: Member,
-    /// Returns the last epoch in which a previous incarnation led the partition, which its log may not
-    /// record.
+    /// Returns the last leader epoch in which an earlier run of this broker led the partition. The
+    /// partition's log may have no record of that epoch.
     pub led_before: &'a (dyn Fn(&PartitionKey) -> i32 + Sync),
     /// The log directories.
     pub dirs: &'a LogDirs,
     /// Returns whether a topic may have closed logs on disk, under any name.
     pub may_have_closed_logs: &'a (dyn Fn(Uuid) -> bool + Sync),
-    /// Attaches object storage to a replica. The flag says whether its log is new.
+    /// Attaches object storage to a replica. The `bool` argument is true if the replica's log is new.
     pub give_bucket: &'a (dyn Fn(&Topic, Partition, bool) -> Partition + Sync),
 }
 

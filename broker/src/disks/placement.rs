@@ -41,7 +41,8 @@ impl<'a> Placement<'a> {
         Placement { dirs, choices }
     }
 
-    /// Returns the directory that holds the partition's log, else the preferred one, else the emptiest.
+    /// Returns the log directory that holds the partition's log. For a new log, returns the directory that a
+    /// client requested, or else the emptiest directory.
     ///
     /// # Errors
     /// The log is in several directories, or in an unavailable one.
@@ -111,10 +112,12 @@ fn finish_move(holding: &[&Arc<LogDir>], tp: &TopicPartition) -> Option<Arc<LogD
     }
 }
 
-/// Returns whether this broker is expected to have records: it is in the ISR or ELR of a partition that is
-/// not new. All directories of a broker share one log generation, so losing one directory does not invalidate
-/// its ISR entry, and an empty log must not be created. After leaving the ISR and ELR, the broker re-creates
-/// the log as a follower.
+/// Returns whether this broker is expected to have the partition's records, because it is in the ISR or ELR
+/// of a partition that is not new. If so, a missing log must not be replaced with an empty log.
+///
+/// All directories of a broker share one log generation, so losing one directory does not invalidate the
+/// broker's ISR entry, and the empty log would count as in sync. After leaving the ISR and ELR, the broker
+/// re-creates the log as a follower.
 fn is_expected_to_have_log(me: i32, state: &PartitionState) -> bool {
     state.partition_epoch > 0 && (state.in_isr(me).is_some() || state.in_elr(me).is_some())
 }

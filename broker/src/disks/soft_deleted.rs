@@ -46,8 +46,8 @@ pub fn closed(dir: &LogDir, hosted: &Hosted) -> Result<Vec<PartitionDir>, Storag
     dir.closed(|tp| open.contains(tp))
 }
 
-/// Finds the logs of `wanted` by topic ID and renames them to their partitions' paths, after setting aside
-/// other topics' logs there. Returns the log directory of each log found.
+/// Finds the logs of the `wanted` replicas by topic ID, and renames each log to its partition's path. Another
+/// topic's log at that path is moved out of the way first. Returns the log directory of each log found.
 ///
 /// # Errors
 /// A directory cannot be read or modified.
@@ -78,8 +78,8 @@ pub fn relocate_by_topic_id(
     Ok(found)
 }
 
-/// Aborts the transactions that were open when the topic was deleted, because their coordinators have
-/// forgotten them. The epoch bump fences any producer that is still in one.
+/// Aborts the transactions that were open when a now restored topic was deleted, because their coordinators
+/// have forgotten them. Bumping the producer epoch fences any producer that still uses such a transaction.
 pub fn end_open_transactions(replica: &Partition) {
     let Ok(producers) = replica.active_producers() else { return };
     for open in producers.iter().filter(|producer| producer.current_txn_first_offset.is_some()) {

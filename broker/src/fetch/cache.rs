@@ -18,8 +18,9 @@ use super::Session;
 /// Number of shards, each with its own lock.
 const SHARDS: usize = 8;
 
-/// Age from which a session can be evicted by a larger session, and idle time from which it can be evicted by
-/// any session. This is Kafka's `MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`.
+/// Threshold for evicting fetch sessions, in milliseconds. A session that is this old can be evicted by a
+/// larger session. A session that has been idle this long can be evicted by any session. This is Kafka's
+/// `MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`.
 const EVICTION_MS: i64 = 120_000;
 
 /// Size limits of the cache.

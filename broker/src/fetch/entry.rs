@@ -56,7 +56,8 @@ pub struct FetchParams {
 /// The result of reading one partition.
 pub type Outcome = Result<Fetched, PartitionError>;
 
-/// A fetch session's mailbox, and the slot in it that a replica marks when the partition changes.
+/// A fetch session's subscription to one partition. When the partition changes, its replica flags the given
+/// slot of the session's mailbox, which wakes a waiting fetch.
 #[derive(Clone, Copy)]
 pub(super) struct Watch<'a> {
     pub(super) mailbox: &'a Arc<Mailbox>,
@@ -189,8 +190,8 @@ impl Entry {
         Ok(Fetched { aborted, ..found })
     }
 
-    /// Returns the number of bytes that a read would return. Unless `exact` is set, 1 may stand for any
-    /// positive number.
+    /// Returns the number of bytes that a read would return. If `exact` is false, the result may be 1
+    /// whenever any data is available.
     pub(super) fn available(
         &mut self,
         view: &View,
@@ -210,7 +211,7 @@ impl Entry {
         Ok(usize::from(found.diverging.is_some() || from.offset < found.end))
     }
 
-    /// Looks up this broker's replica in the current view.
+    /// Looks up this broker's replica of the partition.
     fn replica(&self, view: &View) -> Result<Arc<Partition>, PartitionError> {
         let unknown = |code| PartitionError::new(self.index, code, "the topic does not exist");
         let topic = match &self.topic {
@@ -248,7 +249,7 @@ impl Entry {
         news || !found.records.is_empty() || found.nearer.is_some()
     }
 
-    /// Returns whether the next read may return something even if the partition does not change.
+    /// Returns whether the next fetch may have data to return even if the partition does not change.
     pub(super) fn has_more(&self, outcome: &Outcome) -> bool {
         outcome.as_ref().map_or(true, |found| found.diverging.is_some() || self.wanted.offset < found.end)
     }

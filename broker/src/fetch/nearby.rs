@@ -52,14 +52,16 @@ pub struct Nearby {
     /// The consumer's connection, if the zone was derived from its address. Such a client may ignore
     /// redirects.
     unasked: Option<Arc<Peer>>,
-    /// Whether both `client.rack` and `replica.selector.class` are set, as Kafka requires. Other consumers
-    /// would read from the leader in Kafka, so a redirect must never make things worse for them.
+    /// Whether both `client.rack` and `replica.selector.class` are set, which Kafka requires for follower
+    /// fetching. If not, the consumer did not opt in, so a redirect must never serve it worse than the leader
+    /// would.
     is_chosen: bool,
     library: Library,
 }
 
 impl Nearby {
-    /// Returns `None` if the consumer reads from leaders. `rack` is its `client.rack`, which may be empty.
+    /// Determines the consumer's zone for follower fetching. Returns `None` if the consumer should read from
+    /// leaders. `rack` is its `client.rack`, which may be empty.
     pub fn of(node: &Node, peer: &Arc<Peer>, rack: &str) -> Option<Nearby> {
         let geography = node.geography();
         let knows_clients = geography.clients.read_nearby && !geography.clients.is_empty();

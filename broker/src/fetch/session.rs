@@ -22,8 +22,8 @@ pub struct Session {
     /// Number of partitions in the session.
     live: usize,
     free: Vec<u32>,
-    /// The slot number of each partition, for incremental updates. It is filled only once the session is
-    /// cached.
+    /// The position of each partition in the session's list of entries, for incremental updates. The map is
+    /// filled only once the session is cached.
     by_partition: HashMap<(TopicKey, i32), u32>,
     queue: VecDeque<u32>,
     mailbox: Arc<Mailbox>,
@@ -36,7 +36,8 @@ pub struct Session {
 
 #[derive(Debug)]
 struct Slot {
-    /// `None` if the partition was removed. The slot is reused once it has left the queue.
+    /// The partition's fetch state, or `None` if it was removed from the session. The slot is reused for
+    /// another partition once it has left the queue.
     entry: Option<Entry>,
     queued: bool,
 }
@@ -76,7 +77,8 @@ impl Session {
         &self.mailbox
     }
 
-    /// Adds a partition of a full fetch, without adding it to `by_partition`. Returns its slot number.
+    /// Adds a partition of a full fetch, and returns its position in the session. The `by_partition` index is
+    /// not updated.
     pub fn push(&mut self, topic: TopicKey, index: i32, wanted: PartitionParams) -> u32 {
         let slot = Slot { entry: Some(Entry::new(topic, index, wanted)), queued: true };
         let number = match self.free.pop() {
@@ -185,8 +187,8 @@ impl Session {
         }
     }
 
-    /// Reads the queued partitions. With `all`, it visits every partition even after the byte limit is
-    /// reached.
+    /// Reads the partitions that are queued as possibly changed. If `all` is true, visits every partition
+    /// even after the byte limit is reached.
     pub fn read(&mut self, view: &View, asking: &FetchParams, all: bool) -> Round {
         self.follow_rights(&asking.rights);
         self.collect();
@@ -199,8 +201,8 @@ impl Session {
                 break;
             }
             let Some(entry) = entry_of(&mut self.slots, number) else { break };
-            // Return a whole batch to an old client that can take it. The broker's limit would otherwise
-            // block it forever.
+            // Return a whole batch to an old client if the client's own size limit allows it. Otherwise a
+            // batch above the broker's limit would block the client forever.
             let takes_whole =
                 asking.version >= FIRST_BATCH_WHOLE || entry.wanted.max_bytes > asking.max_bytes;
             let limits = ReadLimits {
@@ -225,9 +227,9 @@ impl Session {
         round
     }
 
-    /// Returns how many more bytes the changed partitions have than at the last check, without reading them.
-    /// Returns `None` if the response must be sent now. Unless `exact` is set, 1 may stand for any positive
-    /// number.
+    /// Returns the number of bytes that have become available since the last check, without reading them.
+    /// Returns `None` if the response must be sent now. If `exact` is false, any positive number may be
+    /// reported as 1.
     pub fn look(&mut self, view: &View, asking: &FetchParams, exact: bool) -> Option<usize> {
         if self.decided != asking.rights.stamp() {
             return None;
@@ -244,11 +246,12 @@ impl Session {
         Some(more)
     }
 
-    /// Records the read results in `round` as sent, and returns the partitions for the response: every
-    /// partition with `all`, otherwise those that changed.
+    /// Records the read results in `round` as sent, and returns the partitions for the response. If `all` is
+    /// true, returns every partition. Otherwise returns only those that changed.
     pub fn commit(&mut self, round: Round, all: bool) -> Vec<PartitionResponse> {
         let mut answers = Vec::new();
-        // Partitions that got no records because of the byte limit stay at the front.
+        // Partitions that got no records because of the byte limit stay at the front of the queue, so the
+        // next fetch reads them first.
         let mut starved = Vec::new();
         for outcome in round.outcomes {
             let Some(number) = self.queue.pop_front() else { break };

@@ -118,8 +118,8 @@ fn credentials(logins: &Logins, user: &str) -> Option<Arc<UserCredentials>> {
     logins.node.view().image.users.credentials.get(user).cloned()
 }
 
-/// Returns fake SCRAM credentials, which keep clients from learning that a user does not exist. They derive
-/// from one user's server key, which all brokers know and no client does.
+/// Returns fake SCRAM credentials, which keep clients from learning that a user does not exist. They are
+/// derived from one real user's SCRAM server key, which all brokers know and no client knows.
 fn decoys(logins: &Logins) -> Decoys {
     let view = logins.node.view();
     let first = view.image.users.credentials.values().next();

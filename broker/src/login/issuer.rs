@@ -61,7 +61,7 @@ pub struct Issuer {
 
 /// Source of an issuer's keys.
 enum Source {
-    /// The Kubernetes API server. The file caches the last keys.
+    /// The Kubernetes API server. `file` caches the keys that were last fetched.
     ApiServer { client: ApiClient, file: PathBuf },
     /// The URL from OpenID Connect discovery.
     Discovered { issuer: String, https: Https },
@@ -142,7 +142,7 @@ impl Issuer {
         }
     }
 
-    /// Fetches the keys, unless the last fetch was within `pause`.
+    /// Fetches the issuer's signing keys, unless the last fetch was less than `pause` ago.
     async fn ask(&self, pause: Duration) -> Result<(), String> {
         let mut asked = self.asked.lock().await;
         if asked.is_some_and(|asked| asked.elapsed() < pause) {

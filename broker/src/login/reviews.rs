@@ -29,7 +29,8 @@ const TOKEN_REVIEW_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Cache lifetime of a successful review, as in the kubelet.
 const REVIEW_TTL: Duration = Duration::from_secs(300);
-/// Cache lifetime of a rejection, or of a signature-only result.
+/// Cache lifetime of a token's rejection, and of a token that was accepted by its signature alone, without a
+/// TokenReview.
 const PROVISIONAL_TTL: Duration = Duration::from_secs(10);
 
 /// Prefix of ServiceAccount usernames.

@@ -56,7 +56,7 @@ type IssuerKey = [Option<String>; 3];
 impl Tokens {
     /// Enables ServiceAccount tokens, validated by this API server. Its keys are cached in `folder`.
     pub fn ask(&self, client: ApiClient, folder: &Path) {
-        // Set once, at startup.
+        // The result is ignored, because this is called only once, at startup.
         let _ = self.api_server.set(ApiServer::new(client, folder.join(KEYS)));
     }
 

@@ -62,7 +62,8 @@ pub fn login_ways(listeners: &[ServedListener]) -> LoginWays {
 
 /// Connects with TLS and pins this broker's own certificate, which all brokers of a cluster share.
 pub struct SameCluster {
-    /// Weak, because the broker may stop while a session is open.
+    /// The broker whose certificate is pinned. The reference is weak, because the broker may stop while a
+    /// console session is open.
     pub broker: Weak<Node>,
     /// Name of the listener.
     pub listener: String,

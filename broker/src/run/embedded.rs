@@ -264,7 +264,8 @@ fn open_dirs(paths: &[PathBuf], id: i32, cluster_id: Option<String>) -> Result<A
     LogDirs::open(paths, owner).map(Arc::new).map_err(|error| error.to_string())
 }
 
-/// Directory of the metadata. Apache Kafka ignores this name, while any other would keep it from starting.
+/// Name of the subdirectory that holds the cluster metadata. Apache Kafka ignores a directory with this name,
+/// but any other name would keep Kafka from starting on the same data directory.
 const OBJECTS: &str = "__cluster_metadata-1";
 
 fn open_cluster(data_dir: &Path, first: &LogDir) -> Result<Embedded, String> {
@@ -343,8 +344,9 @@ async fn start_all(
         let id = dir.node_id();
         let InternalPort { identity, listener: internal, endpoint } = InternalPort::open(alone).await?;
         let info = broker_info(cli, number, lowest, endpoint);
-        // A single broker that shut down cleanly keeps its leader epochs: no other broker led or followed
-        // meanwhile, and if Kafka shares the directory, its next epochs are higher.
+        // A single broker that shut down cleanly keeps its leader epochs, because no other broker led or
+        // followed meanwhile. If Apache Kafka also runs on this directory, the epochs that Kafka uses next
+        // are higher.
         let in_order = dirs.opened().iter().all(|dir| dir.open_mode() == OpenMode::Clean);
         // A copied data directory gets new epochs, so that its records in the bucket differ from the
         // original's (rule 20).

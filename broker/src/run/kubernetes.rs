@@ -72,7 +72,8 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     };
     let (dirs, kubernetes) = began;
     let dir = dirs.opened().first().ok_or("no log directory is given")?;
-    // Bind only now, so that a client that connects is answered as soon as the logs are open.
+    // Bind the client port only now, so that a client that connects gets a response as soon as the logs are
+    // open.
     let listener = Listener::bind(cli.listen, "--listen").await?;
     let for_zookeeper = listen_zookeeper(&cli).await?;
     let for_schemas = listen_schemas(&cli).await?;
@@ -101,7 +102,7 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
         broker.peers.replication.relief(),
         kubernetes.clone(),
     ));
-    // Set once, here.
+    // This cannot fail, because the broker is set only here.
     let _ = probes.broker.set(broker.clone());
     let claimant = milena_archive_io::Claimant::new(name, kubernetes.lineage());
     tokio::select! {

@@ -37,8 +37,8 @@ pub enum Freshness {
 impl Schemas {
     /// Refreshes the registry snapshot for a produced batch that waits for schema validation.
     pub async fn refresh_for_producer(&self) -> Freshness {
-        // Extend the old snapshot's validity first, so that other producers do not also wait for a slow
-        // leader.
+        // Extend the cached registry snapshot's validity before refreshing it, so that other producers do not
+        // also wait if the leader of `_schemas` is slow.
         self.node.schemas.trusted_until_ms.store(steady_ms() + TRUST_MS, Ordering::Relaxed);
         match timeout(REFRESH_TIMEOUT, self.catch_up()).await {
             Ok(Ok(_)) => Freshness::Current,

@@ -1,4 +1,5 @@
-//! Copies of another cluster: status reporting, cleanup on deletion, and ownership of the bucket prefix.
+//! Clusters that are disposable copies of another cluster: status reporting, cleanup on deletion, and
+//! ownership of the bucket prefix.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::{
@@ -142,8 +143,9 @@ impl Scene {
         assert_ne!(owner()["series"], series, "the annotation must not work a second time");
     }
 
-    /// An etcd backup that is seconds old has the current bucket ownership token. Its broker starts as after
-    /// a crash, or with an empty volume.
+    /// Restores a cluster from an etcd backup that is only seconds old, and so holds the token that currently
+    /// proves ownership of the bucket prefix. The restored broker starts as after a crash, or with an empty
+    /// volume.
     pub async fn a_recent_backup_waits_for_the_original(&self) {
         let file = self.data_dir.path().join("bucket/owner.json");
         let url = format!("file://{}", file.parent().unwrap().display());

@@ -370,8 +370,8 @@ impl Scene {
         sees(broker, |image| image.topic("mine").is_none()).await;
         broker.delete_topic(id).await.unwrap();
         assert!(broker.image().borrow().known.contains(&id), "its deletion is not recorded yet");
-        // Deletion through the Kafka API is permanent, unlike deletion through Kubernetes. The Lease tells
-        // the operator.
+        // Deletion through the Kafka API is permanent, unlike deletion through Kubernetes. The broker reports
+        // this to the operator in its Lease.
         let said = async || {
             let lease = self.lease().await;
             lease.annotations().get(names::DELETED_FOR_GOOD).cloned()

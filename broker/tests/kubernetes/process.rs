@@ -141,7 +141,7 @@ impl Scene {
         asked.await.map_err(|error: std::io::Error| error.to_string())
     }
 
-    /// The volume is backed up between two incarnations and restored after the second.
+    /// The volume is backed up between two runs of the broker, and restored after the second run.
     async fn restored_volume_gets_a_new_generation(&self, process: &mut Process, generation: &str) {
         let backup = tempfile::tempdir().unwrap();
         let backup = backup.path().join("data");

@@ -119,7 +119,7 @@ fn damage_leaders_copy(process: &mut Process, topic: &str) -> i32 {
         let dir = if leader == 0 { data.to_owned() } else { data.join(format!("broker.{leader}")) };
         let path = dir.join(format!("{topic}-0/00000000000000000000.log"));
         let mut log = fs::read(&path).unwrap();
-        // The first record's length, which follows the batch header.
+        // Corrupt the first record's length, which follows the batch header.
         log[61] = 0x7f;
         fs::write(&path, log).unwrap();
     });

@@ -90,7 +90,7 @@ fn share_fetch_skips_emptied_batches_and_compaction_gaps() {
     for batch in [BatchBuilder::new(0).producer(7, 0, 0), BatchBuilder::new(0), BatchBuilder::new(0)] {
         write(&mut client, topic_id, batch, b"0123456789", 1);
     }
-    // The second of these rolls the segment.
+    // The second of these two writes rolls the segment.
     for key in [b"a", b"b"] {
         write(&mut client, topic_id, BatchBuilder::new(0), key, 600_000);
     }
@@ -100,7 +100,7 @@ fn share_fetch_skips_emptied_batches_and_compaction_gaps() {
         let batches: Vec<_> = headers.map(|header| (header.base_offset, header.record_count)).collect();
         if batches == [(0, 0), (20, 10)] { Ok(()) } else { Err(batches) }
     });
-    // The limit of the first fetch ends inside the gap.
+    // The first fetch's record limit ends inside the offset gap that compaction left.
     assert_eq!(acquire(&process, topic_id, 15, 12), (20..32).collect::<Vec<_>>());
 }
 

@@ -104,8 +104,8 @@ broker_config! {
     retention_check: Duration = "log.retention.check.interval.ms";
     /// Space to keep free in each log directory, in bytes, or -1 to derive it from the disk size.
     log_dir_reserved: i64 = "log.dir.reserved.bytes";
-    /// Maximum number of bytes per disk that are in writeback ahead of any sync, or 0 to leave writeback to
-    /// the kernel.
+    /// Maximum number of bytes per disk that the broker asks the kernel to write out early, before any fsync,
+    /// or 0 to leave writeback to the kernel.
     write_back_in_flight: i64 = "milena.log.writeback.inflight.bytes";
     /// Maximum rate at which a leader sends throttled replicas to out-of-sync followers, in bytes per second.
     leader_rate: i64 = "leader.replication.throttled.rate";
@@ -134,7 +134,8 @@ broker_config! {
     remote_cache_bytes: i64 = "remote.log.index.file.cache.total.size.bytes";
     /// Time after its first record at which a segment of a tiered topic is rolled, in milliseconds.
     remote_segment_ms: i64 = "milena.remote.segment.ms";
-    /// Delay before an object in the bucket that no manifest references is deleted, in milliseconds.
+    /// Delay in milliseconds before an object in the bucket is deleted, once no tiered storage manifest
+    /// references it.
     remote_delete_delay_ms: i64 = "milena.remote.delete.delay.ms";
     /// Whether the log cleaner runs.
     cleaner_enabled: bool = "log.cleaner.enable";

@@ -6,7 +6,8 @@ use milena_crds::settings::{Config, Layer, Source};
 
 use super::Values;
 
-/// A broker's configs by source. `own` takes precedence over `all`, and `all` over `start`.
+/// A broker's configs by source. Per-broker dynamic configs take precedence over cluster-wide dynamic
+/// defaults, which take precedence over static configs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Layers {
     /// Dynamic configs for this broker.

@@ -7,8 +7,8 @@ use thiserror::Error;
 
 use super::log_limiter::LogLimiter;
 
-/// Connections may use 1/N of the open file limit. The rest is kept for logs, because failing to open a
-/// segment is worse than making a client wait.
+/// Connections may use the open file limit divided by this number. The rest is kept for logs, because failing
+/// to open a segment is worse than making a client wait.
 const FILE_LIMIT_DIVISOR: usize = 2;
 
 /// The configured connection limits. Lowering a limit does not close existing connections.

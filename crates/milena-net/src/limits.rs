@@ -13,7 +13,7 @@ use super::{admission::Connections, handshakes::Handshakes, log_limiter::LogLimi
 /// Granularity of the request memory budget, in bytes.
 const UNIT: usize = 1024;
 
-/// By default, requests may use 1/N of the memory available to the process.
+/// The default request memory budget is the process's available memory divided by this number.
 const REQUEST_MEMORY_DIVISOR: usize = 4;
 
 /// A broker's connection limits, and its memory budgets for in-flight requests and unsent responses.

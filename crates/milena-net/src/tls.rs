@@ -18,7 +18,8 @@ use super::send;
 
 /// Maximum number of bytes per read system call.
 const MAX_READ_BYTES: usize = 256 * 1024;
-/// Maximum number of bytes to encrypt per write. Whatever a slow client has not read of them stays in memory.
+/// Maximum number of bytes to encrypt per write. This bounds the ciphertext that stays in memory while a slow
+/// client does not read.
 const MAX_WRITE_BYTES: usize = 4 * RECORD;
 
 thread_local! {
@@ -365,8 +366,8 @@ impl Stream {
     }
 }
 
-/// Returns whether `bytes` look like the start of a TLS record. A Kafka request starts with its length, which
-/// is never that large.
+/// Returns whether `bytes` look like the start of a TLS record. A Kafka request cannot be mistaken for one,
+/// because these bytes would declare an impossibly large request length.
 pub fn is_tls(bytes: &[u8]) -> bool {
     matches!(bytes, [20..=23, 3, ..] | [20..=23])
 }

@@ -86,7 +86,7 @@ impl FrameWriter {
         if self.tail.is_empty() {
             return;
         }
-        // `tail` keeps the unused capacity.
+        // Split off the encoded bytes. `tail` keeps the unused capacity for the next fields.
         let bytes = self.tail.split();
         self.sealed += bytes.len();
         match self.head {

@@ -194,13 +194,15 @@ impl<'a> Input<'a> {
         self.pieces.piece().get(self.at..).unwrap_or_default()
     }
 
-    /// Resumes at record `index`, which starts `left` bytes before the end of the current piece.
+    /// Resumes at record `index`, which starts `left` bytes before the end of the current piece of
+    /// decompressed data.
     fn resume_at(&mut self, index: i32, left: usize) {
         self.index = index;
         self.at = self.pieces.piece().len().saturating_sub(left);
     }
 
-    /// Returns whether any bytes remain, and advances to the next piece if the current piece is exhausted.
+    /// Returns whether any bytes remain. Decompresses more data if the current piece has been read
+    /// completely.
     pub(crate) fn more(&mut self) -> Result<bool, RecordsError> {
         if self.rest().is_empty() {
             self.at = 0;

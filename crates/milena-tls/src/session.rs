@@ -161,8 +161,8 @@ impl Session {
         self.send_message(held, Outgoing::CloseNotify, outgoing)
     }
 
-    /// Encrypts `what` into `outgoing`. Nothing new is read from `held`, but rustls expects to find any
-    /// partially received message there.
+    /// Encrypts `what` into `outgoing`. `held` is the received input that is not consumed yet. Nothing new is
+    /// read from it, but rustls expects to find any partially received message there.
     fn send_message(
         &mut self,
         held: &mut [u8],

@@ -24,8 +24,8 @@ pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, GROUP, OFFSETS_REACHED_SETTING)
 }
 
-/// Lists the offsets in the topics that the client may describe. The commit interval is included only on
-/// request, because older clients reject rows with a fifth element.
+/// Lists the group's offsets in the topics that the client may describe. Each row gets the group's commit
+/// interval as a fifth element only if the client asks for it, because older clients reject such rows.
 pub async fn describe(
     call: &Call,
     coordinators: &Coordinators,

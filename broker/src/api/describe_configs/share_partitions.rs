@@ -25,7 +25,8 @@ const SHARE_PARTITIONS_SETTING: &str = "milena.share.partitions";
 struct Row {
     topic: String,
     partition: i32,
-    /// Whether the row comes from the partition leader. It takes precedence over the share coordinator's row.
+    /// Whether the row comes from the partition leader. The leader's row takes precedence over the share
+    /// coordinator's row for the same partition.
     live: bool,
     start_offset: i64,
     end_offset: i64,

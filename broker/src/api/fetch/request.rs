@@ -31,7 +31,8 @@ pub struct Fetch {
 enum Kind {
     /// A full fetch, which lists all its partitions. `keep` is set if the client wants a session.
     Full { session: Session, keep: bool },
-    /// An incremental fetch. The cached session has `epoch` until a newer request replaces this request.
+    /// An incremental fetch in a cached session. The session's epoch equals `epoch` until a newer request
+    /// arrives in the same session.
     Incremental { session: Arc<CachedSession>, epoch: i32 },
 }
 
@@ -163,7 +164,7 @@ fn continue_session(
     Ok(Kind::Incremental { session: kept, epoch })
 }
 
-/// The conditions for responding to a fetch.
+/// The conditions under which a fetch stops waiting for records and responds.
 struct ResponseCondition {
     min_bytes: usize,
     is_late: bool,

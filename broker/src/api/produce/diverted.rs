@@ -18,8 +18,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::{Appended, Outcome, append, find, transactions};
 use crate::schemas::{Freshness, Schemas};
 
-/// Minimum timeout of a request, because `acks=0` producers send none. Also the longest that a batch waits
-/// for an unavailable source.
+/// Lower bound for a Produce request's timeout, because `acks=0` producers send no timeout. It is also the
+/// longest time that a batch waits for a mirror's unavailable source cluster.
 const SHORT_WAIT: Duration = Duration::from_secs(5);
 /// Initial and maximum delay before waiting batches are retried. A metadata change also triggers a retry.
 const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
@@ -33,7 +33,8 @@ enum Route {
 }
 
 impl Appended {
-    /// Returns whether some batches need the slow path, so that [`Appended::divert`] must be called.
+    /// Returns whether some batches must be proxied, or must wait for a mirror or the schema registry cache.
+    /// If so, the caller must call [`Appended::divert`].
     pub fn is_diverted(&self) -> bool {
         self.is_diverted
     }
@@ -106,7 +107,8 @@ impl Appended {
         }
     }
 
-    /// Returns the batches that need the slow path, and records an error for each malformed batch.
+    /// Returns the batches that were not appended because they must wait or be proxied, and records an error
+    /// for each malformed batch.
     fn diverted_batches(&mut self) -> Vec<ProxiedBatch> {
         let (view, version) = (self.call.node.view(), ProduceVersion(self.call.head.api_version));
         let (mut batches, mut topics) = (Vec::new(), self.request.topics());
@@ -167,7 +169,8 @@ impl Appended {
                 transactions::refusal_of(&self.call, &refused, &batch.replica.topic, batch.replica.index),
                 way,
             ) {
-                // The coordinator is holding back new transactions, or has not seen the cutover yet.
+                // The transaction coordinator is holding back new transactions, or has not seen the mirror's
+                // cutover yet.
                 (Some(error), _) if error.code == ResponseError::NotEnoughReplicas => {
                     left.push((batch, Admission::Hold))
                 }

@@ -21,9 +21,11 @@ const ADDS_PARTITIONS: i16 = 12;
 /// First version whose clients understand TRANSACTION_ABORTABLE.
 const KNOWS_ABORTABLE: i16 = 11;
 
-/// The transaction check for a partition that was not verified with the coordinator. It matches no leader
-/// epoch, so the client must retry unless its transaction is already open in the partition. This covers a
-/// broker that became leader after it had collected the partitions to verify.
+/// The transaction check for a partition that was not verified with the transaction coordinator. This happens
+/// if the broker became the partition's leader after it had collected the partitions to verify.
+///
+/// The check matches no leader epoch, so the client must retry unless its transaction is already open in the
+/// partition.
 const UNVERIFIED: Guard = Guard::Verified { leader_epoch: -1, last_marker: None };
 
 /// The step that must precede a transactional append.
@@ -36,7 +38,8 @@ pub enum Joins {
         /// [`guard`].
         guards: Vec<Guard>,
     },
-    /// Take the slow path, where a mirror decides when to consult the coordinator and for which partitions.
+    /// Leave the request to the slow path in the `diverted` module, where the mirror's state decides when to
+    /// consult the transaction coordinator and for which partitions.
     Diverted,
 }
 
@@ -71,9 +74,9 @@ impl VerificationBuilder {
         if adds { Guard::Epoch } else { now }
     }
 
-    /// Records a batch that is proxied to a mirror's source. The source verifies the partition but does not
-    /// add it to the transaction. The local log lags behind the source, so it cannot show whether the
-    /// partition was already added.
+    /// Records a batch that is proxied to a mirror's source cluster, so that its partition is added to the
+    /// transaction. The source only verifies the partition and does not add it. The partition is added for
+    /// every batch, because the local log lags behind the source and cannot show whether it was added before.
     pub fn note_passed_on(&mut self, call: &Call, replica: &Partition, batch: &BatchHeader) {
         if batch.is_transactional() && call.head.api_version >= ADDS_PARTITIONS {
             self.add(replica, batch);

@@ -45,7 +45,7 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Creates a fleet from running brokers.
+    /// Creates the set of this process's brokers from the brokers that are already running.
     pub fn new(cli: Cli, embedded: Arc<Embedded>, values: Arc<Values>, running: Vec<Running>) -> Fleet {
         let ids: Vec<i32> = running.iter().map(|running| running.broker().node.id).collect();
         let running = ids.iter().copied().zip(running).collect();

@@ -38,8 +38,8 @@ impl NewIds {
         Ok(NewIds { nodes: nodes.transpose()?.unwrap_or_default(), cluster: cluster.transpose()? })
     }
 
-    /// Returns the first broker's ID and the cluster ID to set, if any. A directory that has a broker ID
-    /// keeps both of its IDs.
+    /// Returns the first broker's ID, and the cluster ID to set, if any. `known` is the broker ID already
+    /// stored in the data directory. If there is one, the configured IDs are ignored.
     pub fn unless_known(&self, known: Option<i32>) -> (i32, Option<String>) {
         let asked = self.nodes.first().copied();
         let Some(known) = known else { return (asked.unwrap_or(0), self.cluster.clone()) };

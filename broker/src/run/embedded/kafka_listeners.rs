@@ -19,8 +19,8 @@ pub struct KafkaListeners {
     pub listeners: Vec<Listener>,
     /// Bind address by listener name.
     pub addresses: BTreeMap<String, IpAddr>,
-    /// Advertised addresses by listener name. The first is for the first broker; repeats are for the
-    /// following brokers.
+    /// Advertised addresses by listener name. If a listener is listed several times, its first address is for
+    /// the first broker, its second for the second broker, and so on.
     pub advertised: BTreeMap<String, Vec<HostPort>>,
     /// Certificate and key in PEM, in one file.
     pub keystore: Option<PathBuf>,

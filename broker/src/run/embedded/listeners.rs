@@ -280,8 +280,9 @@ fn listener(name: &str, port: u16, tls: bool) -> Listener {
     Listener { name: name.to_owned(), port, kind, tls, authentication: None, configuration: None }
 }
 
-/// Assigns the first broker's port for each listener: the configured one, unless the previous listener's
-/// range covers it.
+/// Assigns each listener a range of consecutive ports, one per broker, and returns the first port of each
+/// range. A range starts at the configured port, or after the previous listener's range if they would
+/// overlap.
 fn ports(mut listeners: Vec<Listener>, brokers: u16) -> Result<Vec<(Listener, u16)>, String> {
     listeners.sort_by_key(|listener| listener.port);
     let mut free = 0u16;

@@ -116,8 +116,8 @@ impl Authorizer {
         }))
     }
 
-    /// Writes the authorization to the KafkaCluster, unless the user supplied one. `has_cluster` is true if
-    /// one was applied at this start.
+    /// Writes the authorization config to the KafkaCluster, unless the user supplied the KafkaCluster.
+    /// `has_cluster` is true if a KafkaCluster manifest was applied at this start.
     ///
     /// # Errors
     /// An authorizer is configured but the user's KafkaCluster has no authorization, or the write failed.

@@ -7,8 +7,8 @@ use milena_node::node::Node;
 use milena_replicas::Partition;
 use parking_lot::Mutex;
 
-/// Time without progress after which the broker reports ready anyway, because a rolling restart may be the
-/// fix.
+/// Time without catch-up progress after which the broker reports ready anyway. Staying unready would block a
+/// rolling restart, which may be what fixes the replication.
 const STALLED_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Catch-up progress since the start.

@@ -103,7 +103,8 @@ fn each_acl_allows_the_same_apis_as_in_kafka() {
         revoke_acls(&mut admin);
         let ((secret, secret_id), (seen, seen_id)) = (topic(&mut admin, "secret"), topic(&mut admin, "seen"));
         assert_eq!(commit(&mut admin, "hidden", &secret), 0);
-        // Kafka applies a request's ACLs atomically but after it responds, so wait for a marker ACL.
+        // Kafka applies a request's ACLs atomically, but only after it responds. Add an extra ACL to the
+        // request, and wait until it is visible.
         let mark = format!("mark for {right}");
         broker.allow(&[
             acl(kind, resource, LITERAL, operation, &host),

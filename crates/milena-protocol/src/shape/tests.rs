@@ -54,8 +54,9 @@ pub fn run<S: Strategy>(cases: u32, strategy: &S, test: impl Fn(S::Value)) {
     outcome.unwrap_or_else(|error| panic!("{error}"));
 }
 
-/// Checks that the shapes and the decoders, which were derived independently from Kafka's definitions, agree.
-/// A body generated from a shape must decode completely, and the re-encoded request must match the shape.
+/// Checks that the shapes (this crate's wire layouts) agree with the decoders. Both were derived
+/// independently from Kafka's definitions. A body generated from a shape must decode completely, and the
+/// re-encoded request must match the shape.
 struct Agreement;
 
 impl Visit for Agreement {

@@ -17,7 +17,8 @@ pub(super) struct Walk<'a> {
     version: i16,
     flexible: bool,
     elements_left: usize,
-    /// Bytes of the strings in the enclosing structures. The error message of each element may repeat them.
+    /// Total bytes of the strings in the enclosing structures, such as a topic name. They count toward the
+    /// memory estimate, because each element's error message may repeat them.
     enclosing_text: usize,
     /// Estimated memory for the fields visited so far, in bytes.
     memory: usize,

@@ -42,8 +42,9 @@ impl Blocks {
         Self { is_framed: input.starts_with(&MAGIC) }
     }
 
-    /// Decompresses the next block into `piece` and returns its size, or 0 at the end of the data. The size
-    /// must not exceed `most`, and `claim` must grant the memory first.
+    /// Decompresses the next block into `piece` and returns its size, or 0 at the end of the data. Fails if
+    /// the block is larger than `most` bytes. The block's memory is reserved through `claim` before it is
+    /// allocated.
     pub(super) fn read(
         &self,
         input: &mut &[u8],

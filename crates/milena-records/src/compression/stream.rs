@@ -63,9 +63,9 @@ pub(super) enum StreamError {
 pub(crate) enum MemoryCheck {
     /// No check. Batches in a log must be readable at any size, because a failure would look like corruption.
     Unchecked,
-    /// The memory that the decoder holds at one time.
+    /// Checks the memory that the decoder holds at one time.
     Decoder,
-    /// The total decompressed size, for batches that must later be held in memory whole.
+    /// Checks the total decompressed size, for batches that must later be held in memory whole.
     Whole,
 }
 

@@ -96,7 +96,8 @@ impl Conversion {
                 MessageFormat::V1 => record.offset.saturating_sub(first),
             };
             self.message(&batch.header, &record, inner_offset).write(&mut inner_set)?;
-            // Small records are several times larger when encoded as messages.
+            // Reserve memory for the converted data, because small records are several times larger when
+            // encoded as legacy messages.
             claim.grow_to(inner_set.len())?;
         }
         // A batch that compaction has emptied produces no compressed wrapper message.

@@ -76,8 +76,8 @@ impl BatchHeader {
         self.is_message() && self.attributes.is_compressed()
     }
 
-    /// Returns a wrapper's header with its base offset set to `first` and its last offset unchanged. Returns
-    /// any other header unchanged.
+    /// If the header represents a compressed wrapper message, returns it with the base offset set to `first`
+    /// and the last offset unchanged. Returns any other header unchanged.
     #[must_use]
     pub fn beginning_at(self, first: i64) -> Self {
         let delta = self.last_offset().checked_sub(first).and_then(|delta| i32::try_from(delta).ok());

@@ -287,7 +287,8 @@ fn records_without_a_timestamp_are_never_out_of_range() {
 #[test]
 fn wrong_max_timestamp_or_log_append_time_needs_restamp() {
     for codec in Compression::ALL {
-        // The values that Sarama and KafkaJS write, and one that no client writes.
+        // Wrong maximum timestamps: the values that Sarama and KafkaJS write, and a value that no client
+        // writes.
         for said in [-1, 1001, NOW * 1_000_000] {
             let wrong = with_header(&produced(codec), |header| header.max_timestamp = said);
             let batch = validate_produce(&wrong, &rules()).unwrap();

@@ -216,7 +216,7 @@ impl Cluster {
         .await
     }
 
-    /// Deletes exactly these ACLs. An ACL that does not exist is not an error.
+    /// Deletes the ACLs that exactly match the given ACLs. An ACL that does not exist is not an error.
     ///
     /// # Errors
     /// Fails if the cluster rejects the request.

@@ -34,12 +34,12 @@ pub struct Broker {
 }
 
 impl Cluster {
-    /// Returns the ids of brokers that are down: those that are fenced or hold replicas of `topics`, but are
-    /// not in `running`.
+    /// Returns the ids of brokers that are down. A broker is down if it is not in `running`, but is fenced or
+    /// holds a replica of one of `topics`.
     pub async fn down_brokers(&self, topics: &[Topic], running: &[Broker]) -> Vec<i32> {
         let request = DescribeClusterRequest::default().with_include_fenced_brokers(true);
-        // Kafka before 4.0 cannot list fenced brokers, so there only the replica assignments reveal brokers
-        // that are down.
+        // Kafka before 4.0 cannot list fenced brokers. On those versions, only the replica assignments reveal
+        // brokers that are down.
         let known =
             self.ask_any(&request, i16::MAX).await.map(|response| response.brokers).unwrap_or_default();
         let fenced = known.iter().filter(|broker| broker.is_fenced).map(|broker| broker.broker_id.0);

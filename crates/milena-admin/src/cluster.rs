@@ -45,7 +45,7 @@ struct BrokerCache {
     connections: HashMap<Endpoint, ConnectionSlot>,
 }
 
-/// A pooled connection. One caller opens it while the others wait on the lock.
+/// A pooled connection. One caller opens the connection while other callers wait on the lock.
 type ConnectionSlot = Arc<tokio::sync::Mutex<Option<Connection>>>;
 
 /// The topics to include in a Metadata request.
@@ -177,8 +177,8 @@ impl Cluster {
         let mut backoff = self.backoff();
         loop {
             match attempt().await {
-                // Kafka marks an unknown topic as retriable for producers, because it may be about to be
-                // created. For an admin request, the error is final.
+                // Kafka marks the unknown-topic error as retriable, because a producer's topic may be about
+                // to be created. For an admin request, the error is final.
                 Err(error) if error.is_retriable() && !error.is_unknown_topic() => {
                     backoff.pause(error).await?
                 }
@@ -207,8 +207,8 @@ impl Cluster {
         endpoint.ok_or_else(|| Error::Missing(format!("broker {broker} among the live brokers")))
     }
 
-    /// Returns a connection to any broker. Tries the last one used, then the bootstrap servers, then all
-    /// known brokers.
+    /// Returns a connection to any broker. Tries the most recently used broker, then the bootstrap servers,
+    /// then all known brokers.
     pub async fn any_broker(&self) -> Result<Connection> {
         let (entrance, brokers) = self.with_brokers(|known| {
             (known.entrance.clone(), known.brokers.values().cloned().collect::<Vec<_>>())

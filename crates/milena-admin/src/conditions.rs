@@ -10,13 +10,14 @@ use tokio::time::timeout;
 
 use crate::Cluster;
 
-/// Tagged field of DescribeCluster. If a request has it, the response has the broker's conditions in it as a JSON array. Apache
-/// Kafka ignores it.
+/// Tagged field of DescribeCluster. If a request has this field, a Milena broker responds with its problems
+/// ([`BrokerCondition`]) as a JSON array in the same field. Apache Kafka ignores the field.
 pub const CONDITIONS_TAG: i32 = 0x4d01;
 /// Time to wait for each broker, so that an unreachable broker does not hold up the report.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A problem that one broker reports about itself, in the form of a status condition that is false.
+/// A problem that one broker reports about itself, in the form of a Kubernetes status condition whose status
+/// is `False`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerCondition {
     /// The broker's id.

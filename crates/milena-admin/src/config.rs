@@ -14,7 +14,7 @@ pub(crate) use registry::{RegistryConfig, RegistryUrl};
 
 use crate::{Dial, Endpoint, Error, Result, Tcp};
 
-/// The port of a broker address that has none.
+/// The default port for a broker address that specifies no port.
 const DEFAULT_BROKER_PORT: u16 = 9092;
 
 /// The configuration of a client.

@@ -208,7 +208,7 @@ impl Inner {
         self.receive(answered, R::Response::header_version(version), self.patience).await
     }
 
-    /// Encodes a request with the next correlation id, and returns both.
+    /// Encodes a request with the next correlation id. Returns that id and the encoded frame.
     fn next_frame<R: Request>(&self, request: &R, version: i16) -> Result<(i32, Bytes)> {
         let correlation_id = self.correlation_id.fetch_add(1, Ordering::Relaxed);
         let frame = self
@@ -229,8 +229,8 @@ impl Inner {
         Error::Lost { address: self.address.clone(), reason }
     }
 
-    /// Closes the connection after a timeout. Responses arrive in order, so a missing one would block all
-    /// later ones.
+    /// Closes the connection after a timeout. Responses arrive in order, so a missing response would block
+    /// all later responses.
     fn close_on_timeout(&self, patience: Duration) -> Error {
         let reason = format!("timed out after {patience:?}");
         self.pipe.close(&reason);
@@ -276,7 +276,8 @@ impl Inner {
 
     /// Requests the API versions that the broker supports.
     async fn fetch_api_versions(&self) -> Result<Versions> {
-        /// The ApiVersions version that Kafka supports since 2.4. An older broker responds with version 0.
+        /// The version of the ApiVersions request to send. Kafka supports it since 2.4, and an older broker
+        /// responds with version 0.
         const API_VERSIONS_VERSION: i16 = 3;
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("milena"))

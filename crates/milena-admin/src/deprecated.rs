@@ -1,4 +1,4 @@
-//! Public items of earlier releases that have a successor under another name.
+//! Deprecated aliases for public items that were renamed.
 
 use crate::{
     Acl, AclFilter, AssignedPartitions, Broker, Cluster, CommitCoverage, Connection, KafkaError, LagSummary,

@@ -15,8 +15,9 @@ use serde::Serialize;
 
 use crate::{Cluster, Error, Partition, Resource, Result, Topic};
 
-/// Tagged field of ListOffsets. If a request has it, Milena adds it to each partition whose tiered records are unavailable, with
-/// the cause as UTF-8 text. Other brokers ignore it.
+/// Tagged field of ListOffsets. If a request has this field, Milena sets it in the response for each
+/// partition whose tiered records are unavailable. Its value is the cause as UTF-8 text. Other brokers ignore
+/// the field.
 pub const REMOTE_FAILURE_TAG: i32 = 10_000;
 /// The ListOffsets timestamp that requests the earliest offset.
 const EARLIEST: i64 = -2;

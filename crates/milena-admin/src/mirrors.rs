@@ -70,7 +70,8 @@ pub struct MirrorCondition {
     pub last_transition_time: String,
 }
 
-/// Records of one topic that only the source cluster may have, after a cutover that did not wait for it.
+/// Records of one topic that only the source cluster may have, after a cutover that did not wait for the
+/// mirror to catch up.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PossiblyMissingRecords {
@@ -148,8 +149,8 @@ impl Cluster {
     /// # Errors
     /// Fails if the mirror does not exist, or the user may not alter broker configs.
     pub async fn switch_mirror(&self, name: &str, order: MirrorSwitch) -> Result<()> {
-        // Check first that the mirror exists. The request is sent as a config change, which Apache Kafka
-        // would store without acting on it.
+        // Check first that the mirror exists. The cutover or failback is requested as a config change, which
+        // Apache Kafka would store without acting on it.
         if !self.mirrors().await?.iter().any(|mirror| mirror.name == name) {
             return Err(Error::Missing(format!("mirror {name}")));
         }

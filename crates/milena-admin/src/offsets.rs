@@ -19,8 +19,8 @@ pub enum OffsetSpec {
     Earliest,
     /// The offset that the next record will get.
     Latest,
-    /// The first offset with at least this timestamp, in milliseconds since the Unix epoch. Falls back to the
-    /// latest offset.
+    /// The first offset with at least this timestamp, in milliseconds since the Unix epoch. If no record is
+    /// that recent, the result is the latest offset.
     Time(i64),
 }
 
@@ -67,7 +67,7 @@ impl Cluster {
             let mut failed = None;
             for (place, outcome) in join_all(shares.into_iter().map(ask)).await.into_iter().flatten() {
                 match outcome {
-                    // The lookup by timestamp found no record that recent, so use the latest offset.
+                    // No record is at or after the requested timestamp, so look up the latest offset instead.
                     Ok(offset) if offset < 0 => wanted.push((place.0, place.1, OffsetSpec::Latest)),
                     Ok(offset) => {
                         found.insert((place.0, place.1), offset);

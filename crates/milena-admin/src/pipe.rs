@@ -14,8 +14,8 @@ use tokio::{
 
 use crate::Stream;
 
-/// Maximum response size, in bytes. If the server speaks another protocol, its first bytes read as a larger
-/// length.
+/// Maximum response size, in bytes. The limit also detects a server that speaks another protocol, because its
+/// first bytes decode to a larger length.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 /// Size of a read when the response length is not yet known, in bytes.
 const READ_BUFFER_BYTES: usize = 64 << 10;

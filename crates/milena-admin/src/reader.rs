@@ -92,9 +92,9 @@ pub struct Reader {
     held: BTreeSet<i32>,
     /// Whether every partition starts at its log start offset.
     whole: bool,
-    /// Connections to leaders without a fetch in flight.
+    /// Idle connections to partition leaders, by broker id. These leaders have no fetch in flight.
     idle: HashMap<i32, Connection>,
-    /// Leaders with a fetch in flight.
+    /// The broker ids of the leaders that have a fetch in flight.
     busy: BTreeSet<i32>,
     answers: FuturesUnordered<BoxFuture<'static, FetchOutcome>>,
     /// The last fetch error, which the next iteration of [`Reader::next`] handles.
@@ -155,7 +155,8 @@ impl Cluster {
             while let Some(more) = reader.next().await? {
                 records.extend(more);
             }
-            // Transaction markers and compaction leave offsets without records, so widen the range.
+            // Transaction markers and compaction leave offsets without records. If too few records were
+            // found, start further back.
             if records.len() < query.limit && !reader.whole {
                 offsets = offsets.saturating_mul(8).max(8);
                 continue;
@@ -371,7 +372,7 @@ impl Reader {
         }
     }
 
-    /// Sends a fetch to every leader that has none in flight.
+    /// Sends a fetch to every leader that has no fetch in flight.
     fn send_fetches(&mut self) {
         let mut shares: BTreeMap<i32, Vec<FetchPartition>> = BTreeMap::new();
         let wanted = self.positions.iter_mut();

@@ -216,8 +216,9 @@ impl Cluster {
         Ok(settings)
     }
 
-    /// Reads a JSON list that Milena brokers expose as a read-only config, keyed by resource name. Other
-    /// brokers return nothing. If `broker` is `None`, queries any broker.
+    /// Reads the read-only config `setting`, in which Milena brokers expose a JSON list. Returns the list for
+    /// each resource, keyed by resource name. Other Kafka brokers return no lists. If `broker` is `None`,
+    /// queries any broker.
     pub(crate) async fn json_lists<T: DeserializeOwned>(
         &self,
         broker: impl Into<Option<i32>>,
@@ -230,7 +231,8 @@ impl Cluster {
                 .with_resource_name(resource.name())
                 .with_configuration_keys(Some(vec![StrBytes::from_static_str(setting)]))
         };
-        // Virtual configs have no synonyms. The flag requests their optional columns.
+        // Milena's read-only JSON configs have no synonyms. For them, `include_synonyms` requests the list's
+        // optional columns instead.
         let request = DescribeConfigsRequest::default()
             .with_resources(resources.into_iter().map(wanted).collect())
             .with_include_synonyms(true);

@@ -84,8 +84,8 @@ impl Cluster {
         self.fetch_spans(topic, covers, committed, PEEK_BYTES, pick).await
     }
 
-    /// Reads one span per partition. `see` gets the records and the remainder of their span, which it may
-    /// shorten.
+    /// Reads one offset range per partition. The callback `see` receives the fetched records and the unread
+    /// remainder of their range. It can shorten that remainder to stop early.
     async fn fetch_spans(
         &self,
         topic: &Topic,

@@ -1,7 +1,7 @@
 //! Parses and formats durations and sizes. Kafka uses plain numbers: `7d` is 604800000, and `1 GiB` is
 //! 1073741824.
 
-/// A unit's names, with the display name first, and its size.
+/// A unit of size or time: its names, with the display name first, and its value in bytes or milliseconds.
 type Unit = (&'static [&'static str], i64);
 
 /// Size units, in bytes. `1G` is not accepted, because Java reads it as a power of 1024 and Kubernetes as a

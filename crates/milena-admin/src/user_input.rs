@@ -23,7 +23,8 @@ pub fn parse_arguments<P: Parser>(words: impl IntoIterator<Item = OsString>) -> 
         .unwrap_or_else(|error| without_secrets(error).exit())
 }
 
-/// Redacts an invalid `NAME=VALUE` argument from a clap error, because it may be a bare secret.
+/// Redacts an invalid `NAME=VALUE` argument from a clap error, because the argument may be a secret that was
+/// passed without its name.
 pub fn without_secrets(mut error: clap::Error) -> clap::Error {
     let takes_pair = match error.get(ContextKind::InvalidArg) {
         Some(ContextValue::String(argument)) => argument.contains("=VALUE"),

@@ -117,8 +117,8 @@ impl Writer {
                 let response = cluster.ask_any(&request, i16::MAX).await?;
                 Error::check(response.error_code, None, || format!("topic {topic}")).map(|()| response)
             });
-            // Without permission to get a producer id, records are still written, but not resent after a lost
-            // response.
+            // If the user may not get a producer id, continue without one. Records are still written, but are
+            // not resent after a lost response.
             if let Ok(response) = response.await {
                 writer.producer = Some((response.producer_id.0, response.producer_epoch));
             }

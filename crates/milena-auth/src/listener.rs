@@ -28,7 +28,8 @@ pub fn check(config: &ListenerAuthentication, is_encrypted: bool) -> Result<(), 
     }
     if config.kind == AuthenticationType::OAuth {
         match (&config.jwks_endpoint_uri, &config.valid_issuer_uri) {
-            // The issuer is not contacted in this case, so its name can be any string.
+            // With a `jwksEndpointUri`, the broker never contacts the issuer, so the issuer's name need not
+            // be an HTTPS URI.
             (Some(keys), _) => check_https("jwksEndpointUri", keys)?,
             (None, Some(issuer)) => check_https("validIssuerUri", issuer)?,
             (None, None) => {

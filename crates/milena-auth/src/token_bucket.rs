@@ -15,8 +15,8 @@ pub struct TokenBucket {
 }
 
 impl TokenBucket {
-    /// Creates a full bucket that refills at `rate` tokens per second and holds the tokens for a window of
-    /// `over`. `now` is relative to an arbitrary fixed instant.
+    /// Creates a full token bucket that refills at `rate` tokens per second. Its capacity is `rate` times the
+    /// duration `over`. `now` is relative to an arbitrary fixed instant.
     #[must_use]
     pub fn new(rate: f64, over: Duration, now: Duration) -> Self {
         let reserve = rate * over.as_secs_f64();

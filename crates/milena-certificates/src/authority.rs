@@ -68,8 +68,8 @@ impl Authority {
         let wrong = |why: &dyn std::fmt::Display| Error::Authority(why.to_string());
         let mut all = read_all(certificates).map_err(|why| wrong(&why))?;
         let pair = KeyPair::from_pem(key).map_err(|why| wrong(&why))?;
-        // Keep only the certificates for this CA's own key. Parent CAs in the chain also sign certificates
-        // that must not be trusted.
+        // Keep only the certificates for this CA's own key. Trusting a parent CA from the chain would also
+        // trust every other certificate that the parent has signed.
         all.retain(|one| one.public_key == pair.public_key_raw());
         let newest = newest(&all).ok_or_else(|| wrong(&"its private key does not match its certificate"))?;
         if !newest.is_authority {

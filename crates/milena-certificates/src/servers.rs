@@ -25,8 +25,8 @@ pub struct ServerVerifier {
 }
 
 impl ServerVerifier {
-    /// Creates a verifier that trusts these certificates and those that they signed. Malformed certificates
-    /// are ignored.
+    /// Creates a verifier that trusts the given certificates and every certificate that they signed.
+    /// Malformed certificates are ignored.
     ///
     /// # Errors
     /// Fails if there is no usable certificate.

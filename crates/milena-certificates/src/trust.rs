@@ -42,7 +42,7 @@ pub fn certified_key(
 }
 
 /// Returns whether a trusted certificate may act as a CA. X.509 v1 has no CA flag, so every v1 certificate
-/// may.
+/// counts as a CA.
 #[must_use]
 pub fn is_authority(certificate: &[u8]) -> bool {
     X509Certificate::from_der(certificate)
@@ -95,8 +95,9 @@ pub fn check_client(
     Err(CertificateError::UnknownIssuer)
 }
 
-/// Returns the more helpful of two verification errors. webpki only reports that it cannot parse a v1
-/// certificate, and reports a bad signature when a different CA has the same name.
+/// Chooses the more helpful of webpki's verification error and this crate's. webpki's errors can mislead: for
+/// a v1 certificate it reports only a parse error, and for a different CA with the same name it reports a bad
+/// signature.
 #[must_use]
 pub fn clearer_error(webpki: Option<Error>, own: CertificateError) -> Error {
     match webpki {

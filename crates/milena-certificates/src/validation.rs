@@ -191,7 +191,8 @@ fn host(name: &GeneralName<'_>) -> Option<String> {
     }
 }
 
-/// Returns the subject if it can be reproduced byte for byte, because clients compare issuer names that way.
+/// Returns a certificate's subject, if `rcgen` can reproduce it byte for byte as an issuer name. Clients
+/// compare issuer names byte for byte.
 fn distinguished_name(certificate: &X509Certificate<'_>) -> Option<DistinguishedName> {
     let mut name = DistinguishedName::new();
     for part in certificate.subject().iter() {

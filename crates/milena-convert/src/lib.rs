@@ -155,7 +155,7 @@ impl<'a> Conversion<'a> {
         Target { name: cluster.clone().unwrap_or(name), namespace: wanted.as_deref().or(namespace) }
     }
 
-    /// Adds a KafkaMirror for a source cluster of which only the address is known, such as a managed Kafka
+    /// Adds a KafkaMirror for a source cluster that is known only by its address, such as a managed Kafka
     /// service.
     fn add_mirror_from_options(&mut self) -> Result<(), Unreadable> {
         let of_others = self.objects.iter().find_map(|object| object.pointer("/spec/cluster")?.as_str());

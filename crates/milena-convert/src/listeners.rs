@@ -112,6 +112,6 @@ pub fn oauth(
     })))
 }
 
-/// Note for listeners that accepted tokens for any audience.
+/// The warning for the user when a converted OAuth listener previously accepted tokens for any audience.
 pub const ANY_AUDIENCE: &str =
     "tokens with an aud claim are accepted only if it includes authentication.audience";

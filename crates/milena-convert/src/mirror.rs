@@ -23,17 +23,17 @@ const SAME_KEYS: &[(&str, &str)] = &[("tls.crt", "user.crt"), ("tls.key", "user.
 #[derive(Clone, Copy)]
 enum Destination {
     Address,
-    /// Goes to `source.config` under this key, if the value is in the given list.
+    /// The entry goes to the KafkaMirror's `source.config` under this key, if its value is in the given list.
     Word(&'static str, &'static [&'static str]),
-    /// Goes to `source.config`.
+    /// The entry goes to the KafkaMirror's `source.config`.
     Config,
-    /// Goes to the mirror's Secret, under this key.
+    /// The entry goes to the mirror's Secret, under this key.
     Key(&'static str),
     /// The value is a path. The file's content goes into the mirror's Secret under these keys.
     File(&'static [&'static str]),
-    /// Goes to the `client.properties` key of the mirror's Secret.
+    /// The entry goes to the `client.properties` key of the mirror's Secret.
     Properties,
-    /// Dropped, because other entries imply it.
+    /// The entry is dropped, because other client config entries imply it.
     Nowhere,
 }
 
@@ -91,9 +91,9 @@ impl Source {
         self.config.extend(mechanism.map(|name| ("sasl.mechanism".to_owned(), name.to_ascii_uppercase())));
     }
 
-    /// Provides a Secret key to the mirror under the name `wanted`. Copies the value if the Secret is in the
-    /// input, and references the Secret otherwise. A referenced key cannot be renamed, so this adds a note to
-    /// `field` if its name is not `wanted`.
+    /// Makes one key of a Secret available to the mirror, which expects the key name `wanted`. If the Secret
+    /// is in the input, copies the value into the mirror's own Secret. Otherwise references the existing
+    /// Secret, and warns the user if its key has a name that the mirror does not read.
     pub fn take_key(
         &mut self,
         secrets: &Secrets<'_>,
@@ -181,8 +181,8 @@ pub fn is_client_setting(name: &str) -> bool {
 }
 
 impl<'a> Conversion<'a> {
-    /// Adds a KafkaMirror to the output. `patterns` holds `topics` and `groups`, unless they match
-    /// everything.
+    /// Adds a KafkaMirror to the output. `patterns` selects what to mirror: it pairs the spec field `topics`
+    /// or `groups` with a list of name patterns. If a field is omitted, all topics or groups are mirrored.
     pub(crate) fn add_mirror(
         &mut self,
         name: &str,

@@ -16,7 +16,7 @@ pub struct Note {
     pub line: usize,
     /// The field path or config key, or `Kind/name` for a whole resource.
     pub field: String,
-    /// Whether the field, or the part of it that `text` names, was dropped. If false, the note is
+    /// Whether the input field, or a part of it, was dropped from the output. If false, the note is only
     /// informational.
     pub is_left_out: bool,
     /// The reason or explanation.
@@ -78,7 +78,7 @@ const REASONS: &[(&str, &str)] = &[
     ("tracing", "mirrors do not support client tracing"),
 ];
 
-/// Returns a document's notes, sorted by line.
+/// Returns the notes about a document's dropped or changed fields, sorted by line.
 pub fn of(document: &Document<'_>) -> Vec<Note> {
     let mut notes = Vec::new();
     let name = match (document.is_properties, &document.root.content) {

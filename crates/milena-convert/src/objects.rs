@@ -64,6 +64,7 @@ pub fn label(name: &str, longest: usize) -> String {
 /// Returns the name if it is a valid resource name, and a name derived from it otherwise.
 pub fn object_name(name: &str) -> String {
     let stem: String = name.chars().take(MAX_OBJECT_NAME).collect();
-    // Topic names cannot contain a slash, so the result is always a derived name, based on the full `name`.
+    // A name that is too long is truncated. `object_name_in` then derives the result from the full `name`, so
+    // that names with the same beginning stay distinct.
     if stem == name { names::object_name(name) } else { names::object_name_in(name, &stem) }
 }

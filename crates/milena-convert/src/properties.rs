@@ -14,7 +14,7 @@ pub const NO_CONNECT: &str =
     "not needed: a mirror runs inside the brokers and syncs topics, configs, ACLs and offsets";
 pub const SAME_NAMES: &str =
     "topics keep their names and offsets; names are not prefixed with the cluster alias";
-/// Config keys that identify a broker's file although they are not Milena configs.
+/// Config keys that Milena does not support, but that identify a properties file as a broker's.
 const BROKER_ONLY_KEYS: &[&str] =
     &["broker.id", "node.id", "process.roles", "log.dirs", "log.dir", "zookeeper.connect", "listeners"];
 /// The `log.dirs` values of the sample files that Kafka ships.
@@ -56,7 +56,8 @@ fn without_samples<'a>(mut files: Vec<(&Path, Field<'a>)>) -> Vec<Field<'a>> {
     let Some(((path, first), others)) = files.split_first() else { return Vec::new() };
     let mut kept = vec![*first];
     for (_, file) in others {
-        // Kafka's quickstart copies the sample for each further broker, and adds a suffix to its directory.
+        // Keep a file whose `log.dirs` is a prefix of the first file's. Kafka's quickstart creates such
+        // files: it copies the sample for each additional broker and adds a suffix to `log.dirs`.
         if is_sample(*file) && !log_dirs(*first).starts_with(log_dirs(*file)) {
             file.leave_out(format!("this looks like one of Kafka's sample files; using {}", path.display()));
         } else {

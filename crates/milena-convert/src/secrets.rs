@@ -110,7 +110,7 @@ impl<'a> Secrets<'a> {
 /// Converts a PKCS #1 RSA key, which Strimzi has written for years, to PKCS #8, the only format that Milena
 /// accepts for a CA. Other input is returned unchanged.
 pub fn as_pkcs8(pem: &[u8]) -> Vec<u8> {
-    /// Version 0, and the algorithm rsaEncryption (RFC 5208).
+    /// The DER fields that start a PKCS #8 key: version 0 and the algorithm rsaEncryption (RFC 5208).
     const HEAD: &[u8] = b"\x02\x01\x00\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00";
     // RSA keys are between 256 and 65,535 bytes long, so a DER length always takes two bytes.
     let tagged = |tag: u8, content: &[u8]| {

@@ -31,8 +31,8 @@ const RENAMED: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Prefixes of config keys that are always dropped, even if Milena's config tables know them. Each has a more
-/// specific reason than those tables give.
+/// Prefixes of config keys that are always dropped, even if Milena knows the key. Each prefix is paired with
+/// the reason shown to the user, which is more specific than the usual validation error.
 const LEFT_OUT: &[(&str, &str)] = &[
     (
         "inter.broker.protocol.version log.message.format.version message.format.version",

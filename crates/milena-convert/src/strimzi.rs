@@ -200,8 +200,9 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> 
     Ok(())
 }
 
-/// Returns the KafkaCluster for a topic or user whose Strimzi Kafka is not in the input. `--cluster`
-/// overrides the name from the resource's `strimzi.io/cluster` label, unless the input has some other Kafka.
+/// Returns the KafkaCluster for a topic or user whose Strimzi Kafka is not in the input. The name comes from
+/// the resource's `strimzi.io/cluster` label. `--cluster` overrides it only if the input contains no Strimzi
+/// Kafka at all.
 fn target_without_kafka<'a>(
     conversion: &Conversion<'a>,
     member: &Object<'a>,

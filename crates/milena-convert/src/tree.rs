@@ -17,7 +17,8 @@ pub struct Node {
     pub visit: Cell<Visit>,
     /// The reason this node and all its children were dropped.
     pub left_out: OnceCell<String>,
-    /// Notes about a node that is converted. The flag is set if the note is about a dropped part of it.
+    /// Messages for the user about a node that was converted. The `bool` is true if the message says that
+    /// part of the node was dropped.
     pub remarks: RefCell<Vec<(bool, String)>>,
 }
 
@@ -74,7 +75,7 @@ impl<'a> Field<'a> {
         self.0.is_some()
     }
 
-    /// Returns whether both refer to the same node.
+    /// Returns whether `self` and `other` refer to the same input node.
     pub fn is(self, other: Field<'_>) -> bool {
         self.0.zip(other.0).is_some_and(|(one, other)| std::ptr::eq(one, other))
     }

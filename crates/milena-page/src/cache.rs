@@ -10,9 +10,11 @@ use tokio::sync::Mutex;
 
 /// Minimum lifetime of a cached value.
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(900);
-/// Maximum lifetime, so that a request slowed by a failover is not cached for minutes.
+/// Maximum lifetime of a cached value. The lifetime grows with the load time, so without this limit a request
+/// slowed by a failover would be cached for minutes.
 const MAX_REFRESH_INTERVAL: Duration = Duration::from_secs(20);
-/// Lifetime as a multiple of the time it took to load the value. This bounds the CPU cost of an open console.
+/// Lifetime of a cached value, as a multiple of the time it took to load. This bounds the CPU cost of an open
+/// web console.
 const REFRESH_REST_FACTOR: u32 = 20;
 
 /// A cached value. Concurrent callers share one load.

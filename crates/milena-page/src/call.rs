@@ -27,7 +27,7 @@ pub struct ApiRequest {
 }
 
 impl ApiRequest {
-    /// Reads the whole request. `memory_bytes` lowers the limit for its body.
+    /// Reads the whole request. The body may not exceed `MAX_BODY` or `memory_bytes`, whichever is smaller.
     pub async fn read<B>(request: Request<B>, memory_bytes: usize) -> Result<ApiRequest, ApiError>
     where
         B: Body<Data = Bytes>,

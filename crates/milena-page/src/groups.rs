@@ -87,7 +87,8 @@ pub async fn lagging(session: &Session) -> ApiResult {
     // be unused.
     rows.sort_by_key(|row| Reverse((row.standing.stands_still, row.members > 0, row.standing.lag)));
     let (all, still) = (rows.len(), rows.iter().filter(|row| row.standing.stands_still).count());
-    // Only these are in the headline, because consumers are often stopped on purpose.
+    // The overview's headline counts only stalled groups that have members, because consumers are often
+    // stopped on purpose.
     let stuck = rows.iter().filter(|row| row.standing.stands_still && row.members > 0).count();
     rows.truncate(OVERVIEW_GROUPS);
     answer::json(&json!({ "all": all, "still": still, "stuck": stuck, "groups": rows }))

@@ -12,11 +12,11 @@ use granit_parser::{Event as Parsed, Parser, ScalarStyle, StrInput};
 pub enum Event<'a> {
     /// A scalar.
     Scalar {
-        /// Its text, without quotes and escapes.
+        /// The scalar's text, without quotes and escapes.
         text: Cow<'a, str>,
-        /// Whether its style or tag makes it a string, even if it looks like a number.
+        /// Whether the scalar's quoting style or tag makes it a string, even if it looks like a number.
         is_string: bool,
-        /// Its anchor.
+        /// The number of the scalar's anchor, or 0 if it has none.
         anchor: usize,
     },
     /// The start of a sequence, with its anchor.
@@ -63,7 +63,7 @@ impl<'a> Iterator for Events<'a> {
     }
 }
 
-/// Returns `None` for comments and document boundaries.
+/// Converts a parser event. Returns `None` for comments and document boundaries.
 fn convert(event: Parsed<'_>) -> Option<Event<'_>> {
     Some(match event {
         Parsed::Scalar(text, style, anchor, tag) => {

@@ -15,7 +15,8 @@ pub use events::{Event, Events, SyntaxError};
 
 /// Bytes of memory that any YAML file may expand to, regardless of its length.
 const BASE_ALLOWANCE: usize = 32 << 20;
-/// Further bytes that a file may expand to per byte of its text. No text without aliases needs more.
+/// Additional bytes of memory that a file may expand to per byte of its text. This is enough for any YAML
+/// without aliases.
 const ALLOWANCE_PER_BYTE: usize = 256;
 /// Estimated bytes per node for the parser's events and the deserialized value.
 const BYTES_PER_NODE: usize = 256;
@@ -43,9 +44,11 @@ pub fn check(text: &str) -> Result<(), Error> {
 /// The memory that the documents of one file may take.
 #[derive(Debug)]
 pub struct Budget {
-    /// The limit for each document's tree, and also for the content of all documents with aliases together.
+    /// The memory limit in bytes. It applies to each document's parsed tree, and also to the total keys and
+    /// values of all documents that have aliases.
     limit: usize,
-    /// Bytes of the keys and values so far. Objects keep them after the tree of their document is dropped.
+    /// Total bytes of the keys and values checked so far. They add up across documents, because the
+    /// deserialized objects keep them after each document's tree is dropped.
     content: usize,
 }
 
@@ -68,7 +71,7 @@ impl Budget {
     /// Checks one or more documents of the file, without building their trees.
     ///
     /// # Errors
-    /// They exceed the budget, or they have aliases and are not valid YAML.
+    /// Fails if the documents exceed the memory budget, or if they have aliases and are not valid YAML.
     pub fn check(&mut self, text: &str) -> Result<(), Error> {
         let is_json = || serde_json::from_str::<IgnoredAny>(text).is_ok();
         if !self.fits_without_aliases(text) {
@@ -82,7 +85,7 @@ impl Budget {
     }
 
     fn fits_without_aliases(&self, text: &str) -> bool {
-        // Every tag can get a copy of the prefix in a `%TAG` directive.
+        // Budget for tags, because the parser can copy the prefix of a `%TAG` directive into every tag.
         let prefix = text.split("%TAG").skip(1).filter_map(|rest| rest.lines().next()).map(str::len).max();
         let tags = prefix.map_or(0, |length| length.saturating_mul(text.matches('!').count()));
         let max_nodes = self.limit.saturating_sub(tags).saturating_sub(text.len()) / BYTES_PER_NODE;
@@ -91,8 +94,8 @@ impl Budget {
         if indicators.saturating_mul(3) < max_nodes {
             return true;
         }
-        // Counting indicator characters overestimates a text with a schema inside a string, so count the
-        // nodes exactly with a streaming parser.
+        // Counting indicator characters overestimates the nodes if strings contain such characters, as an
+        // embedded schema does. Count the nodes exactly with a streaming parser.
         let mut nodes = 0;
         Events::new(text).all(|event| {
             match event {

@@ -127,8 +127,8 @@ pub async fn find(mut properties: Properties, args: &Connect) -> Result<(Config,
     {
         properties.set("ssl.truststore.certificates", shown.certificates.join("\n"));
     }
-    // Connect directly only from inside the same Kubernetes cluster. In another Kubernetes cluster, the
-    // Service name would lead to a local KafkaCluster of the same name.
+    // Connect directly only if this process runs in the same Kubernetes cluster as the brokers. Elsewhere,
+    // the Service name could resolve to a different KafkaCluster with the same name.
     if access.is_own_cluster() {
         let service = || format!("{name}-bootstrap.{namespace}.svc:{}", listener.port);
         properties

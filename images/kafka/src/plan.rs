@@ -27,12 +27,13 @@ use tls::Stores;
 const IMAGES_VOLUME: &str = "/var/lib/kafka/data";
 /// Other data directories that Kafka images use. Bitnami's must be first.
 const OTHER_DATA_DIRS: [&str; 3] = ["/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs"];
-/// The parent directory of the image's volume. If the user mounts a volume here, the image's volume hides its
-/// `data` subdirectory, so the broker uses `milena-data` in it instead.
+/// The parent directory of the image's volume. If the user mounts a volume here, the image's volume hides the
+/// `data` subdirectory of the user's volume. The broker therefore stores its data in
+/// `/var/lib/kafka/milena-data`.
 const ABOVE_IMAGES_VOLUME: &str = "/var/lib/kafka";
 
-/// File in the data directory of a guest, which is a container whose broker runs in another container, the
-/// host. The file holds the ID of the host's data directory.
+/// Name of the file that marks a guest container's data directory. A guest's broker runs in another
+/// container, the host. The file holds the ID of the host's data directory.
 pub const GUEST_MARKER: &str = "milena-guest";
 
 /// Suffixes of config keys that name a Java class for authenticating clients or building principals.
@@ -65,7 +66,7 @@ pub enum VolumeHistory {
     None,
     /// This directory holds broker data.
     Data(String),
-    /// The broker ran in another container, whose data directory has this ID.
+    /// This container's broker previously ran in another container, whose data directory has this ID.
     Guest(String),
 }
 
@@ -131,8 +132,8 @@ impl Plan {
             None => {}
         }
         let rack = settings.take("broker.rack").unwrap_or_default();
-        // Set the key even if it is empty, because the data directory remembers the value from the last
-        // start.
+        // Set `authorizer.class.name` even if it is empty. Otherwise the broker would reuse the value that it
+        // stored in the data directory at the last start.
         let authorizer = settings.take("authorizer.class.name").unwrap_or_default();
         if !authorizer.is_empty() {
             config.insert("super.users".to_owned(), settings.take("super.users").unwrap_or_default());
@@ -207,9 +208,9 @@ fn node_id(settings: &mut Settings) -> Result<Option<i32>, String> {
     }
 }
 
-/// Returns the configured data directories, or else chooses a directory based on the mounted volumes. Other
-/// volumes take precedence over the image's volume, because Docker's anonymous volume there cannot be told
-/// from a volume that the user mounted.
+/// Returns the configured data directories, or else chooses a directory based on the mounted volumes. The
+/// image's declared volume is the last choice, because it is always mounted: it may be only an anonymous
+/// Docker volume rather than the user's.
 fn data_dirs(settings: &mut Settings, file_system: &FileSystem<'_>, notes: &mut Vec<String>) -> Vec<String> {
     if let Some(dirs) = settings.take_first(&["log.dirs", "log.dir"]) {
         return list(&dirs).map(str::to_owned).collect();

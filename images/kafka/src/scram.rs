@@ -62,9 +62,9 @@ pub fn save(added: Vec<InitialCredential>) -> Result<(), String> {
     state::write(STATE_FILE, &all.iter().map(|one| format!("{one}\n")).collect::<String>()).map(drop)
 }
 
-/// For each user who has a saved SCRAM credential, removes the password from `configured` and saves it for
-/// the mechanisms that have no credential yet. A password left in `configured` is set at every start, which
-/// would overwrite a changed password.
+/// Moves a user's password from `configured` to the saved SCRAM credentials, if the user already has a saved
+/// credential. Only mechanisms without a credential get the password. The move is needed because passwords in
+/// `configured` are set at every start, which would overwrite a changed password.
 pub fn merge_configured(
     saved: &mut Vec<InitialCredential>,
     configured: &mut BTreeMap<String, String>,

@@ -68,9 +68,9 @@ pub async fn run_image(words: &[String]) -> CliResult {
     serve(settings).await
 }
 
-/// Runs `kafka-server-start FILE --override NAME=VALUE`. Environment variables override the files that the
-/// images' scripts would write them into. Any other file overrides the variables, because Kafka would read
-/// only that file.
+/// Runs `kafka-server-start FILE --override NAME=VALUE`. If FILE is a file that the Kafka images generate
+/// from environment variables, the variables override it. Any other FILE overrides the variables, because
+/// Kafka would read only that file.
 pub async fn start_with_file(words: &[String]) -> CliResult {
     let usage = "USAGE: kafka-server-start.sh server.properties [--override property=value]*";
     let (file, overrides) = words.split_first().ok_or(usage)?;
@@ -147,7 +147,7 @@ pub enum Event {
         /// Receives the broker ID or the reason for rejection.
         answer: oneshot::Sender<Result<i32, String>>,
     },
-    /// The container for which this container runs the broker with this ID has disconnected.
+    /// A guest container has disconnected. This container runs the guest's broker, which has this ID.
     Leaves(i32),
 }
 

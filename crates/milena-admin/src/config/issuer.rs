@@ -76,8 +76,9 @@ impl Issuer {
         Ok(Issuer { endpoint, path: format!("/{path}"), tls, client_id, client_secret, scope, extensions })
     }
 
-    /// Returns the TLS config for the endpoint. It trusts the CAs in librdkafka's `https.ca.*` properties, or
-    /// else the brokers' CAs, as the Java client does.
+    /// Returns the TLS config for the OAuth token endpoint. The config trusts the CAs in librdkafka's
+    /// `https.ca.*` properties. If those are unset, it trusts the same CAs as for brokers, as the Java client
+    /// does.
     fn tls(properties: &Properties) -> Result<Tls> {
         let authorities = match (properties.get("https.ca.pem"), properties.get("https.ca.location")) {
             (Some(pem), _) => Some(pem.as_bytes().to_vec()),

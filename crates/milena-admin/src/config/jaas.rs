@@ -38,7 +38,7 @@ fn token(properties: &Properties, options: &BTreeMap<String, String>) -> Result<
     if let Some(token) = properties.get("sasl.oauthbearer.token") {
         return Ok(Sasl::Token(token.to_owned()));
     }
-    // This option belongs to Strimzi's login module.
+    // `oauth.token.endpoint.uri` is the token endpoint option of Strimzi's OAuth login module.
     let of_strimzi = options.get("oauth.token.endpoint.uri").map(String::as_str);
     let Some(url) = properties.get("sasl.oauthbearer.token.endpoint.url").or(of_strimzi) else {
         let text = "OAUTHBEARER requires sasl.oauthbearer.token or sasl.oauthbearer.token.endpoint.url \

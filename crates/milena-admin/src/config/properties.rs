@@ -62,7 +62,8 @@ impl Properties {
         Ok(properties)
     }
 
-    /// Returns the 1-based line number, name and value of each property in `text`, without mapping synonyms.
+    /// Returns the 1-based line number, name and value of each property in `text`. Does not map librdkafka
+    /// names to Java names.
     ///
     /// # Errors
     /// Returns the line number and a description of an invalid escape sequence.

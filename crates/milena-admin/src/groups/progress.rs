@@ -29,15 +29,15 @@ pub struct Progress {
     pub end: Option<i64>,
     /// The end offset minus the committed offset.
     pub lag: Option<i64>,
-    /// The number of offsets in the log, set only if nothing is committed. This is not lag, because the
-    /// clients decide where to start.
+    /// The number of offsets in the log, set only if the group has no committed offset. This is not lag,
+    /// because the consumer's `auto.offset.reset` decides where it starts.
     pub unread: Option<i64>,
     /// The `client.id` of the assigned member.
     pub client: Option<String>,
     /// The next unconsumed record, as filled in by [`crate::GroupWatch`]. `None` if the group has caught up.
     pub waiting: Option<PendingRecord>,
-    /// For a share group, the delivered records at or after the group's start offset. For such a group,
-    /// `committed` holds the start offset.
+    /// For a share group, the delivered records at or after the group's start offset, which `committed`
+    /// holds.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub in_flight: Vec<InFlight>,
 }
@@ -70,7 +70,7 @@ impl Progress {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CommitCoverage {
-    /// The number of partitions with a committed offset. Only these have a lag.
+    /// The number of partitions with a committed offset. Lag is known only for these partitions.
     pub begun_partitions: usize,
     /// The number of partitions that have a committed offset or hold records.
     pub partitions: usize,

@@ -22,7 +22,8 @@ pub(super) const SHARE: &str = "share";
 /// The read-only group config in which each Milena broker reports its in-flight records.
 const IN_FLIGHT_CONFIG: &str = "milena.share.partitions";
 const DEAD_LETTER_TOPIC_CONFIG: &str = "errors.deadletterqueue.topic.name";
-/// Number of records to search at the end of a dead-letter topic, which other groups may also write to.
+/// Number of a dead-letter topic's newest records that are searched for one group's dead letters. Other
+/// groups may write to the same topic.
 const SEARCHED_DEAD_LETTERS: usize = 200;
 /// Maximum number of dead letters returned for a group.
 const SHOWN_DEAD_LETTERS: usize = 10;
@@ -237,7 +238,8 @@ impl Cluster {
         self.retry(async || {
             for coordinator in self.coordinators(&names).await?.into_keys() {
                 let answer = self.ask(coordinator, &request, i16::MAX).await?;
-                // For a non-empty group, prefer this crate's message, which says what to do.
+                // If the group has members, use this crate's error message instead of the broker's, because
+                // ours says what to do.
                 let is_not_empty = answer.error_code == ResponseError::NonEmptyGroup.code();
                 let message = answer.error_message.as_deref().filter(|_| !is_not_empty);
                 Error::check(answer.error_code, message, || format!("group {group}"))?;

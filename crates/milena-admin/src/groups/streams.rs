@@ -15,7 +15,7 @@ use crate::{Cluster, Error, Result, Topic, connection::Connection};
 pub struct StreamsDetails {
     /// The assigned tasks.
     pub tasks: Vec<StreamsTask>,
-    /// Topics in the topology that do not exist. No task is assigned until they do.
+    /// Topics in the topology that do not exist. No task is assigned until these topics are created.
     pub missing_topics: Vec<String>,
 }
 

@@ -9,8 +9,8 @@ use crate::{Record, Transaction, units};
 
 /// Maximum number of characters of a key or value in a preview.
 const PREVIEW_CHARS: usize = 200;
-/// Number of commit intervals after which a group without members is overdue. A healthy Flink job can miss a
-/// checkpoint.
+/// Number of its usual commits that a group without members must miss to count as stalled. It is more than 1
+/// because a healthy Flink job can miss a checkpoint.
 const OVERDUE_INTERVALS: i64 = 3;
 
 /// A record with its key and value truncated for display.
@@ -49,7 +49,8 @@ pub struct PendingRecord {
     pub record: Option<RecordPreview>,
     /// The time lag, which is the age of the record, in milliseconds.
     pub behind_ms: Option<i64>,
-    /// The time since which the group is known to be at this record, in milliseconds since the Unix epoch.
+    /// The time since which the group is known to have been waiting at this record, in milliseconds since the
+    /// Unix epoch.
     pub since: Option<i64>,
     /// Whether the group is stalled, which means that the record has waited longer than the stall threshold.
     pub stands_still: bool,
@@ -86,13 +87,14 @@ impl LagFacts<'_> {
     pub fn judge(self, now: i64, still_after_ms: i64) -> PendingRecord {
         let age = |time: i64| now.saturating_sub(time).max(0);
         let written = self.record.as_ref().and_then(|record| record.timestamp);
-        // A group that had caught up has waited only since the record arrived. Ignore a timestamp in the
+        // If the group had caught up, its wait began when the next record arrived. Ignore a timestamp in the
         // future, because it cannot be the arrival time.
         let came = self.transaction.and_then(|open| open.start).or(written).filter(|time| *time <= now);
         let since = self.reached.zip(came).map(|(reached, came)| reached.max(came)).or(self.first_seen);
         let is_unread = !self.has_reader && !self.is_rebalancing;
         let (waits_since, overdue_ms) = if self.may_assign_manually {
-            // Commits are the only sign that such consumers run, and Flink commits only at checkpoints.
+            // Consumers that assign partitions themselves are not group members, so only their commits show
+            // that they run. Flink, for example, commits only at checkpoints.
             (since, self.interval_ms.unwrap_or(self.assumed_interval_ms).saturating_mul(OVERDUE_INTERVALS))
         } else {
             (if is_unread && !self.has_moved { came.or(since) } else { since }, 0)

@@ -12,10 +12,11 @@ use crate::{Cluster, OffsetSpec, Record, Resource, Result, Span, Topic, Transact
 
 /// The read-only group config in which Milena reports when the group reached each committed offset.
 const OFFSETS_REACHED_SETTING: &str = "milena.offsets.reached";
-/// Cache lifetime of poll results, so that an open web console does not fetch the same record every 2
-/// seconds.
+/// How long the results of a lag poll are cached, in milliseconds. Without the cache, an open web console
+/// would fetch the same record every 2 seconds.
 const REMEMBER_MS: i64 = 60_000;
-/// Commit interval that is assumed for a group without members until its own is known, in milliseconds.
+/// Commit interval to assume for a group without members until the group's actual interval is known, in
+/// milliseconds.
 const ASSUMED_INTERVAL_MS: i64 = 5 * 60_000;
 
 /// Topic, partition and committed offset.
@@ -65,8 +66,8 @@ impl GroupWatch {
     /// time.
     pub const STILL_AFTER_MS: i64 = 60_000;
 
-    /// Creates a watch that reports a group as stalled after `still_after_ms` milliseconds. A group without
-    /// members gets longer if it is known to commit rarely.
+    /// Creates a watch that reports a group as stalled after `still_after_ms` milliseconds. The threshold is
+    /// longer for a group that has no members and is known to commit rarely.
     #[must_use]
     pub fn new(still_after_ms: i64) -> GroupWatch {
         GroupWatch {
@@ -96,7 +97,8 @@ impl GroupWatch {
         for group in groups {
             for progress in &mut group.progress {
                 let Some(place) = lagging_at(progress) else { continue };
-                // Without a next record, the lag consists only of transaction markers.
+                // If no unconsumed record was found, the lag consists only of transaction markers, so there
+                // is nothing to report.
                 let Some(next) = self.next_records.get(&place) else { continue };
                 let (record, in_transaction) = (next.record.clone(), next.in_transaction);
                 let seen = self.record_observation(&group.name, &place, now);
@@ -176,8 +178,8 @@ impl GroupWatch {
         Ok(())
     }
 
-    /// Finds the next unconsumed record of each partition: first among committed records, then from the last
-    /// stable offset on.
+    /// Finds the next unconsumed record of each partition. Searches below the last stable offset first, and
+    /// then from that offset to the end of the log.
     async fn read_next_records(&mut self, cluster: &Cluster, topic: &Topic, mut left: Vec<UnreadRange>) {
         let mut decoder = Decoder::new(cluster, &topic.name);
         for is_stable in [true, false] {
@@ -225,8 +227,8 @@ struct UnreadRange {
 }
 
 impl UnreadRange {
-    /// Returns the range before the last stable offset if `is_stable` is true, otherwise the range from it
-    /// on.
+    /// If `is_stable` is true, returns the unconsumed offsets below the last stable offset. Otherwise returns
+    /// the unconsumed offsets at or above it.
     fn part(&self, is_stable: bool) -> Span {
         match is_stable {
             true => Span { to: self.stable_end, ..self.span },

@@ -22,13 +22,13 @@ struct TopicQueues {
 #[derive(Default)]
 struct PartitionQueue {
     records: VecDeque<Record>,
-    /// The highest timestamp returned from this partition so far. It is the sort key of any later record with
-    /// a lower timestamp.
+    /// The highest timestamp returned from this partition so far. A later record with a lower timestamp is
+    /// sorted by this timestamp instead, which preserves offset order.
     latest: Option<i64>,
 }
 
 impl InOrder {
-    /// Merges `readers`. Each must have end offsets, so none may be following new records.
+    /// Merges `readers`. Every reader must stop at end offsets rather than follow new records.
     #[must_use]
     pub fn new(readers: Vec<Reader>) -> InOrder {
         let topic = |reader| TopicQueues { reader, partitions: BTreeMap::new() };

@@ -2,8 +2,8 @@
 
 use crate::{Cluster, Resource, Setting};
 
-/// Topic configs whose defaults Kafka does not report, each with the equivalent broker configs in order of
-/// precedence and their units in milliseconds.
+/// Topic configs whose defaults Kafka does not report. Each is paired with the equivalent broker configs, in
+/// order of precedence, and with the number of milliseconds in each broker config's unit.
 const DEFAULTS_IN_UNITS: [(&str, &[(&str, i64)]); 3] = [
     (
         "retention.ms",
@@ -13,7 +13,8 @@ const DEFAULTS_IN_UNITS: [(&str, &[(&str, i64)]); 3] = [
     ("segment.jitter.ms", &[("log.roll.jitter.ms", 1), ("log.roll.jitter.hours", 3_600_000)]),
 ];
 
-/// Fills in missing defaults from a broker's configs. Does nothing if the user may not describe them.
+/// Fills in missing topic config defaults from a broker's configs. Does nothing if the user may not describe
+/// broker configs.
 pub async fn add_defaults(settings: &mut [Setting], cluster: &Cluster) {
     let units =
         |name: &str| DEFAULTS_IN_UNITS.iter().find(|(known, _)| *known == name).map(|(_, units)| *units);

@@ -12,8 +12,8 @@ use crate::{Dial as _, Tcp, config::Issuer, host_and_port, tls::TlsClient};
 /// Maximum response size, in bytes.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
-/// Requests a new token. Each broker connection gets its own, so that none starts with a token that is about
-/// to expire.
+/// Requests a new OAuth token. Each broker connection gets its own token, so that no connection starts with a
+/// token that is about to expire.
 pub async fn request_token(issuer: &Issuer) -> Result<String, String> {
     let response = send(issuer).await.map_err(|error| error.to_string());
     let token = response.and_then(|response| read_token(response.status(), response.body()));

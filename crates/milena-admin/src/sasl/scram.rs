@@ -25,7 +25,8 @@ pub struct Scram {
 enum State {
     First,
     Final,
-    /// Waiting for this server signature, which proves that the broker has the credential.
+    /// The client is waiting for the broker to send this server signature, which proves that the broker has
+    /// the user's credential.
     Verify(Vec<u8>),
     Done,
 }

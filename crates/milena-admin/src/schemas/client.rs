@@ -187,7 +187,8 @@ impl Registry {
         Ok(answer)
     }
 
-    /// Connects to the first URL that accepts. If none does, returns the first error.
+    /// Connects to the first registry URL that accepts the connection. If all URLs fail, returns the first
+    /// error.
     async fn connect(&self) -> Result<HttpConnection> {
         let authorization = match &self.0.settings.login {
             Some(login) => Some(authorization(login).await.map_err(Error::Setting)?),

@@ -229,7 +229,8 @@ impl Decoder {
         DecodedRecord { record, key: outcome(Part::Key), value: outcome(Part::Value) }
     }
 
-    /// Returns true if a record had a schema id, but there is no registry or it is unused.
+    /// Returns true if a record had a schema id, but there is no schema registry, or the built-in registry
+    /// has never been used.
     #[must_use]
     pub fn lacks_registry(&self) -> bool {
         self.failures.as_ref().is_some_and(|failures| matches!(failures.registry, Some(None)))
@@ -290,7 +291,8 @@ impl Decoder {
                 Ok(None) => failures.registry = Some(None),
                 Err(error) => failures.registry = Some(Some(error)),
             }
-            // Restart the timer now, because the failed request may have taken longer than `FAILURE_CACHE_TTL`.
+            // Start the expiry of cached failures from now, because the failed request itself may have taken
+            // longer than `FAILURE_CACHE_TTL`.
             self.failures = Some(Failures { since: Instant::now(), ..failures });
             !self.lacks_registry()
         })

@@ -62,8 +62,8 @@ impl Encoder {
         self.schema.format() == Format::Protobuf
     }
 
-    /// Encodes JSON as a complete key or value. If the schema describes strings, the quotes may be omitted. `message` selects a
-    /// message of a Protobuf file other than the first.
+    /// Encodes JSON as a complete key or value. If the schema describes strings, the quotes may be omitted.
+    /// For a Protobuf schema, `message` names the message type. The default is the first type in the file.
     ///
     /// # Errors
     /// Returns the reason if the input does not match the schema.

@@ -42,7 +42,8 @@ impl Cluster {
     /// clients without schemas do not need access to its port.
     pub(super) async fn find_registry(&self, even_if_unused: bool) -> Result<Option<Registry>> {
         let mut known = self.registry_slot().lock().await;
-        // After a failure, discover again, because another broker may serve the registry now.
+        // If a request to the cached registry has failed, repeat the discovery, because another broker may
+        // serve the registry now.
         if known.as_ref().is_none_or(Registry::is_lost) {
             *known = match Registry::named_by(self.config())? {
                 Some(named) => Some(named),

@@ -239,8 +239,8 @@ impl Registry {
         if_found(self.get(&format!("/schemas/ids/{id}")).await)?.ok_or_else(missing)
     }
 
-    /// Parses a schema and all of its references. `pending` holds versions that are not registered yet, and
-    /// that count as the latest.
+    /// Parses a schema and all of its references. `pending` holds subject versions that are not registered
+    /// yet. References resolve to these versions first, as if they were the latest in the registry.
     pub async fn parse(
         &self,
         subject: &str,
@@ -339,11 +339,13 @@ impl Registry {
         self.ask::<Value>(Method::DELETE, &format!("{target}?permanent=true"), None).await.map(drop)
     }
 
-    /// Returns the effective policy of a subject, or of the registry.
+    /// Returns the effective compatibility level or mode of a subject, or of the whole registry if `subject`
+    /// is `None`.
     pub async fn policy(&self, policy: Policy, subject: Option<&str>) -> Result<PolicyValue> {
         let field = if policy == Policy::Mode { "mode" } else { "compatibilityLevel" };
         let own = policy.target(subject);
-        // A subject can have its own config without this policy in it, so fall back to the inherited value.
+        // A subject's own config may omit the compatibility level or mode, so fall back to the inherited
+        // value.
         let targets = [
             format!("{own}?defaultToGlobal=false"),
             format!("{own}?defaultToGlobal=true"),
@@ -361,7 +363,8 @@ impl Registry {
         Err(Error::Missing(format!("{field} in the registry's response")))
     }
 
-    /// Sets a policy. If `value` is `None`, resets it to the registry's value or to the default.
+    /// Sets the compatibility level or the mode. If `value` is `None`, resets it to the registry's value or
+    /// to the default.
     pub async fn set_policy(&self, policy: Policy, subject: Option<&str>, value: Option<&str>) -> Result<()> {
         let target = policy.target(subject);
         let Some(value) = value else {

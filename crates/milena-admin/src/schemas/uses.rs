@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{Cluster, GroupDetails, OffsetSpec, Record, Result, Span, Topic};
 
-/// Number of a topic's newest records to sample for the versions in use.
+/// Number of a topic's newest records that are sampled to find out which schema versions are in use.
 const SAMPLED_RECORDS: usize = 100;
 
 /// A subject's versions, and what uses them.

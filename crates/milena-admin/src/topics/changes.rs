@@ -157,7 +157,8 @@ impl Cluster {
                 };
                 done.insert(name, outcome);
             }
-            // Do not retry an unknown topic. That error is retriable only for reads.
+            // Do not retry if the topic is unknown. Kafka marks that error as retriable, but it is final for
+            // a topic change.
             let busy = |name: &String| match done.get(name) {
                 Some(Err(error)) if error.is_retriable() && !error.is_unknown_topic() => Some(error.clone()),
                 _ => None,

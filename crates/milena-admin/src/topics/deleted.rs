@@ -10,7 +10,8 @@ use crate::{Cluster, Error, OffsetSpec, Resource, Result};
 
 /// The read-only broker config that lists the soft-deleted topics.
 const DELETED_TOPICS_CONFIG: &str = "milena.deleted.topics";
-/// Topic configs that, on creation, give the id of the topic to restore and of the topic that it replaces.
+/// Topic configs with which a CreateTopics request restores a soft-deleted topic. The first holds the id of
+/// the topic to restore. The second holds the id of the existing topic to replace.
 const TOPIC_ID_CONFIG: &str = "milena.topic.id";
 const TOPIC_REPLACES_CONFIG: &str = "milena.topic.replaces";
 
@@ -72,8 +73,8 @@ impl Cluster {
         }
     }
 
-    /// Restores a soft-deleted topic as `name`. If an empty topic has that name, it is replaced and becomes
-    /// soft-deleted itself.
+    /// Restores a soft-deleted topic as `name`. If an empty topic already has that name, the empty topic is
+    /// soft-deleted and replaced.
     ///
     /// # Errors
     /// Fails if the deleted topic no longer exists, or a topic named `name` has records.

@@ -116,8 +116,8 @@ impl Acls {
         UserAcls { own: rules(user), wildcard: rules(WILDCARD) }
     }
 
-    /// Returns whether any user has a rule for the named resource. If not, `allow.everyone.if.no.acl.found`
-    /// decides access to it.
+    /// Returns whether any user has an ACL rule for the named resource. If no user does,
+    /// `allow.everyone.if.no.acl.found` decides access to the resource.
     #[must_use]
     pub fn has_rule_for(&self, kind: AclResourceType, name: &str) -> bool {
         let exact = |name: &str| self.exact.contains_key(&(kind, Arc::from(name)));

@@ -108,7 +108,8 @@ impl Names {
 
     /// Returns the entry of the longest matching prefix, or the wildcard entry if no prefix matches.
     fn beginning(&self, name: &str) -> &ByHost {
-        // Every string that sorts between a prefix of `name` and `name` also starts with that prefix.
+        // Find the last prefix entry that sorts at or before `name`. That entry starts with every entry that
+        // matches `name`, so following its `shorter` links finds the longest match.
         let before = self.prefixes.partition_point(|prefix| *prefix.text <= *name);
         let mut next = before.checked_sub(1);
         while let Some(prefix) = next.and_then(|index| self.prefixes.get(index)) {
@@ -131,7 +132,8 @@ impl Names {
     }
 }
 
-/// Sorts the prefixes, links each to its longest shorter prefix, and merges in that prefix's permissions.
+/// Sorts the prefix entries. Links each entry to the longest other entry that is a prefix of it, and adds the
+/// permissions of that shorter entry.
 fn chained(prefixes: HashMap<&str, ByHost>, every: &ByHost) -> Vec<Prefix> {
     let mut sorted: Vec<(&str, ByHost)> = prefixes.into_iter().collect();
     sorted.sort_unstable_by_key(|(text, _)| *text);

@@ -45,7 +45,7 @@ pub struct RbacCache {
 struct Decisions {
     all: Option<Decision>,
     some: HashMap<Arc<str>, Decision>,
-    /// When any of these decisions was last needed.
+    /// When any of these cached RBAC decisions was last used. Idle decisions are evicted.
     needed: Duration,
 }
 
@@ -66,8 +66,8 @@ impl RbacCache {
         known.then_some(false)
     }
 
-    /// Returns the access reviews without a cached decision that cover all resources of the type. Callers
-    /// send these reviews to the API server first.
+    /// Returns the uncached access reviews that ask about all resources of the type. Callers send these
+    /// reviews to the API server before any review for a single resource.
     #[must_use]
     pub fn open_of_all(&self, operation: AclOperation, kind: AclResourceType) -> Vec<AccessReview> {
         let is_open = |operation: &&AclOperation| {

@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use super::rbac_cache::AccessReview;
 
-/// Hours for which an RBAC grant is kept after the API server last confirmed it. Age is measured against the
-/// newest decision instead of the clock, so grants do not expire during an outage.
+/// Hours for which an RBAC grant is kept after the API server last confirmed it. Age is measured from the API
+/// server's most recent decision instead of the current time, so grants do not expire while the API server is
+/// down.
 const RETENTION_HOURS: u64 = 24;
 
 /// The last known Kubernetes RBAC grants, by user. Denials are not stored.

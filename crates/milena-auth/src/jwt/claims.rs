@@ -12,8 +12,8 @@ const CLOCK_SKEW: u64 = 30;
 pub struct Expected<'a> {
     /// The required issuer, if any.
     pub issuer: Option<&'a str>,
-    /// The required audience. It is mandatory because any service that receives a token could otherwise
-    /// replay it on every other listener.
+    /// The required audience. Without an audience check, any other service that receives a client's token
+    /// could use that token to authenticate to the broker.
     pub audience: &'a str,
     /// Whether tokens without an `aud` claim are also accepted.
     pub takes_unaddressed: bool,

@@ -138,9 +138,9 @@ impl Challenged {
     }
 }
 
-/// Verifies a clear-text password, which may be that of either mechanism. Takes several milliseconds of CPU
-/// time. A wrong password is hashed for every mechanism, so that timing does not reveal which credentials
-/// exist.
+/// Verifies a clear-text password against the user's SCRAM-SHA-256 and SCRAM-SHA-512 credentials. A match
+/// with either is enough. Takes several milliseconds of CPU time. A wrong password is hashed for every
+/// mechanism, so that timing does not reveal which credentials exist.
 #[must_use]
 pub fn is_password(
     credentials: Option<&UserCredentials>,

@@ -47,7 +47,7 @@ const SIZE_UNITS: &[(&str, f64)] = &[
 struct Group<'a> {
     name: &'a str,
     brokers: i64,
-    /// `storage`, `resources` and `pod`.
+    /// The `storage`, `resources` and `pod` fields of the KafkaCluster spec for these brokers.
     broker_template: Value,
 }
 
@@ -72,8 +72,8 @@ pub fn convert(kafka: &Object<'_>, pools: &[&Object<'_>], cluster: &str) -> Valu
         set(Some(&mut only.broker_template), "brokers", only.brokers.into());
         return only.broker_template.take();
     }
-    // Every group of brokers becomes a pool. If one group were at the top level of the spec, the pools would
-    // inherit their unset fields from it.
+    // Every group of brokers becomes a pool. If one group were at the top level of the KafkaCluster spec
+    // instead, the pools would inherit that group's values for the fields that they leave unset.
     let storage = groups.first().and_then(|first| first.broker_template.get("storage")).cloned();
     let has_room = groups.len() <= 10 && groups.iter().all(|group| group.brokers <= 100);
     let (mut pools, mut names, mut first_id) = (Vec::new(), Vec::new(), 0);
@@ -151,8 +151,8 @@ fn broker_template(own: Field<'_>, kafka: Field<'_>, cluster: &str) -> Value {
     compact(json!({ "storage": storage, "resources": compact(resources), "pod": pod }))
 }
 
-/// Replaces the label selectors that mention Strimzi with a selector for `label`. Returns whether there were
-/// any.
+/// Replaces the label selectors that mention Strimzi with a selector for `label`. Returns whether any
+/// selector was replaced.
 pub fn select_our_pods(value: &mut Value, label: (&str, &str)) -> bool {
     let mut found = false;
     match value {

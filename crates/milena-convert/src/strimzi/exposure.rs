@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use crate::tree::Field;
 
-/// Parts of annotation keys that give one Service its own name or address. Strimzi's Services still use those
-/// names and addresses while both clusters run.
+/// Parts of annotation keys that give one Service its own name or address. These annotations are not copied,
+/// because Strimzi's Services still use those names and addresses while both clusters run.
 const IDENTITY_KEYS: &[&str] = &[
     "external-dns.",
     "dns-label-name",

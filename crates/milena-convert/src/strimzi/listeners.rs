@@ -213,7 +213,8 @@ fn custom_oauth(field: Field<'_>, tls: bool) -> Result<Value, &'static str> {
     Ok(way)
 }
 
-/// Returns the Secret name and key of each trusted certificate. A list item specifies a key or a key pattern.
+/// Returns the Secret name and key of each trusted certificate in a Strimzi list. Each list item names a
+/// Secret, and either one key (`certificate`) or a key `pattern`.
 pub fn trusted_certificates<'a>(
     list: Field<'a>,
     namespace: Option<&str>,

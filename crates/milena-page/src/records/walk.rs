@@ -28,7 +28,7 @@ pub struct PartitionCursor {
     next: i64,
     /// Offset at which the scan ends.
     bound: i64,
-    /// Timestamp of the furthest record seen.
+    /// Timestamp of the record that is furthest along in the scan direction.
     time: Option<i64>,
 }
 
@@ -42,14 +42,14 @@ pub struct Found<R> {
 }
 
 impl PartitionCursor {
-    /// Starts at `next` and scans toward `bound`.
+    /// Creates a cursor that starts at offset `next` and scans toward offset `bound`.
     pub fn new(partition: i32, next: i64, bound: i64) -> PartitionCursor {
         PartitionCursor { partition, begin: next, next, bound, time: None }
     }
 }
 
 impl<R> Walk<R> {
-    /// Creates a scan. `ways` must be sorted by partition.
+    /// Creates a scan. `ways` holds one cursor per partition, and must be sorted by partition number.
     pub fn new(backwards: bool, ways: Vec<PartitionCursor>) -> Walk<R> {
         Walk { backwards, ways, found: Vec::new(), stride: 0 }
     }

@@ -77,7 +77,7 @@ mod tests {
             ("configs get topic/orders", "configs topic/orders"),
             ("get brokers", "brokers"),
             ("version", "--version"),
-            // These are not rewritten.
+            // The following command lines must stay unchanged.
             ("topics describe list", "topics describe list"),
             ("consume get topics", "consume get topics"),
             ("produce list topics", "produce list topics"),

@@ -8,7 +8,8 @@ use crate::{
     output::{Cell, Out, Table, template::time_and_zone},
 };
 
-/// A consumer group member, listed instead of connections because Apache Kafka reports no other clients.
+/// A consumer group member. On Apache Kafka, which cannot list client connections, `milena clients` lists
+/// group members instead.
 #[derive(Serialize)]
 struct GroupMember {
     group: String,

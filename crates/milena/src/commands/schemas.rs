@@ -157,8 +157,8 @@ pub async fn run(args: Args, place: &Connect, out: &mut Out) -> CommandResult {
     }
 }
 
-/// Returns the registry and its cluster. If `schema.registry.url` is set, connects to a cluster only if the
-/// command uses one and the user named one.
+/// Returns the schema registry and its Kafka cluster. If `schema.registry.url` is set, connects to a cluster
+/// only if the command needs a cluster and the user specified which.
 async fn connect_registry(
     place: &Connect,
     wants_cluster: bool,

@@ -126,8 +126,8 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
                 "topic",
                 if dry_run { "can be created" } else { "created" },
             ) {
-                // Replace the usual hint, which suggests listing the configs of this topic, although it does
-                // not exist yet.
+                // Replace the usual hint. It suggests listing this topic's configs, which is impossible
+                // because the topic was not created.
                 Err(stop) if is_about_setting => Err(stop.with_advice(
                     "To list the valid config keys, run `milena configs topic/NAME` on any existing topic.",
                 )),

@@ -107,7 +107,7 @@ pub fn parse(line: &str) -> Result<Line, String> {
     }
     let line: LineFields<'_> = serde_json::from_str(line).map_err(|error| match error.is_eof() {
         true => "incomplete JSON; each record must be on one line, as `jq -c .` prints it".to_owned(),
-        // The caller adds the real line number.
+        // Remove serde's line number, which is always 1. The caller adds the line number in the input.
         false => error.to_string().replace("at line 1 column", "at column"),
     })?;
     let key = InputForm::read(line.key, line.key_base64.is_some(), line.key_schema)?;

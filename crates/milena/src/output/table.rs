@@ -40,13 +40,13 @@ pub enum Style {
     /// The default color.
     #[default]
     Plain,
-    /// Unimportant.
+    /// The color for unimportant text.
     Dim,
-    /// Healthy.
+    /// The color for a healthy state.
     Good,
-    /// Needs attention.
+    /// The color for a state that needs attention.
     Warn,
-    /// Unhealthy.
+    /// The color for an unhealthy state.
     Bad,
 }
 

@@ -10,8 +10,8 @@ use crate::settings::{Settings, list};
 
 /// Default wait for ZooKeeper before a broker starts alone, as in Kafka's `zookeeper.connection.timeout.ms`.
 const ZOOKEEPER_TIMEOUT: Duration = Duration::from_secs(18);
-/// Shorter timeout for a broker that appears to be the only one. Its ZooKeeper may have been removed from the
-/// Compose file, for example.
+/// Shorter wait for ZooKeeper or the controller, for a broker that appears to be the cluster's only broker.
+/// Its ZooKeeper may have been removed from the Compose file, for example.
 const SINGLE_BROKER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Config keys that imply a minimum number of brokers.
 const REPLICATION_FACTORS: [&str; 2] = ["offsets.topic.replication.factor", "default.replication.factor"];
@@ -68,8 +68,9 @@ impl Quorum {
         let controllers = voters.len().max(list(&servers).count());
         let first = voters.first().map(|(_, address)| address.clone());
         let first = first.or_else(|| list(&servers).min().and_then(Address::parse));
-        // Limit the wait if this node may be the only controller. It may be listed under a name that it does
-        // not recognize as its own, and would then wait for itself forever.
+        // Limit the wait for the first controller if this node may be the only controller. The voter list may
+        // name this node by a host name that it does not recognize, and the node would then wait for itself
+        // forever.
         let patience = (id <= 1 && has("controller") && controllers < 2).then_some(SINGLE_BROKER_TIMEOUT);
         let at_first = |address| Role::Member(Rendezvous { address, chroot: None, patience });
         let is_first = voters.first().is_some_and(|(first, _)| *first == id);
@@ -90,8 +91,8 @@ impl Quorum {
     }
 }
 
-/// Parses `zookeeper.connect`, such as `a:2181,b:2181/kafka`. Every container picks the same server,
-/// regardless of their order.
+/// Parses `zookeeper.connect`, such as `a:2181,b:2181/kafka`. Every container picks the same ZooKeeper
+/// server, regardless of the order in which the servers are listed.
 fn zookeeper(settings: &mut Settings, id: Option<i32>) -> Result<Option<Rendezvous>, String> {
     let Some(text) = settings.take("zookeeper.connect") else { return Ok(None) };
     let (servers, chroot) = text.split_at(text.find('/').unwrap_or(text.len()));

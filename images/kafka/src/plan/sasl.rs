@@ -10,7 +10,8 @@ const BITNAMI_JAAS_FILES: [&str; 2] =
     ["/bitnami/kafka/config/kafka_jaas.conf", "/opt/bitnami/kafka/config/kafka_jaas.conf"];
 
 /// Sets each listener's SASL mechanisms. Removes the listeners that have no supported mechanism and returns
-/// their names. Their ports stay closed, because any other mechanism would admit clients that Kafka rejects.
+/// their names. Their ports stay closed, because substituting another mechanism would admit clients that
+/// Kafka rejects.
 pub fn select_mechanisms(
     settings: &mut Settings,
     listeners: &mut Vec<Listener>,
@@ -88,8 +89,8 @@ fn jaas_users(
     if named.is_some() {
         settings.take("opts");
     }
-    // Skip Bitnami's own JAAS paths here. Its image copies a mounted JAAS file to the second of them, or else
-    // generates that file from its variables.
+    // Skip Bitnami's standard JAAS paths here, because the file may not exist. Bitnami's own image creates it
+    // at startup, from a mounted JAAS file or from environment variables.
     match named.filter(|file| !(settings.for_bitnami && BITNAMI_JAAS_FILES.contains(file))) {
         Some(file) => match file_system.text(file) {
             Ok(text) => texts.push((file, text)),
@@ -111,8 +112,8 @@ fn jaas_users(
     Ok(users)
 }
 
-/// Returns the users from Bitnami's variables. If `is_alone` is set, no other users are configured and
-/// Bitnami's default user applies, as in its image.
+/// Returns the users from Bitnami's variables. `is_alone` means that no other source configures users. In
+/// that case Bitnami's default user applies, as in Bitnami's image.
 fn bitnami_users(
     settings: &mut Settings,
     file_system: &FileSystem<'_>,

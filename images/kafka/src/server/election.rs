@@ -50,8 +50,8 @@ enum RecordState {
     Absent,
     /// The rendezvous point accepts connections but does not respond.
     Unresponsive,
-    /// No host container responds at the stored address. Holds the version for a compare-and-swap of the
-    /// address.
+    /// No container that runs the brokers responds at the stored address. The value is the stored version,
+    /// which is needed to replace the address by compare-and-swap.
     Vacant(i32),
     Mine,
     Host(Address),
@@ -72,8 +72,9 @@ impl HostElection {
         HostElection { point, peers, connection: None, own_ip: None }
     }
 
-    /// Returns the host container's address, or `None` if this container becomes the host. This container
-    /// tries to become the host once there has been no host for `claim_after`, and never if that is `None`.
+    /// Returns the address of the host container, which runs all brokers, or `None` if this container becomes
+    /// the host. This container tries to become the host once there has been no host for `claim_after`. If
+    /// `claim_after` is `None`, it never tries.
     pub async fn find_host(&mut self, claim_after: Option<Duration>) -> Option<Address> {
         let (begun, mut vacant_since, mut mute_since, mut has_told) = (Instant::now(), None, None, false);
         loop {
@@ -136,8 +137,8 @@ impl HostElection {
                     )
                     .into();
                 }
-                // Having to write the host address again once is harmless. Repeated replacements mean that
-                // another host container keeps overwriting it.
+                // Rewriting the stored host address once is harmless. Repeated rewrites mean that another
+                // container also acts as the host and keeps overwriting the address.
                 RecordState::Vacant(version) if self.claim(version).await == Some(true) && version > 0 => {
                     replaced += 1_u64;
                     if replaced == 3 {

@@ -31,7 +31,7 @@ pub async fn serve_unless_host(plan: &Plan, point: &Rendezvous, election: &mut H
         VolumeHistory::None if !(plan.has_id && plan.id == 1) => (Some(CLAIM_DELAY), String::new()),
         _ => (Some(Duration::ZERO), String::new()),
     };
-    // The host's address and this broker's ID, set once the ports are open.
+    // The host container's address and this container's broker ID, set once the listener ports are open.
     let mut joined: Option<watch::Sender<(Address, i32)>> = None;
     while let Some(host) = election.find_host(claim_after).await {
         if let VolumeHistory::Data(dir) = &plan.past {
@@ -70,7 +70,8 @@ pub async fn serve_unless_host(plan: &Plan, point: &Rendezvous, election: &mut H
                     log_started(plan, id);
                 }
             }
-            // The host sends nothing unsolicited, so a read completes only when the host exits.
+            // The host container sends nothing unsolicited, so a read completes only when that container
+            // exits.
             while timeout(PING_INTERVAL, read_line(&mut stream)).await.is_err()
                 && ask(&mut stream, "ping").await.is_some()
             {}

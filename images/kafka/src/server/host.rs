@@ -40,13 +40,14 @@ const GUEST_WAIT: Duration = Duration::from_secs(5);
 
 /// The state of the broker process.
 enum Phase {
-    /// Waiting until this deadline for other containers to join.
+    /// The broker process has not started yet. This container waits until the deadline for other containers
+    /// to join.
     Gathering(Instant),
     Starting,
     Serving,
-    /// Stopping in order to start again.
+    /// The broker process is stopping, and will be started again.
     Restarting,
-    /// Stopping, after which the container exits with this result.
+    /// The broker process is stopping. The container then exits with this result.
     Ending(CliResult),
 }
 
@@ -59,12 +60,12 @@ struct Host<'a> {
     guests: Guests,
     broker: Option<Broker>,
     phase: Phase,
-    /// The guest containers whose brokers the process was started with. `running` is the subset whose brokers
-    /// are running.
+    /// The other containers whose brokers were included when the broker process started. `running` holds the
+    /// IDs of their brokers that are currently running.
     started: KnownGuests,
     running: BTreeSet<i32>,
     has_served: bool,
-    /// Control requests to complete when the process is ready again.
+    /// Control socket requests that get their response when the broker process is ready again.
     waiting: Vec<ControlRequest>,
 }
 
@@ -108,8 +109,8 @@ pub async fn serve(
     }
 }
 
-/// Returns the IDs of other containers' brokers that have data here. The broker process stores it in
-/// `broker.ID` directories.
+/// Returns the IDs of other containers' brokers that have data in this container. The broker process stores
+/// each such broker's data in a `broker.ID` directory.
 fn guests_with_data(plan: &Plan) -> Vec<i32> {
     let entries = plan.data_dirs.iter().filter_map(|dir| fs::read_dir(dir).ok()).flatten().flatten();
     entries
@@ -229,8 +230,8 @@ impl Host<'_> {
         Ok(())
     }
 
-    /// Binds the container's listener ports and proxies them to the brokers, which move to loopback ports
-    /// when the first other container joins.
+    /// Binds the container's listener ports and proxies them to the brokers. This is needed once another
+    /// container joins, because the brokers then listen on loopback ports instead.
     async fn take_over_ports(&self) -> CliResult {
         say!("milena: this container runs the brokers of all containers, and has their data");
         if self.plan.config.contains_key("super.users") {

@@ -34,8 +34,9 @@ const DEFAULT_UID: u32 = 1000;
 const END_OF_BANNER: &str = "Stop with Ctrl-C";
 /// Prefixes of banner lines that are meant for interactive use and are hidden in a container.
 const INTERACTIVE_HINTS: [&str; 5] = ["Try ", "or ", "and ", "Watch ", "Listener "];
-/// Variables for the web console and schema registry addresses, each with the prefix of its banner line.
-/// Unless they are set, the default ports stay free, because a container may share its network namespace.
+/// Environment variables for the web console and schema registry addresses, each with the prefix of its line
+/// in the startup banner. If a variable is unset, the broker does not bind the default port, because the
+/// container may share its network namespace.
 const OTHER_PORTS: [(&str, &str); 2] =
     [("MILENA_HTTP_LISTEN", "See how"), ("MILENA_SCHEMAS_LISTEN", "Schema registry")];
 
@@ -159,8 +160,9 @@ pub fn free_ports(count: u16) -> CliResult<u16> {
     Ok(found.ok_or_else(|| format!("cannot find {count} consecutive free ports"))?)
 }
 
-/// Creates the data directories. When running as root, returns the UID and GID of their owner, which the
-/// broker then runs as. A fixed UID would not work, because the Kafka images use different UIDs.
+/// Creates the data directories. When running as root, returns the UID and GID that own the directories, so
+/// that the broker can run as that user. A fixed UID would not work, because the Kafka images use different
+/// UIDs.
 fn take_data_dirs(dirs: &[String]) -> CliResult<Option<(u32, u32)>> {
     for dir in dirs {
         fs::create_dir_all(dir)

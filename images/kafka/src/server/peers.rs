@@ -38,12 +38,12 @@ use crate::{
 /// starts.
 pub type Routes = Option<BTreeMap<i32, BTreeMap<String, u16>>>;
 
-/// The value stored instead of the host's address if the rendezvous point's own container is the host. A
-/// `claim` request cannot replace it.
+/// The value stored instead of the host container's address if the controller or ZooKeeper container runs the
+/// brokers itself. Other containers cannot replace this value with a `claim` request.
 pub const HERE: &str = "here";
 
-/// The address of the host container, which runs all brokers, and its version. Updates use compare-and-swap,
-/// so only one of two competing containers wins.
+/// The address of the host container, which runs all brokers, with a version number. Updates use
+/// compare-and-swap on the version, so only one of two competing containers becomes the host.
 #[derive(Default)]
 pub struct HostRecord(Mutex<(i32, String)>);
 
@@ -65,14 +65,14 @@ impl HostRecord {
 
 /// The server on which this container receives requests from the cluster's other containers.
 pub struct PeerPort {
-    /// The bound port, or 0 if no other container can know about this one.
+    /// The bound port, or 0 if this container does not listen because no other container can discover it.
     pub port: u16,
     /// The loopback ports of the brokers that run in this container.
     pub routes: watch::Sender<Routes>,
     /// Whether this container is the host, which runs all brokers, or is about to try to become the host.
     pub is_host: AtomicBool,
-    /// The response to `hello` as the host. It identifies the container, which an address cannot because a
-    /// container may have several.
+    /// This container's response to a `hello` request while it is the host. The response identifies the
+    /// container. An IP address could not, because a container may have several addresses.
     pub greeting: String,
     record: HostRecord,
     data_dirs: Vec<String>,

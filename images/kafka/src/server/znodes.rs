@@ -167,8 +167,8 @@ pub fn register_broker(point: &Rendezvous, id: i32, listeners: &[Listener]) {
 async fn keep_registered(stream: Lines, chroot: &str, id: i32, node: &str) -> Option<()> {
     let (mut session, path) = (Session::begin(stream).await?, format!("{chroot}/brokers/ids/{id}"));
     loop {
-        // Do not register if a real Kafka uses this ZooKeeper, because it would assign partitions that this
-        // broker never learns about.
+        // Do not register if a real Kafka cluster uses this ZooKeeper, because its controller would assign
+        // partitions that this broker never learns about.
         let is_kafkas = session.read(&format!("{chroot}/cluster/id")).await?.0 != NO_VERSION;
         if !is_kafkas && session.read(&path).await?.0 == NO_VERSION {
             for (end, _) in path.match_indices('/').skip(1) {

@@ -67,7 +67,8 @@ async fn answer(mut client: Lines, record: Arc<HostRecord>) -> Option<()> {
         }
     };
     client.write_all(text.as_bytes()).await.ok()?;
-    // Drain the unread newline first. Closing now would reset the connection and lose the response.
+    // Read the client's remaining input, such as a newline, before closing. Closing with unread input would
+    // reset the connection and lose the response.
     client.shutdown().await.ok()?;
     copy(&mut client, &mut sink()).await.ok().map(drop)
 }

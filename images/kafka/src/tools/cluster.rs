@@ -66,17 +66,18 @@ struct Quorum {
     voters: Vec<i32>,
 }
 
-/// Reports the brokers as voters, because Milena has no quorum. Brokers may wait for a healthy controller
-/// container, so if no broker runs in this container, an open controller port is enough and the result comes
-/// from the environment.
+/// Returns the KRaft quorum to report. Milena has no quorum, so the brokers are reported as voters. In a
+/// container without a running broker, an open controller port is enough, and the voters come from the
+/// environment. This avoids a deadlock when broker containers wait for the controller container's health
+/// check.
 async fn find_quorum(flags: &Flags) -> CliResult<Quorum> {
     if let Some(controllers) = flags.value("bootstrap-controller")
         && control::send("address").await.is_err()
     {
         wait_for_controller(controllers, DEFAULT_TIMEOUT).await?;
         let mut settings = container_settings();
-        // The controller port opens before the local broker is ready, and this tool cannot authenticate to
-        // that broker, so wait for its port.
+        // The controller port opens before this container's broker is ready. This tool cannot authenticate to
+        // that broker, so it only waits for the broker's listener port to open.
         if settings.get("process.roles").is_some_and(|roles| list(roles).any(|role| role == "broker")) {
             let (mut listeners, _) = listeners::take_from(&mut settings, &Role::Host)?;
             sasl::select_mechanisms(&mut settings, &mut listeners, &mut Vec::new())?;

@@ -95,8 +95,8 @@ pub async fn run(words: &[String]) -> CliResult {
     if has_quotas {
         alter_quotas(&cluster, &entities, changes).await?;
     } else {
-        // The broker reads `advertised.listeners` only at startup, so the container's main process restarts
-        // it.
+        // The broker reads `advertised.listeners` only at startup, so ask the container's main process to
+        // restart the broker.
         let advertised =
             if first.kind == "broker" { changes.remove("advertised.listeners").flatten() } else { None };
         if !changes.is_empty() {
@@ -134,8 +134,8 @@ async fn save_passwords_for_startup(user: &str, changes: &Changes) -> CliResult<
         return Ok(false);
     }
     scram::save(credentials)?;
-    // The main process reads the saved credentials after it opens the control socket. If the socket is still
-    // closed, they were saved in time.
+    // The container's main process reads the saved credentials after it opens the control socket. If the
+    // socket is still closed, the main process has not read them yet and will see the new passwords.
     let is_in_time = !control::is_listening().await;
     if is_in_time {
         eprintln!("The user will be created when this container's broker starts.");

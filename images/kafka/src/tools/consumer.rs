@@ -53,8 +53,8 @@ fn formatter(flags: &Flags) -> CliResult<Formatter> {
     Ok(Formatter::new(flags.value("formatter"), properties)?)
 }
 
-/// Formats records. Unless errors are skipped, stops at the first record that cannot be formatted, removes it
-/// and its successors so that they are not committed, and also returns the error.
+/// Formats records. Unless errors are skipped, stops at the first record that cannot be formatted and also
+/// returns the error. That record and all later records are removed, so that their offsets are not committed.
 fn format_records(
     formatter: &Formatter,
     topic: &str,

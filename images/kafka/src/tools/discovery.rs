@@ -22,7 +22,8 @@ pub enum Bootstrap {
 }
 
 /// Waits for this container's broker, or for brokers registered at `zookeeper`, such as
-/// `a:2181,b:2181/kafka`. Testcontainers for Node creates a user this way before the broker starts.
+/// `a:2181,b:2181/kafka`. The wait is needed because Testcontainers for Node runs a tool with `--zookeeper`
+/// to create a user before the broker starts.
 pub async fn find_by_zookeeper(zookeeper: &str, patience: Duration) -> CliResult<Bootstrap> {
     let search = async {
         loop {

@@ -87,7 +87,8 @@ fn strimzi_service(host: &str) -> Option<(&str, Option<&str>)> {
     (suffix == "brokers" || suffix.ends_with("bootstrap")).then_some((cluster, namespace))
 }
 
-/// Returns the converted KafkaUser for this authentication, so that workers gain no additional permissions.
+/// Returns the name of the converted KafkaUser that the Connect workers authenticate as. Reusing their
+/// Strimzi user ensures that the workers gain no additional permissions.
 fn user(conversion: &Conversion<'_>, login: Field<'_>) -> Option<String> {
     let name = match login.get("type").text()? {
         "tls" => login.at("certificateAndKey.secretName").text_up_to(230),

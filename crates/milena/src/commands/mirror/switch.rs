@@ -20,7 +20,8 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Time to wait before printing progress, so that a fast cutover or failback prints none.
 const PROGRESS_DELAY: Duration = Duration::from_secs(1);
-/// Minimum interval between progress messages with the same reason, whose numbers keep changing.
+/// Minimum interval between progress messages with the same reason. The numbers in a message keep changing,
+/// so every poll would otherwise print a line.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, clap::Args)]

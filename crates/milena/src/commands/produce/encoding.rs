@@ -95,8 +95,8 @@ impl<'a> Encoding<'a> {
             let mut old_payload = None;
             let schema = match given {
                 InputForm::Bytes => continue,
-                // The input already carries a schema id, so it is encoded and only happens to be valid
-                // text.
+                // The input starts with a schema id, so it is already encoded, even though it is also valid
+                // text. Leave it unchanged.
                 InputForm::Text(None) if has_schema_id(&mut record, part) => continue,
                 InputForm::Text(schema) => schema,
                 InputForm::Both { text, schema } => {
@@ -157,8 +157,8 @@ impl<'a> Encoding<'a> {
         let is_meant = |known: &(Part, SchemaChoice, Option<Encoder>)| known.0 == part && known.1 == choice;
         if !self.encoders.iter().any(is_meant) {
             let encoder = match Encoder::find(self.cluster, self.topic, part, &choice).await {
-                // Users who do not use schemas need neither access to the registry's port nor a valid config
-                // for it.
+                // If the user did not ask for a schema or a registry, only warn when the registry is
+                // unreachable or misconfigured. Users without schemas must still be able to produce.
                 Err(error @ (Error::Unreachable { .. } | Error::Lost { .. } | Error::Setting(_)))
                     if choice == SchemaChoice::OfTopic && !self.needs_registry =>
                 {

@@ -70,8 +70,8 @@ pub async fn run(args: Args, registry: &Registry, out: &mut Out) -> CommandResul
     if verdicts.iter().all(|verdict| verdict.is_taken) { Ok(()) } else { Err(CommandError::CheckFailed) }
 }
 
-/// Returns true if `word` is a subject rather than a path. A subject can be named like a file, such as an
-/// imported `.proto`, but not like a manifest.
+/// Returns true if the argument `word` is a subject rather than a path. A subject may look like a file name,
+/// such as an imported `.proto`. Only `-`, directories and YAML or JSON manifests count as paths.
 fn is_subject(word: &str) -> bool {
     word != "-" && !is_manifest(Path::new(word)) && !Path::new(word).is_dir()
 }

@@ -83,8 +83,8 @@ fn refused(status: &Status) -> Refusal {
     }
 }
 
-/// Returns the individual causes if there are any, because they omit the object's kind and name. Otherwise
-/// returns the message.
+/// Returns the text of an API server rejection for a Kafka client. Prefers the individual causes to the
+/// overall message, because the causes omit the object's kind and name.
 fn reasons(status: &Status) -> String {
     let causes = status.details.iter().flat_map(|details| &details.causes);
     let causes: Vec<&str> =

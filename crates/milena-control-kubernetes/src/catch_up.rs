@@ -116,8 +116,8 @@ impl CatchUp {
         let version = response.await.map_err(|_| stopping())?.map_err(|cause| unavailable(&cause))?;
         let mut applied = self.applied.clone();
         applied.wait_for(|applied| applied.of(&read) >= version).await.map_err(|_| stopping())?;
-        // An image from the on-disk cache is replaced only when every kind has been listed, so wait for that
-        // too.
+        // A metadata image from the on-disk cache is replaced only after every watch has completed its
+        // initial list, so wait for that replacement too.
         self.images.clone().wait_for(|image| !image.from_memory).await.map(drop).map_err(|_| stopping())
     }
 }

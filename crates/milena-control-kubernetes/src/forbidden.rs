@@ -17,7 +17,7 @@ impl Forbidden {
         now.saturating_duration_since(*self.since.get_or_insert(now)) >= ROLE_DELAY
     }
 
-    /// Records that the request is allowed or not needed.
+    /// Forgets earlier 403s, because the request is now allowed or no longer needed.
     pub fn clear(&mut self) {
         self.since = None;
     }

@@ -69,7 +69,7 @@ pub struct ImageBuilder {
 /// Interval between liveness checks while nothing changes.
 const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The kinds whose initial list is complete.
+/// The resource kinds whose watch has completed its initial list.
 #[derive(Default)]
 struct Listed {
     cluster: bool,
@@ -203,7 +203,8 @@ impl ImageBuilder {
                 self.assembler.change_users(|users| users.set_credentials(credentials(&secret)));
                 mirror_plans::read(&secret).into_iter().for_each(|plans| self.assembler.set_mirrors(plans));
             }
-            // The Secret also held the mirror plans. They are kept until the operator re-creates it.
+            // The deleted Secret also held the brokers' instructions for KafkaMirrors. Keep following them
+            // until the operator re-creates the Secret.
             Change::Credentials(ObjectChange::Gone(_)) => {
                 self.assembler.change_users(|users| users.set_credentials(std::iter::empty()));
             }
@@ -291,8 +292,8 @@ impl ImageBuilder {
 
     fn apply_topic(&mut self, topic: &KafkaTopic) {
         if topic.cluster_name() != self.place.cluster {
-            // The KafkaTopic names another cluster now, but may have named this cluster before it got
-            // partitions.
+            // The KafkaTopic belongs to another cluster. Remove it from the index, because a KafkaTopic can
+            // change clusters until it has partitions.
             let former = self.topics.write().remove(&topic.name_any());
             return self.forget_topic(former);
         }
@@ -331,8 +332,8 @@ impl ImageBuilder {
         if namespace.is_some_and(|namespace| namespace != self.place.namespace) {
             return;
         }
-        // Keep a broker's bucket ownership tokens even after its Lease is deleted, because a removed broker
-        // may have written the bucket's current token.
+        // Keep the tokens that prove this cluster's ownership of its bucket prefix even after a broker's
+        // Lease is deleted. The removed broker may have written the token that is now in the bucket.
         if let Some(tokens) = record::owner_tokens(lease) {
             self.lineage
                 .send_if_modified(|lineage| lineage.owner_tokens.insert(id, tokens.clone()) != Some(tokens));
@@ -342,7 +343,8 @@ impl ImageBuilder {
         let stamp = spec.renew_time.map(|time| time.0.to_string()).unwrap_or_default();
         let seconds = spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
         let duration = seconds.map_or(record::DURATION, Duration::from_secs);
-        // The first observation may come from a list and be stale.
+        // The first time a Lease is seen, it may come from a list, which does not prove that it is still
+        // being renewed.
         self.leases.observe(id, &LeaseSnapshot { epoch, stamp: &stamp, duration }, false, now);
         let gone = record::is_holder_gone(lease);
         if gone {
@@ -432,8 +434,8 @@ fn broker_info(lease: &Lease) -> Option<BrokerInfo> {
     let note = |name: &str| lease.annotations().get(name);
     let epoch = record::epoch(lease);
     let internal = note(names::INTERNAL_ENDPOINT).and_then(|text| Endpoint::read(text, epoch));
-    // A broker of the first release does not write the features, so any that are present are from an earlier
-    // incarnation.
+    // A broker of Milena's first release writes neither an internal endpoint nor features. Any features in
+    // its Lease are left over from before a downgrade, so ignore them.
     let features = note(names::FEATURES).filter(|_| internal.is_some());
     Some(BrokerInfo {
         host: Some(Arc::from(host)),

@@ -105,7 +105,7 @@ impl Index {
         Some((name.clone(), self.objects.get(name)?.clone()))
     }
 
-    /// Returns the object name of a KafkaTopic that has this Kafka topic name.
+    /// Returns the `metadata.name` of a KafkaTopic that describes the Kafka topic `topic`.
     pub fn claims(&self, topic: &str) -> Option<&str> {
         let from = (Arc::from(topic), String::new());
         self.by_topic

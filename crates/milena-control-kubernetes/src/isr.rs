@@ -32,9 +32,11 @@ use super::{MANAGER, api_error::Failure, broker_identity::BrokerIdentity};
 /// Timeout for reads, and for writes unless writes have been slow. The outcome of a write that timed out is
 /// unknown.
 const ISR_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number of attempts per object. Each retry omits the changes that conflicted.
+/// Maximum number of attempts to patch one KafkaPartitions object. Each retry omits the ISR changes that
+/// conflicted.
 const MAX_ATTEMPTS: u32 = 4;
-/// Number of objects written concurrently. Partitions in the first objects can proceed while the others wait.
+/// Number of KafkaPartitions objects that are written concurrently. The limit lets the first writes finish
+/// early, so their partitions need not wait for the rest.
 const MAX_CONCURRENT_WRITES: usize = 4;
 
 /// Maps each partition to the KafkaPartitions object that holds its state.
@@ -216,7 +218,7 @@ impl Isr {
     }
 }
 
-/// Returns the index of the object that a broker writes first.
+/// Returns the index of the KafkaPartitions object to which a broker writes its ISR changes first.
 ///
 /// After a broker dies, all leaders write the same objects, and concurrent writes to one object make the API
 /// server retry. Each broker therefore starts at a different object.
@@ -227,7 +229,7 @@ fn first_object_index(broker: i32, objects: usize) -> usize {
     usize::try_from(turn.saturating_mul(objects) >> 32).unwrap_or(0)
 }
 
-/// Returns whether the object still has the state that the change is based on.
+/// Returns whether the KafkaPartitions object still has the partition state that the ISR change is based on.
 fn has_expected_state(object: &KafkaPartitions, change: &IsrChange) -> bool {
     let text = object.spec.partitions.get(&change.key.to_string());
     text.is_some_and(|text| *text == change.change.old.to_string())

@@ -20,7 +20,8 @@ const NAME: &str = "internal-key";
 /// File mode: accessible to the owner only.
 const MODE: u32 = 0o600;
 
-/// Returns the key of this incarnation. `reached` is whether the API server is reachable.
+/// Returns the key pair with which this broker process authenticates to its peers. Generates a new pair, or
+/// reuses the stored pair if the API server is unreachable (`reached` is false).
 ///
 /// # Errors
 /// The system's random number generator failed.

@@ -58,8 +58,8 @@ pub struct Registered {
     pub outdated: Option<Snapshot>,
 }
 
-/// Reports to the operator, through the Lease, partition states that are older than this broker's cached
-/// ones.
+/// Tells the operator, through the Lease, for which partitions the API server has an older state than this
+/// broker's metadata cache.
 pub struct Reporter(watch::Sender<LeaseReport>);
 
 impl Reporter {
@@ -77,7 +77,7 @@ impl Reporter {
         });
     }
 
-    /// Stops reporting the permanent deletions that have completed.
+    /// Removes completed deletions from the Lease's list of topics to delete permanently.
     pub fn forget_deletions(&self, is_leaving: impl Fn(Uuid, Uuid) -> bool) {
         self.0.send_if_modified(|report| {
             let before = report.deleted_for_good.0.len();
@@ -167,7 +167,7 @@ impl Registration {
         self.report.send_if_modified(|report| report.object_storage.replace(state.clone()) != Some(state));
     }
 
-    /// Publishes this broker's bucket ownership tokens in its Lease.
+    /// Publishes in the Lease this broker's tokens that prove the cluster's ownership of its bucket prefix.
     pub fn share_owner_tokens(&self, tokens: Vec<Uuid>) {
         self.report
             .send_if_modified(|report| std::mem::replace(&mut report.owner_tokens, tokens.clone()) != tokens);
@@ -286,8 +286,8 @@ impl LeaseRenewer {
                 () = until_stop_is_blocked(&mut stops) => Err(Failure::Timeout),
             };
             let took = if done.is_ok() { began.elapsed() } else { Duration::ZERO };
-            // Pause after two slow renewals in a row. Otherwise the operator's writes to this Lease would
-            // conflict forever.
+            // Pause after two slow renewals in a row. Otherwise a renewal would always be in flight, and the
+            // operator's writes to this Lease would always conflict.
             let slow = took.min(std::mem::replace(&mut last_took, took));
             if slow >= ATTEMPT_TIMEOUT {
                 ticks.reset_after(slow + RENEW_INTERVAL);
@@ -359,7 +359,8 @@ impl LeaseRenewer {
             return Err(Failure::Outdated(snapshot));
         }
         let Some(lease) = lease else {
-            // The Lease was deleted. A registered incarnation keeps its epoch.
+            // There is no Lease, so create it. If this process has already registered, it keeps its broker
+            // epoch.
             let epoch = registered.unwrap_or_else(|| next_epoch(None, self.remembered));
             self.note_epoch(epoch);
             return self.create(epoch, report).await;
@@ -417,8 +418,8 @@ impl LeaseRenewer {
     async fn replace(&mut self, before: Lease, epoch: i32, report: &LeaseReport) -> Result<(), Failure> {
         let mut lease = self.life.renewed(before.clone(), epoch, report, Timestamp::now());
         record::label_renewal(&mut lease, &before, &self.written);
-        // Add the `log-mark` annotation after the renewal label is decided, because other brokers need not
-        // see it change.
+        // Add the `log-mark` annotation only after deciding whether this write is a plain renewal. The
+        // annotation changes often, and other brokers need not be notified of that.
         let lease = marked(lease, &self.dirs);
         let written =
             self.patience.wait_for(self.leases.replace(&self.life.place.pod, &parameters(), &lease)).await;
@@ -456,8 +457,9 @@ impl LeaseRenewer {
     /// Releases the Lease if this incarnation holds it.
     async fn release(mut self) {
         let Some(held) = self.held.take() else { return };
-        // Remove the witness files, which record the log ends, before the release. With them, the next
-        // process could replicate while the Lease still looks released (rule 3).
+        // Before releasing the Lease, remove the witness files, which record the log end offsets. If they
+        // stayed, the next process would trust them and could replicate while the Lease still looks released
+        // (rule 3).
         if let Err(error) = self.dirs.iter().try_for_each(|dir| dir.remove_witness()) {
             return warn!(%error, "cannot remove the witness file; leaving the Lease to expire");
         }
@@ -466,7 +468,8 @@ impl LeaseRenewer {
             Ok(Err(error)) => {
                 warn!(%error, "failed to release the Lease; leaving it to expire");
                 if !matches!(api_error::Failure::from(error), api_error::Failure::Unknown(_)) {
-                    // The release certainly failed, so the Lease is still held. Re-create the witness files.
+                    // The release certainly failed, so the Lease is still held. Resume recording the log end
+                    // offsets in the witness files.
                     self.dirs.iter().for_each(|dir| dir.start_witness(false));
                 }
             }
@@ -496,7 +499,8 @@ async fn read<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, Fa
     Ok(timeout(ATTEMPT_TIMEOUT, request).await.map_err(|_| Failure::Timeout)??)
 }
 
-/// Completes when the normal timeout of an attempt has passed and the broker has stopped.
+/// Completes once the broker has stopped and a Lease write has used up its normal timeout, so that a slow
+/// write does not delay the shutdown.
 async fn until_stop_is_blocked(reports: &mut watch::Receiver<LeaseReport>) {
     sleep(ATTEMPT_TIMEOUT).await;
     // A closed channel also means that the broker has stopped.

@@ -107,7 +107,8 @@ const AGENT: &str = concat!("milena-broker/", env!("CARGO_PKG_VERSION"));
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the start of a response, including that of a list or watch.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
-/// Idle timeout within a response. It must be longer than a watch.
+/// Idle timeout within an API server response. It must be longer than one watch request, which may send
+/// nothing.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Why a broker cannot join the cluster.
@@ -154,7 +155,8 @@ pub struct Kubernetes {
     cache_is_behind: Arc<AtomicBool>,
     /// The cached metadata.
     remembered: Arc<ArcSwap<CachedMetadata>>,
-    /// The leader epochs in which this broker led before it started.
+    /// For each partition that this broker led before the current process started, the leader epoch in which
+    /// it led.
     led: BTreeMap<PartitionKey, i32>,
     /// Background tasks, which are aborted on drop.
     tasks: Mutex<JoinSet<()>>,
@@ -321,8 +323,8 @@ impl Kubernetes {
         tasks.shutdown().await;
     }
 
-    /// Fails while the metadata image comes from the on-disk cache, which has topics but not the names of
-    /// their KafkaTopics.
+    /// Fails while the metadata image comes from the on-disk cache. A topic cannot be changed then, because
+    /// the cache lacks the name of its KafkaTopic.
     fn check_objects_known(&self) -> Result<(), Refusal> {
         if self.images.borrow().from_memory {
             let message = "The Kubernetes API server has been unreachable since this broker started.";
@@ -498,8 +500,9 @@ impl ControlPlane for Kubernetes {
         let known = self.check_objects_known();
         async move {
             known?;
-            // Report the deletion as permanent only after it succeeded, and only for this UID, because topics
-            // deleted through Kubernetes must stay restorable.
+            // A topic that a Kafka client deletes is deleted permanently. Tell the operator so only after the
+            // deletion succeeded, and only for this UID, because topics deleted through Kubernetes must stay
+            // restorable.
             if let Some(uid) = self.topics.delete(id).await? {
                 self.registration.delete_for_good(id, uid);
             }

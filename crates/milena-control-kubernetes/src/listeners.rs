@@ -37,8 +37,8 @@ const FIRST_LISTENERS_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Listeners {
     wanted: watch::Sender<WantedListeners>,
     file: PathBuf,
-    /// Whether this incarnation has seen the Secret. If it disappears later, it was deleted by mistake: when
-    /// a cluster no longer has listeners, the operator removes the document and keeps the Secret.
+    /// Whether this process has seen the listener Secret. If the Secret disappears later, it was deleted by
+    /// mistake: when a cluster no longer has listeners, the operator only removes `listeners.json` from it.
     seen: bool,
 }
 
@@ -87,7 +87,8 @@ impl Listeners {
                 }
             }
         };
-        // On a timeout the cached ports are opened, and they may be outdated for a moment.
+        // On a timeout, the broker opens the listeners from its cache file, which may be outdated until the
+        // API server responds.
         let _ = timeout(FIRST_LISTENERS_TIMEOUT, first).await;
         async move {
             while let Some(change) = changes.next().await {

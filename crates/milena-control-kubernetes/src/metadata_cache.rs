@@ -41,8 +41,9 @@ pub struct MetadataCache {
     broker: i32,
     /// The cached image, with the newest state ever seen of each partition.
     image: ClusterImage,
-    /// Topics that disappeared without a recorded deletion, and that have replicas here or belonged to an
-    /// earlier KafkaCluster of this name. A KafkaTopic can adopt them (rule 12).
+    /// Topics that disappeared without a recorded deletion, and that have replicas on this broker or belonged
+    /// to an earlier KafkaCluster of this name. A new KafkaTopic can take over their ID and records (rule
+    /// 12).
     missing: HashMap<Uuid, Missing>,
     broker_epoch: i32,
     resumable: bool,
@@ -64,7 +65,8 @@ pub struct MetadataCache {
 #[derive(Clone)]
 struct Missing {
     topic: Arc<Topic>,
-    /// Whether it was soft-deleted. This outlives the KafkaPartitions that record the deletion.
+    /// Whether the topic was soft-deleted. The broker remembers this even if the KafkaPartitions objects that
+    /// record the deletion are lost.
     deleted: bool,
 }
 
@@ -274,8 +276,8 @@ impl MetadataCache {
                 DiffItem::Remove(id, _) => records.push(Record::BrokerGone { id: *id }),
             }
         }
-        // After the volumes move to another KafkaCluster, keep all topics: the brokers that host them may not
-        // have joined yet.
+        // If the volumes have moved to another KafkaCluster, remember all topics, including those without a
+        // replica on this broker. The brokers that host them may not have joined yet.
         let has_moved = !self.image.cluster_id.is_empty() && self.image.cluster_id != seen.cluster_id;
         let (mut topics, mut missing) = (Vec::new(), self.missing.clone());
         for item in self.image.topics.diff(&seen.topics) {
@@ -305,8 +307,9 @@ impl MetadataCache {
             records.push(Record::TopicGone { id });
         }
         for (id, known) in &missing.clone() {
-            // Forget soft deletions when the volumes move to another KafkaCluster. The volumes may be all
-            // that is left of a namespace that was deleted by mistake, starting with its topics.
+            // Forget soft deletions when the volumes move to another KafkaCluster. If a namespace is deleted
+            // by mistake, its topics are soft-deleted first, and the new cluster must still be able to adopt
+            // them.
             let deleted = seen.away.contains_key(id) || (known.deleted && !has_moved);
             if deleted != known.deleted {
                 missing.insert(*id, Missing { deleted, ..known.clone() });

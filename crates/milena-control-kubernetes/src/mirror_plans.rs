@@ -22,8 +22,8 @@ const FILE: &str = "last-known-mirrors";
 /// Maximum size of the cache file in bytes, which exceeds the size limit of a Secret.
 const MAX_BYTES: u64 = 2 * 1024 * 1024;
 
-/// Returns the plans in a Secret, or `None` if they are invalid or the operator has not yet written them to a
-/// re-created Secret.
+/// Returns the brokers' instructions for each KafkaMirror from the credentials Secret. Returns `None` if they
+/// are invalid, or if the operator has not yet written them to a re-created Secret.
 pub fn read(secret: &Secret) -> Option<MirrorPlans> {
     let text = secret.data.as_ref()?.get(MIRRORS_KEY)?;
     let records = serde_json::from_slice::<MirrorRecords>(&text.0);
@@ -98,9 +98,9 @@ impl MirrorPlanCache {
     }
 }
 
-/// Returns whether a mirror plan ends a failback before the partition states say that they follow the mirror
-/// again (`mirror=`). Plans and partitions arrive on separate watches, and acting early would accept records
-/// that never reach the source.
+/// Returns whether a mirror plan ends a failback before this broker has seen `mirror=` in the partition
+/// states. Mirror plans and partition states arrive on separate watches. If the broker applied the plan
+/// first, it would accept records that never reach the source cluster.
 fn ends_failback_too_early(plan: &MirrorPlan, before: &MirrorPlan, image: &ClusterImage) -> bool {
     let topics = image.topics.values().filter(|topic| topic.mirror.as_deref() == Some(plan.name.as_str()));
     before.phase == Phase::Returning

@@ -39,7 +39,7 @@ use registrar::Registrar;
 const FIRST_IMAGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Minimum interval between two images, so that a burst of changes is published as one.
 const MIN_IMAGE_INTERVAL: Duration = Duration::from_millis(10);
-/// Maximum number of changes applied per iteration.
+/// Maximum number of watch events applied per iteration of the publishing loop.
 const BATCH: usize = 1024;
 /// Delay before a failed write of the cache is retried.
 const CACHE_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ pub struct ImagePublisher {
     pub memory: MetadataCache,
     /// The on-disk cache of users.
     pub known_users: Option<UserCache>,
-    /// The mirror plans in effect.
+    /// The operator's instructions for each KafkaMirror that this broker currently follows.
     pub plans: MirrorPlanCache,
     /// The channel on which images are published.
     pub images: watch::Sender<Arc<ClusterImage>>,
@@ -60,12 +60,12 @@ pub struct ImagePublisher {
     pub versions: watch::Sender<Versions>,
     /// Reports partitions whose state in the API server is older than the cached state.
     pub reporter: Reporter,
-    /// What startup found on the volumes, if it could not be checked against the Lease because the API server
-    /// was down.
+    /// What startup found on the volumes, if the check for a restored volume snapshot is still pending. That
+    /// check needs the Lease, so it waits while the API server is down.
     pub unchecked: Option<StartupEvidence>,
-    /// Whether replicated partitions must wait until this process holds the Lease. If startup found no
-    /// witness file with the log ends, only the Lease can tell a later start that this process has
-    /// acknowledged records (rule 3).
+    /// Whether replicated partitions must wait until this process holds the Lease. Set if startup found no
+    /// witness file with the log end offsets. Only the Lease can then tell a later start that this process
+    /// may have acknowledged records (rule 3).
     pub needs_lease: bool,
     /// Whether the KafkaCluster needs users and Secrets. The watches keep it up to date.
     pub needs_users: Arc<AtomicBool>,
@@ -129,12 +129,13 @@ impl ImagePublisher {
             if !self.builder.is_complete() {
                 continue;
             }
-            // Check for a restored volume snapshot before acting on newer partition states. They may rely on
-            // this log generation for records that the snapshot lacks (rule 3).
+            // Check for a restored volume snapshot before acting on newer partition states. Those states may
+            // list this broker as in sync although the snapshot lacks the latest records (rule 3).
             if let Some(found) = self.unchecked {
                 let Some(left) = read_previous_lease(&client, &place).await else { continue };
                 if found.judge(left.as_ref(), Timestamp::now()).is_some() {
-                    // The Lease thread reaches the same conclusion and ends this incarnation.
+                    // The data may be from a snapshot, so publish no image. The Lease thread detects the same
+                    // and stops the broker.
                     self.reporter.compared(self.memory.older(), restores);
                     continue;
                 }

@@ -60,7 +60,7 @@ impl Topics {
         }
     }
 
-    /// Sets the owner of new objects. It applies once `owner` has a value.
+    /// Sets the owner reference for new KafkaTopics. They get no owner while `owner` is `None`.
     pub fn owned_by(self, owner: Owner) -> Topics {
         Topics { owner, ..self }
     }
@@ -258,15 +258,17 @@ impl Topics {
         Err(last.map_or_else(|| gone(id), Refusal::from))
     }
 
-    /// Gives up the ownership of the fields that differ between `before` and `after`. This takes a second write,
-    /// because the API server assigns each changed field to its writer.
+    /// Removes the broker from `managedFields` for the fields that differ between `before` and `after`. This
+    /// takes a second write, because the API server makes the writer the manager of each field that it
+    /// changes.
     async fn release_fields(&self, before: &KafkaTopic, mut after: KafkaTopic) -> Result<(), Failure> {
         let name = before.name_any();
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
         let mut conflicts = 0;
         while let Some(patch) = managed_fields::release_patch(MANAGER, before, &after).map(Patch::Merge) {
             match with_retries(Retry::Always, || self.api.patch(&name, &parameters, &patch)).await {
-                // The operator reacts to the change with a status write.
+                // A conflict is likely, because the operator reacts to the first write by updating the
+                // status.
                 Err(Failure::Refused(status)) if status.code == 409 && conflicts < MAX_CONFLICTS => {
                     conflicts += 1
                 }

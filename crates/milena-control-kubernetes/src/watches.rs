@@ -133,7 +133,8 @@ pub fn changes(
 /// An object that cannot be deserialized is skipped without affecting the others. An object that is removed
 /// together with its CRD keeps its last state, because nobody deleted it deliberately.
 ///
-/// `needed` is set for kinds that the Role grants only if the cluster needs them. While it is false, a 403 is expected.
+/// `needed` is `Some` for kinds that the brokers' Role grants only if the cluster uses them. While its flag
+/// is false, a 403 is expected.
 pub fn watch_objects<K>(
     client: &Client,
     namespace: &str,
@@ -239,7 +240,8 @@ struct Objects<K> {
     listed: HashSet<String>,
     /// Highest resourceVersion in the list that is being received.
     listed_version: u64,
-    /// Deleted objects that are not reported until the CRD is checked at `crd_check_at`.
+    /// Names of deleted objects. Their deletion is reported only after the check at `crd_check_at` shows that
+    /// the CRD was not deleted too.
     pending_deletions: HashSet<String>,
     crd_check_at: Option<Instant>,
     /// Whether the CRD was deleted. Objects missing from the next list then do not count as deleted.

@@ -258,8 +258,8 @@ impl Assembler {
         }
     }
 
-    /// Applies the changes in which of an object's partitions have records in the bucket, and adds the
-    /// affected topics to `touched`.
+    /// Updates which partitions of a KafkaPartitions object have records in the bucket, and adds the affected
+    /// topics to `touched`.
     fn update_remote(
         &mut self,
         old: &BTreeMap<String, String>,
@@ -299,7 +299,8 @@ impl Assembler {
             return;
         };
         let count = states.keys().next_back().map_or(0, |last| last + 1);
-        // A visible topic stays visible while it grows. Internal topics never grow.
+        // A topic that clients already see stays visible while partitions are being added. Internal topics
+        // never get more partitions.
         let may_grow = self.image.names.contains_key(&id) && !is_internal(&named.name);
         if count < named.min_partitions && !may_grow {
             self.image.remove_topic(id);

@@ -162,7 +162,8 @@ pub trait ControlPlane: Send + Sync {
     /// Reports this broker's object storage state: `Ready`, or `Reason: message`.
     fn report_object_storage(&self, _state: String) {}
 
-    /// Publishes this broker's bucket ownership tokens to the other brokers, which find them in [`Lineage::owner_tokens`].
+    /// Publishes this broker's tokens that prove the cluster's ownership of its bucket prefix. Other brokers
+    /// find them in [`Lineage::owner_tokens`].
     fn share_owner_tokens(&self, _tokens: Vec<Uuid>) {}
 
     /// Purges a soft-deleted topic because this broker needs the disk space. `uid` identifies the deleted
@@ -185,9 +186,9 @@ pub trait ControlPlane: Send + Sync {
         false
     }
 
-    /// Returns the last leader epoch in which a previous incarnation of this broker led the partition, which
-    /// its log may not show, or -1. If the broker leads in that epoch again, ISR changes that it proposed
-    /// earlier may still be in flight (rule 10).
+    /// Returns the last leader epoch in which this broker led the partition before it restarted, or -1. The
+    /// log may not show that epoch. If the broker leads in the same epoch again, ISR changes that it proposed
+    /// before the restart may still be in flight (rule 10).
     fn led_before(&self, _key: &PartitionKey) -> i32 {
         -1
     }

@@ -11,9 +11,11 @@ pub struct Lineage {
     pub cluster: Option<String>,
     /// The uids of the KafkaPartitions, by their names.
     pub partitions: BTreeMap<String, String>,
-    /// Value of the annotation [`milena_crds::names::TAKES_OVER`].
+    /// Value of the annotation [`milena_crds::names::TAKES_OVER`], which lets this cluster take over another
+    /// cluster's bucket prefix.
     pub takes_over: Option<String>,
-    /// The bucket ownership tokens in each broker's Lease, by broker id (rule 22).
+    /// The tokens that prove the cluster's ownership of its bucket prefix, from each broker's Lease, by
+    /// broker id (rule 22).
     pub owner_tokens: BTreeMap<i32, Vec<Uuid>>,
 }
 

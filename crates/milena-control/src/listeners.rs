@@ -13,7 +13,7 @@ pub struct WantedListeners {
     pub refused: Option<String>,
 }
 
-/// Parses and validates the listener document.
+/// Parses and validates `listeners.json`, the listener configuration that the operator publishes.
 ///
 /// # Errors
 /// The document is invalid.

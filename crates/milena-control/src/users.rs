@@ -40,8 +40,8 @@ impl UserEdit {
         }
     }
 
-    /// Returns the edit for a user's other KafkaUsers, if it has several. That edit removes the same ACLs,
-    /// and every quota that this edit changes.
+    /// Returns the edit to apply to a user's other KafkaUsers, if the user has several. It removes the ACLs
+    /// that `self` removes, and every quota that `self` changes.
     pub fn removals(&self) -> UserEdit {
         match self {
             UserEdit::Acls(changes) => {

@@ -19,11 +19,11 @@ use crate::startup::FIRST_BROKERS_TIMEOUT;
 use crate::status::TopicReadiness;
 use crate::writes::Writes;
 
-/// The topics that are in the brokers' log directories but not served.
+/// The topics that have logs on the brokers' disks but no KafkaTopic.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DiskTopics {
     listings: BTreeMap<i32, Listing>,
-    /// The ids of the unserved topics on disk, by topic name.
+    /// The ids of the topics that have logs on disk but no KafkaTopic, by topic name.
     ids: BTreeMap<String, BTreeSet<Uuid>>,
     /// Running brokers that have not listed the topics on their disks yet, each with the deadline until which
     /// topic creation waits for that broker.
@@ -32,7 +32,7 @@ pub(crate) struct DiskTopics {
     waits: bool,
 }
 
-/// One broker's list of the unserved topics on its disks.
+/// One broker's list of topics that have logs on its disks but no KafkaTopic.
 #[derive(Clone, Debug)]
 struct Listing {
     epoch: i64,
@@ -41,7 +41,7 @@ struct Listing {
 }
 
 impl DiskTopics {
-    /// Returns when new topics stop waiting for a broker that does not respond.
+    /// Returns when topic creation stops waiting for a broker that has not listed the topics on its disks.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
         self.unheard.values().min().copied().filter(|_| self.waits)
     }
@@ -105,7 +105,8 @@ impl Controller {
         wanted.map(|(id, _)| *id).collect()
     }
 
-    /// Applies a broker's list of unserved topics, for the given broker epoch and log generation.
+    /// Applies a broker's list of topics that have logs on its disks but no KafkaTopic, for the given broker
+    /// epoch and log generation.
     pub fn apply_disk_topics(
         &mut self,
         broker: i32,
@@ -138,7 +139,8 @@ impl Controller {
         }
     }
 
-    /// Returns the reason not to create an empty topic: its records are on the brokers' disks, or may be.
+    /// Returns the reason not to create a topic empty if the brokers' disks have, or may have, records of a
+    /// topic with its name.
     pub(crate) fn find_records(
         &self,
         cluster: &Cluster,
@@ -192,10 +194,11 @@ impl Controller {
         }
     }
 
-    /// Returns the ids of the topics on disk that have this name and that no resource refers to.
+    /// Returns the ids of the topics on the brokers' disks that have this name and that no resource refers
+    /// to.
     ///
-    /// If `some_unheard` is set because a broker has not listed its disks, topics without any known log count
-    /// too, because their logs may be on that broker.
+    /// `some_unheard` is true if a broker has not listed the topics on its disks. Topics without any known
+    /// log are then included too, because their logs may be on that broker.
     fn on_disks(&self, name: &str, some_unheard: bool, writes: &Writes<'_>) -> Vec<Uuid> {
         let may_be_there = |topic: &DiskTopic| some_unheard || !topic.logs.is_empty();
         let is_nobodys = |id: &Uuid| {

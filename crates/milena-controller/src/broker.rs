@@ -10,7 +10,8 @@ use milena_crds::partition::{Generation, Offline};
 pub enum Liveness {
     /// The broker renews its Lease.
     Alive,
-    /// There is no evidence yet. The broker is neither elected nor replaced.
+    /// It is not known yet whether the broker is running. It is not elected, and it keeps the partitions that
+    /// it leads.
     Unknown,
     /// The broker's process or pod is gone, or its Lease has expired or been deleted.
     Dead,

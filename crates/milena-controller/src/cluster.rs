@@ -87,8 +87,8 @@ impl Cluster {
         value.and_then(|value| value.trim().parse().ok()).unwrap_or(1)
     }
 
-    /// Returns the replication factor for a topic's new partitions: `spec.replicas`, else that of its first
-    /// partition, else the default.
+    /// Returns the replication factor for a topic's new partitions: `spec.replicas` if set, otherwise the
+    /// replica count of the topic's first partition, otherwise the cluster's default.
     pub(crate) fn replicas_for(&self, object: &KafkaTopic, found: &[StoredPartition]) -> i32 {
         let first = || found.iter().find_map(|found| found.state.as_ref()).map(|state| state.target().len());
         let first = || first().and_then(|count| i32::try_from(count).ok());

@@ -84,11 +84,11 @@ pub struct Controller {
     pub(crate) obstacles: DrainBlockers,
     /// The state of load-based balancing.
     pub(crate) load_balancer: LoadBalancer,
-    /// Brokers that have received their share of partitions, as of the last plan.
+    /// Brokers that have received their share of partitions, as of the last call to [`Controller::plan`].
     pub(crate) settled: BTreeSet<i32>,
     /// Number of reassignments completed since the last time that none was running or pending.
     pub(crate) moved: usize,
-    /// The brokers that may be evicted, as of the last plan.
+    /// The brokers whose pods may be evicted, as of the last call to [`Controller::plan`].
     pub(crate) evictable: Evictable,
     /// Topic ids whose deletion has yet to be recorded in the KafkaPartitions objects.
     pub(crate) pending_deletions: BTreeSet<Uuid>,
@@ -332,7 +332,8 @@ impl Controller {
             self.dirty.extend(self.ids.get(&id).into_iter().flatten().cloned());
             self.find_owner(id);
         }
-        // A topic's status mentions a soft-deleted topic with the same name.
+        // Reconcile the topics that share a name with a changed soft-deleted topic, because their status
+        // mentions it.
         for name in self.chunks.take_touched_names() {
             self.dirty.extend(self.claims.get(&name).into_iter().flatten().cloned());
         }

@@ -100,8 +100,8 @@ impl SoftDeletedTopics {
         self.topics.len()
     }
 
-    /// Returns the number of soft-deleted partitions per topic and KafkaPartitions object. They need that
-    /// much space if they are restored.
+    /// Returns the index of each KafkaPartitions object with its number of soft-deleted partitions, once per
+    /// topic. That space stays reserved in case the topic is restored.
     pub(crate) fn room(&self) -> impl Iterator<Item = (u32, usize)> {
         self.topics.values().flat_map(|away| &away.chunks).map(|(chunk, count)| (*chunk, *count))
     }
@@ -311,7 +311,8 @@ fn undelete_states(object: &mut KafkaPartitionsSpec, id: Uuid, is_mirrored: bool
         let key = PartitionKey { topic_id: id, partition }.to_string();
         if record.held.contains(&partition) {
             object.held.insert(key.clone(), if record.copied { COPIED } else { ADOPTED }.to_owned());
-            // Keep the epochs. With higher epochs, this state would outrank a newer state that brokers know.
+            // The partition is on hold, so its stored state may be outdated. Keep its epochs, because higher
+            // epochs would make it look newer than the state that the brokers know.
             object.partitions.insert(key, text);
             continue;
         }

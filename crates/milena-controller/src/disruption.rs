@@ -13,10 +13,10 @@ pub enum Evictable {
     /// Any broker, one at a time.
     #[default]
     Any,
-    /// Only unready brokers, because partitions depend on the ready brokers.
+    /// Only unready brokers may be evicted, because partitions depend on the ready brokers.
     Unready,
-    /// No broker. Partitions even depend on a broker that is unready because it is still catching up on other
-    /// partitions.
+    /// No broker may be evicted. Some partition depends even on an unready broker, which is still catching up
+    /// on other partitions.
     None,
 }
 
@@ -45,8 +45,8 @@ impl Controller {
         name.cloned().unwrap_or_else(|| key.topic_id.to_string())
     }
 
-    /// Returns whether an ISR or ELR member's broker is alive, is not handing over leadership, and has the
-    /// log generation that the member's entry names.
+    /// Returns whether an ISR or ELR member's broker is alive, is not handing over leadership, and still has
+    /// the log generation recorded in the ISR or ELR.
     fn is_up(&self, member: &Member) -> bool {
         self.brokers.get(&member.broker).is_some_and(|known| {
             known.liveness == Liveness::Alive && !known.draining && known.generation == member.generation
@@ -68,7 +68,8 @@ impl Controller {
             return None;
         }
         let asked = state.needed_in_sync(self.min_in_sync(key, state));
-        // If `min.insync.replicas` requires all replicas, writes wait during every restart anyway.
+        // Require at most all replicas but one. If `min.insync.replicas` needs them all, every restart blocks
+        // writes, so waiting would not help.
         let most = state.replicas.len().saturating_sub(state.adding.len()).saturating_sub(1);
         let (others, least) = (self.others_in_sync(broker, state), asked.min(most));
         if others >= least {

@@ -21,8 +21,8 @@ pub enum ElectionReason {
     Unclean,
     /// After an etcd restore, the latest state that a replica knows was recovered.
     Restored,
-    /// Like `Restored`, but without waiting for a broker that is down and may know a newer state. Records may
-    /// be lost.
+    /// After an etcd restore, the partition's state was recovered without waiting for a broker that is down
+    /// and may know a newer state. Records may be lost.
     RestoredWithout,
     /// No replica can lead.
     Offline,

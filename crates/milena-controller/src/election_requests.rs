@@ -36,7 +36,7 @@ pub(crate) struct ElectionRequests {
     /// Name and topic id of each KafkaTopic with an election annotation, and the parse error if it is
     /// invalid.
     topics: Vec<(String, Uuid, Option<String>)>,
-    /// Number of automatic preferred leader elections that this plan may still run.
+    /// Number of automatic preferred leader elections that this call to [`Controller::plan`] may still run.
     preferred_elections_left: Cell<usize>,
 }
 
@@ -66,7 +66,7 @@ impl ElectionRequests {
         self.preferred_elections_left.get() == 0
     }
 
-    /// Enables automatic preferred leader elections for this plan.
+    /// Enables automatic preferred leader elections for this call to [`Controller::plan`].
     pub(crate) fn enable_preferred_elections(&mut self) {
         self.preferred_elections_left.set(MAX_ELECTIONS);
     }
@@ -121,8 +121,8 @@ impl Controller {
         asked
     }
 
-    /// Schedules the removal of the election annotations that caused no change in this plan, because nothing
-    /// more can be done for them.
+    /// Schedules the removal of each election annotation that changed no partition in this call to
+    /// [`Controller::plan`]. Its elections are then either complete or impossible.
     pub(crate) fn finish_election_requests(
         &mut self,
         asked: &ElectionRequests,

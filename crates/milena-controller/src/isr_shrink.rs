@@ -11,10 +11,10 @@ use crate::controller::Controller;
 
 impl Controller {
     /// Sets the brokers that have just confirmed that they are running, with their log generations. The
-    /// confirmations apply only to the next plan.
+    /// confirmations apply only to the next call to [`Controller::plan`].
     ///
-    /// A confirmation proves that a leader has the log generation that its ISR entry names. A Lease cannot
-    /// prove that, because it may be stale.
+    /// A confirmation proves that a leader still has the log generation recorded in the ISR, and so has lost
+    /// no records. A Lease cannot prove that, because it may be stale.
     pub fn confirm_alive(&mut self, confirmed: BTreeMap<i32, Generation>) {
         self.confirmed = confirmed;
     }

@@ -57,14 +57,16 @@ impl Controller {
                 .into_iter()
                 .find_map(|to| view.best(to, movable().map(|(key, (_, state))| (*key, state))));
             let Some((key, next)) = best else { break };
-            // Move each partition only once per plan, because the next iteration would not see its new state.
+            // Move each partition at most once in this loop, because the next iteration would not see its new
+            // state.
             let Some((there, state)) = found.remove(&key) else { break };
             moved |= reassign(&there, key, &state, &next, writes) == Ok(true);
         }
         if moved {
             return BTreeSet::new();
         }
-        // A partition that is being reassigned may need another move afterward.
+        // A new broker has its full share only if no partition could still move to it, including partitions
+        // that are being reassigned now.
         let view = View { hosts: &hosts, share, load: writes.load() };
         let waits = |to: &i32| found.values().any(|(_, state)| view.improve(state, *to).is_some());
         joining.into_iter().filter(|to| !waits(to)).collect()
@@ -167,9 +169,9 @@ impl View<'_> {
         (to.leaders < self.share.leaders).then(|| difference(first.leaders, to.leaders))
     }
 
-    /// Returns how much the balance improves if `id` becomes the preferred leader among the replicas `next`.
-    /// `id` may be the previous preferred leader `first`, the joining broker `to`, or any replica if `first`
-    /// is removed.
+    /// Returns how much the balance improves if broker `id` becomes the preferred leader of a partition with
+    /// the new replicas `next`. The candidates for `id` are the previous preferred leader `first` and the
+    /// joining broker `to`. If `first` loses its replica, every replica is a candidate.
     fn leads_after(&self, first: i32, id: i32, next: &[i32], to: i32) -> Option<i64> {
         match id {
             id if id == first => Some(0),

@@ -38,8 +38,8 @@ struct LeaseState {
 /// Number of Lease changes that overrule a signal that a broker's process is gone. The first change may
 /// already have been in flight.
 const CHANGES_TO_OVERRULE: u32 = 2;
-/// Time after its last renewal or probe response at which a broker is probed. It can respond until its Lease
-/// expires.
+/// Time since a broker's last Lease renewal or probe response after which the operator probes it. The broker
+/// can respond until its Lease expires.
 const OVERDUE: Duration = Duration::from_millis(1500);
 /// Minimum time that a broker gets to respond to a probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -168,8 +168,8 @@ impl Leases {
 
     /// Records that the process of this broker epoch has confirmed that it is running.
     ///
-    /// This substitutes for a renewal that the API server is delaying. It does not help a broker that is the
-    /// only one cut off from the API server, because that broker would miss elections.
+    /// The confirmation stands in for a Lease renewal while the API server is slow. It is ignored if only
+    /// this broker is cut off from the API server, because the broker would then miss leader changes.
     pub fn runs(&mut self, broker: i32, epoch: i64, now: Instant) {
         let others = || self.seen.iter().filter(|(id, seen)| **id != broker && seen.counts(now));
         let are_most = |are: &dyn Fn(&LeaseState) -> bool| {

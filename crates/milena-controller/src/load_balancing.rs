@@ -52,8 +52,8 @@ const MAX_DEPARTURES: usize = 4096;
 /// Number of times that the election of a moved partition's new leader is requested, because the election's
 /// write can conflict with another write.
 const ELECTION_ATTEMPTS: u8 = 3;
-/// A log is copied to its producers' zone only if that saves its size in cross-zone traffic within this many
-/// seconds.
+/// Payback period in seconds. A replica is moved to its producers' zone only if the cross-zone traffic saved
+/// within this period exceeds the size of the log to copy.
 const PAYBACK_SECONDS: u64 = 24 * 3600;
 /// Interval at which the numbers in the `Balanced` condition are refreshed if nothing else changes.
 const STATUS_REFRESH_INTERVAL: SignedDuration = SignedDuration::from_mins(15);
@@ -184,8 +184,8 @@ impl Controller {
         }
     }
 
-    /// Tracks the moves of earlier plans: publishes an Event for each stored move, and requests the election
-    /// of its new leader.
+    /// Follows up on the moves that load balancing started earlier. Once a move is stored in the partition's
+    /// state, publishes an Event and requests the election of the new leader.
     pub(crate) fn follow_moves_by_load(&mut self, notes: &mut Vec<Note>, now: Timestamp) {
         for mut one in std::mem::take(&mut self.load_balancer.under_way) {
             let SelectedMove { key, ref target, leads, .. } = one.choice;
@@ -256,8 +256,8 @@ impl Controller {
         let (next, unhealthy_brokers) = (after(now, interval), self.unhealthy_brokers(cluster, chunks));
         let is_calm = unhealthy_brokers.is_empty() && chunks.totals().offline == 0;
         let Some(mut answers) = load_balancer.take_responses(next, is_calm, now) else { return };
-        // A broker with a full disk leads nothing and falls behind. That must not block balancing, because
-        // this broker needs balancing most.
+        // A broker with a full disk leads no partition and drops out of ISRs. That must not block balancing,
+        // because such a broker needs balancing most.
         let is_full = |id: &i32| answers.get(id).is_some_and(|answer| answer.full);
         let unhealthy_brokers: Vec<i32> = unhealthy_brokers.into_iter().filter(|id| !is_full(id)).collect();
         if !unhealthy_brokers.is_empty() || chunks.totals().offline > 0 {
@@ -426,8 +426,8 @@ impl Controller {
     ) -> Option<PartitionState> {
         let object = self.object_of(key)?;
         let annotations = object.metadata.annotations.as_ref();
-        // Partitions in a reassignment or assignment annotation are about to be pinned, so leave the topic
-        // alone.
+        // Partitions that a user assigns through an annotation are about to be pinned, so move no partition
+        // of that topic.
         let is_being_placed = annotations
             .is_some_and(|all| all.contains_key(names::REASSIGN) || all.contains_key(names::ASSIGN));
         let stays = is_being_placed

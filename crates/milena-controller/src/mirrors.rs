@@ -104,8 +104,8 @@ impl Obstacle {
     }
 }
 
-/// The timers of one cluster's mirrors. Safety does not depend on them, so a new operator can start without
-/// them.
+/// The timers for the cutovers and failbacks of one cluster's mirrors. Safety does not depend on the timers,
+/// so they are not persisted across operator restarts.
 #[derive(Debug, Default)]
 pub struct Mirrors {
     progress: BTreeMap<String, Progress>,

@@ -164,7 +164,7 @@ pub(crate) fn answer(
 }
 
 /// Writes the state that starts a reassignment. A partition that is on hold after an etcd restore, or that
-/// this plan has already changed, is left for a later plan.
+/// already has a pending change in `writes`, is left for a later call to `Controller::plan`.
 pub(crate) fn reassign(
     there: &StoredPartition,
     key: PartitionKey,

@@ -42,9 +42,9 @@ const MAX_STUCK: usize = 10;
 pub struct Plan {
     /// Complete KafkaPartitions objects to create, or to update with the last seen `resourceVersion`.
     pub chunks: Vec<ChunkWrite>,
-    /// The new partitions of topics that grow in more than one KafkaPartitions object, in partition order.
-    /// Unless all objects are stored atomically, write these objects one at a time, each after
-    /// [`Controller::remove_runs_after_gaps`].
+    /// The new partitions of topics whose new partitions span several KafkaPartitions objects, in partition
+    /// order. Unless all objects are stored atomically, write these objects one at a time, and call
+    /// [`Controller::remove_runs_after_gaps`] before each write.
     pub runs: Vec<PartitionRun>,
     /// KafkaTopic statuses to write.
     pub topics: Vec<StatusWrite>,
@@ -197,8 +197,8 @@ impl Controller {
             asked.enable_preferred_elections();
             self.dirty_chunks.extend(self.chunks.objects().keys());
         }
-        // Move the chunks out of `self`, so that the steps below can read them while borrowing `self`
-        // mutably.
+        // Move the KafkaPartitions objects out of `self`, so that the steps below can read them while
+        // borrowing `self` mutably.
         let chunks = std::mem::take(&mut self.chunks);
         let name = self.name.clone();
         let mut writes = Writes::new(&chunks, &name, now);

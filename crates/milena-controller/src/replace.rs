@@ -112,8 +112,8 @@ impl Controller {
         if state.replicas.len() == 1 {
             return Some("it has no other replica; add replicas or drain the broker first".to_owned());
         }
-        // The leader has all acknowledged records, and a lost disk protects nothing. Waiting would only delay
-        // the new replica.
+        // If the disk is already lost and another broker leads, that leader has all acknowledged records.
+        // Waiting for more in-sync replicas would only delay the new replica.
         let is_up = |id: i32| self.brokers.get(&id).is_some_and(|known| known.liveness == Liveness::Alive);
         if is_lost && state.leader.is_some_and(|leader| leader != broker && is_up(leader)) {
             return None;
@@ -124,7 +124,8 @@ impl Controller {
             ));
         }
         let others = self.others_in_sync(broker, state);
-        // If `min.insync.replicas` requires all replicas, writes wait for the broker, as in any restart.
+        // Require at most all replicas but one. If `min.insync.replicas` needs them all, writes are blocked
+        // during the replacement, as during any restart.
         let most = state.original().len().saturating_sub(1).max(1);
         let needed = self.min_in_sync(key, state).clamp(1, most);
         (others < needed).then(|| {

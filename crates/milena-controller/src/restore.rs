@@ -27,8 +27,9 @@ use crate::status::TopicReadiness;
 use crate::tally::ElectionTally;
 use crate::writes::Writes;
 
-/// Upper bound on a partition's elections between a backup and its restore. The partition's manifest in the
-/// bucket has seen those epochs and would fence a leader with a lower epoch (rule 16).
+/// Assumed upper bound on a partition's elections between a backup and its restore. The restored leader epoch
+/// skips this many, because the partition's manifest in the bucket may have a later epoch and would fence a
+/// leader with a lower epoch (rule 16).
 const EPOCHS_SINCE_BACKUP: i32 = 10_000;
 
 /// The reason for putting a partition on hold if its topic was created with an earlier topic's id.
@@ -81,14 +82,16 @@ impl Restore {
     fn newest<'a>(&'a self, stored: &'a PartitionState) -> &'a PartitionState {
         let remembered = self.heard.values().filter_map(|(_, heard)| heard.state.as_ref());
         let newest = remembered.max_by_key(|state| state.epochs());
-        // Volumes restored from snapshots may be older than the backup copy of the KafkaPartitions object.
-        // The records are then where the brokers' state says, not where they were reassigned later. No log
-        // that either state names is left, so a recovery election (rule 8) follows and reports the loss.
+        // Volumes restored from snapshots may be older than the backup copy of the KafkaPartitions object. In
+        // that case, prefer the brokers' older state, because it names the replicas that have the records.
+        // All their log generations have changed, so a recovery election (rule 8) follows and reports the
+        // loss.
         let is_of_volumes = |newest| self.is_copy && self.has_lost_logs(stored) && self.has_lost_logs(newest);
         newest.filter(|newest| !stored.is_successor_of(newest) || is_of_volumes(newest)).unwrap_or(stored)
     }
 
-    /// Returns whether none of the responding brokers still has the log generation that `state` names for it.
+    /// Returns whether every responding broker's log generation differs from the generation recorded for it
+    /// in `state`, so that all may have lost records.
     fn has_lost_logs(&self, state: &PartitionState) -> bool {
         let mut members = state.isr.iter().chain(&state.elr);
         members.all(|member| self.heard.get(&member.broker).is_none_or(|(now, _)| *now != member.generation))

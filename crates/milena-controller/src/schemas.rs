@@ -221,10 +221,10 @@ pub fn sort_by_references(mut waiting: Vec<&KafkaSchema>) -> Vec<&KafkaSchema> {
     sorted
 }
 
-/// Returns a rejection if a namespace other than the cluster's may not use a subject.
+/// Returns a rejection if a KafkaSchema outside the cluster's namespace may not use a subject.
 ///
-/// A namespace may use the subjects of its own topics, and subjects that start with its name. `owns_topic` is
-/// called with the Kafka topic name.
+/// A namespace may use the subjects of its own topics, and subjects that start with the namespace's name.
+/// `owns_topic` returns whether the Kafka topic with the given name belongs to the namespace.
 #[must_use]
 pub fn refuse_foreign_subject(
     subject: &str,

@@ -1,7 +1,7 @@
 //! Detects stored partition states that are older than a broker's last known state (rule 13).
 //!
-//! A broker's report is accepted only after the broker has sent the state itself, because it may merely have
-//! seen a stale watch event.
+//! When a broker reports that it knows a newer state, the controller first asks for that state and compares
+//! it. The report alone is not enough, because the broker may merely have received a stale watch event.
 
 use std::collections::BTreeMap;
 

@@ -189,8 +189,8 @@ impl Controller {
         let is_new = found.is_empty() || object.status.as_ref().is_none_or(|status| status.partitions == 0);
         let had = if is_new { self.disks.partitions(id).min(MAX_PARTITIONS) } else { 0 };
         let new = from..object.spec.partitions.max(had);
-        // Internal topics must not grow, because groups and transactional ids are hashed by the partition
-        // count. The status has that count once all partitions exist.
+        // Internal topics must not grow, because groups and transactional ids are mapped to partitions by
+        // hash modulo the partition count. The status records that count once all partitions exist.
         let was_whole = from > 0 && object.status.as_ref().is_some_and(|status| status.partitions == from);
         if new.is_empty() || is_paused(object) || was_whole && names::is_internal(object.topic_name()) {
             return Created::Nothing;
@@ -228,8 +228,8 @@ impl Controller {
             let together = found.iter().rev().take_while(|other| other.chunk == last.chunk).count();
             (last.chunk, together)
         });
-        // Brokers from older releases hash groups by the partitions that they see, without waiting for all of
-        // them.
+        // Store an internal topic's partitions in one write. Brokers of older releases map groups to the
+        // partitions that they see so far, and would choose wrong coordinators if some were missing.
         let is_hashed = found.is_empty() && names::is_internal(object.topic_name());
         let together = is_hashed.then(|| writes.room().assign_together(new.clone())).flatten();
         let runs = together.unwrap_or_else(|| writes.room().assign(new, last));

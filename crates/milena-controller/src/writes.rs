@@ -1,4 +1,4 @@
-//! Accumulates one plan's changes to KafkaPartitions objects.
+//! Accumulates the changes to KafkaPartitions objects during one call to `Controller::plan`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +29,8 @@ pub(crate) struct Writes<'a> {
     cluster: &'a str,
     pub(crate) now: Timestamp,
     objects: BTreeMap<u32, KafkaPartitionsSpec>,
-    /// See [`crate::Plan::runs`].
+    /// New partitions that must be stored in order because they span several KafkaPartitions objects. See
+    /// [`crate::Plan::runs`].
     pub(crate) runs: Vec<PartitionRun>,
     /// Assigns new partitions to KafkaPartitions objects. Initialized when the first partition is placed.
     room: Option<ChunkAllocator>,
@@ -66,7 +67,7 @@ impl<'a> Writes<'a> {
         }
     }
 
-    /// Returns whether this plan has changed a partition's state.
+    /// Returns whether the pending writes change a partition's state.
     pub(crate) fn has_changed(&self, chunk: u32, key: PartitionKey) -> bool {
         let name = key.to_string();
         let before = self.before(chunk).and_then(|spec| spec.partitions.get(&name));
@@ -80,12 +81,13 @@ impl<'a> Writes<'a> {
         object.is_some_and(|object| object.held.contains_key(&key.to_string()))
     }
 
-    /// Returns the allocator for new partitions, taking this plan's changes into account.
+    /// Returns the allocator that assigns new partitions to KafkaPartitions objects, taking the pending
+    /// writes into account.
     pub(crate) fn room(&mut self) -> &mut ChunkAllocator {
         self.room.get_or_insert_with(|| ChunkAllocator::new(self.chunks))
     }
 
-    /// Returns the brokers' replica and leader counts, taking this plan's changes into account.
+    /// Returns the brokers' replica and leader counts, taking the pending writes into account.
     pub(crate) fn load(&mut self) -> &mut Load {
         self.load.get_or_insert_with(|| self.chunks.load().clone())
     }
@@ -112,7 +114,7 @@ impl<'a> Writes<'a> {
         }
     }
 
-    /// Returns whether a topic's deletion is recorded, including by this plan.
+    /// Returns whether a topic's deletion is recorded in a KafkaPartitions object or in the pending writes.
     pub(crate) fn is_deleted(&self, topic: Uuid) -> bool {
         let id = topic.as_hyphenated().to_string();
         let known = self.chunks.objects().values();
@@ -124,7 +126,7 @@ impl<'a> Writes<'a> {
         self.chunks.chunks_of(topic).collect()
     }
 
-    /// Returns a topic's partition count before this plan.
+    /// Returns a topic's partition count without the pending writes.
     pub(crate) fn known_partitions(&self, topic: Uuid) -> usize {
         self.chunks.partitions(topic).len()
     }

@@ -27,8 +27,9 @@ const OVERHEAD: usize = 128;
 pub struct PartitionRequest {
     /// The leader epoch that is stored in KafkaPartitions.
     pub leader_epoch: i32,
-    /// Whether the broker must from now on reject the stored epoch, every epoch that it knows, and all lower
-    /// epochs. If false, the request only checks whether the broker knows a newer state.
+    /// Whether the broker must from now on reject every leader epoch up to the stored epoch or the highest
+    /// epoch that it knows, whichever is higher. If false, the request only checks whether the broker knows a
+    /// newer state.
     pub refuse: bool,
 }
 

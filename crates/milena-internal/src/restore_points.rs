@@ -17,8 +17,8 @@ pub enum Request {
     /// Checks that the broker can take part. An attempt that is bound to fail then stops before it delays any
     /// transaction.
     Prepare,
-    /// Holds back the markers of new transaction commits and waits for the markers of earlier commits.
-    /// Returns the coordinator partitions that the broker leads.
+    /// Holds back the commit markers of transactions that commit from now on, and waits until those of
+    /// earlier commits are written. Returns the coordinator partitions that the broker leads.
     Pause(u64),
     /// Records each tiered partition's end offset for the restore point. Returns those partitions.
     Mark(u64),
@@ -29,7 +29,7 @@ pub enum Request {
     Save(u64),
     /// Discards the end offsets that `Mark` recorded for an attempt that failed.
     Cancel(u64),
-    /// Lists the sequence numbers of the retained restore points, in ascending order.
+    /// Tells the broker the sequence numbers of the retained restore points, in ascending order.
     Retain(Vec<u64>),
 }
 

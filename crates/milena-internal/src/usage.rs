@@ -19,7 +19,8 @@ use crate::frame;
 
 /// API key of the request, far above Kafka's range.
 pub(crate) const KEY: i16 = 0x4d4e;
-/// Number of largest partitions in a response. The same number of busiest partitions is added from the rest.
+/// Number of partitions that a usage response lists for their size. The response lists as many further
+/// partitions for their traffic.
 pub const HEAVIEST: usize = 128;
 
 /// A request for a broker's disk usage and traffic.

@@ -42,8 +42,8 @@ impl Iterator for WatchBackoff {
 }
 
 impl Backoff for WatchBackoff {
-    /// Does nothing. kube calls this for every event, including the event that precedes the first request,
-    /// which does not indicate success.
+    /// Does nothing, because kube calls `reset` for every watch event. That includes the event before the
+    /// first request, which does not mean that the watch has recovered.
     fn reset(&mut self) {}
 }
 

@@ -1,6 +1,7 @@
-//! An adaptive timeout for writes. A write without a response has either a dead connection, which should be
-//! abandoned quickly, or a hanging admission webhook, in which case it is lost whenever the client gives up.
-//! So the first write times out quickly, and later ones wait longer.
+//! An adaptive timeout for writes to the API server. If a write gets no response, either the connection is
+//! dead or an admission webhook is slow. A dead connection should be abandoned quickly, but a write behind a
+//! slow webhook succeeds only if the client keeps waiting. So the first write times out quickly, and later
+//! writes wait longer.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},

@@ -72,7 +72,8 @@ fn read(log: &Log, mode: OpenMode) {
         let slice = match reader.read(offset, 4096, i64::MAX, true) {
             Ok(slice) => slice,
             Err(error) => {
-                // Overlapping segments, which require a forged checksum, are only detected on read.
+                // A read may report corruption even after recovery, because overlapping segments are detected
+                // only on read. Such segments need a forged checksum.
                 let told = matches!(error, StorageError::Corrupt { .. });
                 assert!(told || mode != OpenMode::Recover, "{offset} of a log that was recovered: {error}");
                 break;
@@ -192,7 +193,8 @@ pub fn quorum(input: &[u8]) {
     fuzzing::quorum(folder.path());
 }
 
-/// Reads a broker's `last-known-state`. The first byte selects whether to add line checksums.
+/// Reads the input as a broker's metadata cache file, `last-known-state`. The first byte selects whether to
+/// add line checksums.
 pub fn remembered(input: &[u8]) {
     let Some((flags, content)) = input.split_first() else { return };
     let folder = files::scratch();

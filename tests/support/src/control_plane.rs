@@ -168,7 +168,7 @@ fn spawn(program: &Path, directory: &Path, flags: &[String]) -> Process {
 }
 
 /// Returns three ports that are unique to this test and process. They lie below the ephemeral range and below
-/// the ports of the tests with real Kafka clients. In those ranges, a port could be taken before its server
+/// the ports of the tests with real Kafka clients, so that no other process takes a port before its server
 /// binds it.
 fn free_ports() -> [u16; 3] {
     static NEXT: AtomicU32 = AtomicU32::new(0);

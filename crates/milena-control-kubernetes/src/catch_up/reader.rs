@@ -83,8 +83,8 @@ impl Reader {
             if next_round > Instant::now() {
                 sleep_until(next_round).await;
             }
-            // A request that arrives later waits for the next round, because this round's reads may precede
-            // the client's change.
+            // A request that arrives later waits for the next round of reads, because the current reads may
+            // have started before the change that its client expects to see.
             let mut requests = vec![first];
             requests.extend(std::iter::from_fn(|| self.queue.try_recv().ok()));
             let listed = self.run_round(requests).await;
@@ -178,8 +178,8 @@ impl Source {
         Ok(api.get_metadata_opt(name).await?.iter().map(version_of).collect())
     }
 
-    /// A list without a resourceVersion is a consistent read, whichever API server handles it. All its pages come
-    /// from the same snapshot.
+    /// Lists the objects' resourceVersions. A list request without a resourceVersion is a consistent read,
+    /// whichever API server handles it, and all its pages come from the same snapshot.
     async fn list<K>(&self, mut parameters: ListParams) -> kube::Result<Vec<u64>>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
@@ -219,7 +219,8 @@ mod tests {
 
     use super::*;
 
-    /// An API server on the paused clock, whose objects have the number of the request as their version.
+    /// A fake API server that runs on Tokio's paused clock. Each object's resourceVersion is the sequence
+    /// number of the request.
     #[derive(Default)]
     struct Server {
         requests: AtomicU64,

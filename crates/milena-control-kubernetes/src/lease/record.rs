@@ -18,7 +18,8 @@ use uuid::Uuid;
 
 use super::super::broker_identity::BrokerIdentity;
 
-/// Annotation of a broker's Lease: its bucket ownership tokens, separated by spaces (rule 22).
+/// Annotation of a broker's Lease: the tokens that prove the cluster's ownership of its bucket prefix,
+/// separated by spaces (rule 22).
 const OWNER_TOKENS: &str = "milena.dev/owner-tokens";
 /// The Lease duration. A broker that has not renewed for this long is probably dead.
 pub const DURATION: Duration = Duration::from_secs(3);
@@ -43,9 +44,9 @@ pub enum Phase {
     /// Serving normally.
     #[default]
     Serving,
-    /// Handing over its leaderships.
+    /// The broker is moving its partition leaderships to other brokers before it stops.
     Draining,
-    /// Stopped.
+    /// The broker has stopped serving.
     Stopped,
 }
 
@@ -64,8 +65,8 @@ pub struct LeaseReport {
     pub to_send: u64,
     /// The state of bucket access, if a bucket is configured.
     pub object_storage: Option<String>,
-    /// This broker's bucket ownership tokens. If there are none, the Lease keeps the tokens of the previous
-    /// process, whose volume may be gone.
+    /// This broker's tokens that prove the cluster's ownership of its bucket prefix. If the list is empty,
+    /// the Lease keeps the tokens of the previous process, whose volume may be gone.
     pub owner_tokens: Vec<Uuid>,
     /// Number of etcd restores that had been seen when the API server's partition states were last compared
     /// with the cache; `None` before the first comparison.
@@ -153,11 +154,12 @@ impl Incarnation {
     }
 }
 
-/// Labels a write that changes nothing as a plain renewal, which other brokers do not watch.
+/// Labels the Lease as a plain renewal if only its renewal time changes. Other brokers' watches exclude that
+/// label.
 ///
-/// `before` is the Lease being replaced, and `written` has the annotations that this incarnation last wrote.
-/// If another writer changed the Lease while it had the label, brokers have not seen that change, so the
-/// label is omitted.
+/// `before` is the Lease being replaced, and `written` has the annotations that this process last wrote. If
+/// another writer changed the Lease while it had the label, brokers have not seen that change, so the label
+/// is omitted.
 pub fn label_renewal(lease: &mut Lease, before: &Lease, written: &BTreeMap<String, String>) {
     let say_the_same = |one: &BTreeMap<String, String>, other: &BTreeMap<String, String>| {
         // Only the operator reads this annotation, and it changes constantly.
@@ -183,7 +185,7 @@ pub fn is_released(lease: &Lease) -> bool {
     lease.spec.as_ref().is_none_or(|spec| spec.holder_identity.is_none())
 }
 
-/// Returns the bucket ownership tokens in a Lease.
+/// Returns the tokens in a Lease that prove the cluster's ownership of its bucket prefix.
 pub fn owner_tokens(lease: &Lease) -> Option<Vec<Uuid>> {
     Some(lease.annotations().get(OWNER_TOKENS)?.split(' ').filter_map(|token| token.parse().ok()).collect())
 }
@@ -199,9 +201,9 @@ fn is_believed_dead(lease: &Lease) -> bool {
     note.is_some_and(|note| *note == epoch(lease).to_string())
 }
 
-/// Returns the Lease's broker epoch if it is later than `last_epoch`, the last one recorded in the data
-/// directories. The directories then lack what that incarnation acknowledged. Returns `None` if they have no
-/// recorded epoch.
+/// Returns the Lease's broker epoch if it is later than `last_epoch`, the last epoch recorded in the data
+/// directories. A later process has then run, and the directories lack the records that it acknowledged.
+/// Returns `None` if the directories have no recorded epoch.
 pub fn later_incarnation(lease: &Lease, last_epoch: i32) -> Option<i32> {
     let epoch = epoch(lease);
     (last_epoch > 0 && epoch > last_epoch).then_some(epoch)

@@ -14,8 +14,8 @@ use super::record::{epoch, is_released, later_incarnation};
 /// Annotation of a broker's Lease: the broker epoch, the log mark, and the UID of the Lease. The log mark is
 /// a counter in the data directories that increases while records are written.
 const MARK: &str = "milena.dev/log-mark";
-/// 2026-01-01 in seconds since the Unix epoch. Seconds since this date replace an unknown count of unclean
-/// starts.
+/// 2026-01-01 in seconds since the Unix epoch. If a broker's count of unclean starts is unknown, the number
+/// of seconds since this date is used, because it exceeds any real count.
 const COUNTED_FROM: i64 = 1_767_225_600;
 
 /// What startup found in the data directories, for deciding whether they were restored from a volume
@@ -24,15 +24,18 @@ const COUNTED_FROM: i64 = 1_767_225_600;
 pub struct StartupEvidence {
     last: LastIncarnation,
     generation: Generation,
-    /// Whether the log generation was already renewed because of a [`Snapshot`].
+    /// Whether the broker already has a new log generation because an earlier start suspected a restored
+    /// volume snapshot.
     is_distrusted: bool,
     witness: WitnessCheck,
 }
 
-/// The finding that the data may be stale and needs a new log generation.
+/// The finding that a broker's data may come from a volume snapshot and lack acknowledged records, so the
+/// broker needs a new log generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// The highest broker epoch, log mark and count of unclean starts that later incarnations may have used.
+    /// The highest broker epoch, `log-mark` counter and count of unclean starts that the broker may have used
+    /// after the snapshot was taken.
     pub since: SnapshotRestore,
     evidence: Evidence,
 }
@@ -51,7 +54,8 @@ enum Evidence {
 }
 
 impl Snapshot {
-    /// Makes the next start use a log generation that no partition state refers to.
+    /// Gives the broker a new log generation at its next start, so that no ISR or ELR entry vouches for its
+    /// possibly stale data.
     ///
     /// # Errors
     /// A file cannot be written.
@@ -143,7 +147,8 @@ impl StartupEvidence {
         self.last.epoch > 0
     }
 
-    /// Returns whether the files are copies of those that the previous incarnation wrote.
+    /// Returns whether the data files were copied since the broker last ran, as when a volume is restored
+    /// from a snapshot.
     pub fn is_copy(&self) -> bool {
         self.last.whereabouts == VolumeContinuity::Copied
     }
@@ -158,8 +163,8 @@ impl StartupEvidence {
         let later = lease.and_then(|lease| later_incarnation(lease, last_epoch));
         let is_older = later.is_some() || (is_of_last_life && mark > Some(last_mark));
         let own = lease.filter(|_| !noted.as_ref().is_some_and(|noted| noted.is_restored));
-        // A killed process may have raised its log mark without publishing it, so the marks must match only
-        // after a clean shutdown.
+        // A killed process may have raised the `log-mark` counter on disk without publishing it in the Lease.
+        // The two values therefore have to match only after a clean shutdown.
         let vouches =
             own.is_some() && is_of_last_life && (!clean || mark.is_none_or(|mark| mark == last_mark));
         let is_doubtful = match whereabouts {
@@ -177,8 +182,10 @@ impl StartupEvidence {
         // it yet.
         let is_renewed =
             is_current && named.is_some_and(|named| named.unclean_starts < self.generation.unclean_starts);
-        // The Lease lags behind the last appends, and knows nothing of a process that never reached the API server. Only a
-        // released Lease rules out both, because no broker replicates after a release until it has taken the Lease again.
+        // Without a witness file of the log end offsets, the data may lack writes that the Lease does not
+        // show: the last appends, or those of a process that never reached the API server. Only a released
+        // Lease rules out both, because a broker does not replicate after a release until it has acquired the
+        // Lease again.
         let is_unwitnessed = self.witness != WitnessCheck::Complete
             && !is_renewed
             && if is_current { !(vouches && own.is_some_and(is_released)) } else { !clean };

@@ -61,7 +61,7 @@ struct Copy {
     outage: Outage,
 }
 
-/// All copies of the cache.
+/// The metadata cache files, each in a different log directory.
 pub struct Copies {
     /// The cache files, in order of preference.
     copies: Vec<Copy>,

@@ -64,7 +64,7 @@ pub enum FileError {
     NoDirectory,
 }
 
-/// One entry of the file.
+/// One line of the metadata cache file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Record {
@@ -179,7 +179,7 @@ pub struct File {
     path: PathBuf,
     generation: Generation,
     open: Option<fs::File>,
-    /// Size in bytes after the last rewrite. `length` is the current size.
+    /// Size of the file after its last rewrite, in bytes. `length` is its current size.
     whole: u64,
     length: u64,
 }

@@ -22,9 +22,11 @@ type Brokers = OrdMap<i32, BrokerInfo>;
 /// The registered addresses and keys of the cluster's brokers and operator, as last seen.
 pub struct Members {
     place: BrokerIdentity,
-    /// Whether the KafkaCluster reports that the members are known.
+    /// Whether the KafkaCluster's `Members` condition is true, which means that the registry of addresses and
+    /// keys is complete.
     are_known: bool,
-    /// The registrations in the annotations of the members object; `None` until it has been seen.
+    /// The addresses and keys from the KafkaPartitions object `<cluster>-members`; `None` until that object
+    /// has been seen.
     named: Option<members::Members>,
     /// The last input and output of `confirm`: the brokers according to the Leases, and the verified brokers.
     shown: Option<(Brokers, Brokers)>,

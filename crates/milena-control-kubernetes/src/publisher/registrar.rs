@@ -21,8 +21,8 @@ use super::super::{MANAGER, broker_identity::BrokerIdentity};
 
 /// Timeout for a write.
 static PATIENCE: WriteTimeout = WriteTimeout::new(Duration::from_secs(5));
-/// Pause after writing the registration. The watch delivers a successful write meanwhile; a failed write is
-/// then retried.
+/// Pause after writing this broker's address and key. It gives the watch time to deliver a successful write,
+/// so that only a failed write is repeated.
 const REGISTRATION_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Writes this broker's address and public key to the API server, with at most one request in flight.

@@ -29,10 +29,11 @@ use super::{
 /// Delay before a failed list is retried.
 const LIST_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Returns whether the cluster's operator marks dead brokers in a way that a watch without renewals receives.
+/// Returns whether the operator is new enough to remove the renewal label when it marks a Lease as dead.
+/// Brokers then need not watch each other's renewals.
 pub fn operator_detects_failures(cluster: &KafkaCluster) -> bool {
-    // Earlier operators drop the membership condition with their first status update, so it implies a later
-    // operator.
+    // Older operators drop the `Members` condition with their first status update, so the condition proves
+    // that a newer operator is running.
     members::are_known(cluster)
 }
 

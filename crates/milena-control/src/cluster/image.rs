@@ -47,7 +47,7 @@ pub struct ClusterImage {
     /// Whether this image comes from the broker's on-disk cache, because the control plane is unreachable
     /// (rule 10).
     pub from_memory: bool,
-    /// Whether the broker failed to save this image to disk.
+    /// Whether the broker failed to write this metadata image to its on-disk cache.
     pub unkept: bool,
     /// Dynamic config of brokers and groups.
     pub settings: Arc<Settings>,
@@ -129,7 +129,8 @@ impl Settings {
 /// A broker's addresses, liveness and features.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerInfo {
-    /// Host name or address for clients. If `None`, the address on which the client reached this process.
+    /// Host name or address that is advertised to clients. If `None`, each client gets the address on which
+    /// it reached this process.
     pub host: Option<Arc<str>>,
     /// Port for clients.
     pub port: u16,
@@ -143,7 +144,8 @@ pub struct BrokerInfo {
     pub offline: Arc<Offline>,
     /// Features that the broker supports.
     pub features: Features,
-    /// Internal port and public key. `None` if the broker runs the first release or is the only one.
+    /// Internal port and public key. `None` if the broker runs Milena's first release or is the cluster's
+    /// only broker.
     pub internal: Option<Endpoint>,
     /// The operator's public key that this broker trusts.
     pub operator: Option<PublicKey>,
@@ -166,7 +168,7 @@ pub struct Topic {
     pub remote: BTreeMap<i32, RemoteState>,
     /// The KafkaMirror that owns the topic, both before and after the cutover.
     pub mirror: Option<Arc<str>>,
-    /// The topic at the mirror's source.
+    /// For a mirrored topic, the cluster and topic that it is copied from.
     pub origin: Option<Origin>,
 }
 

@@ -26,8 +26,8 @@ impl ClusterImage {
         self.brokers.values().any(|broker| broker.alive && broker.is_first_release_at(from))
     }
 
-    /// Returns whether the operator was rolled back to the first release, which has no key. The sign is a
-    /// first-release broker that no operator has given a key.
+    /// Returns whether the operator was rolled back to Milena's first release, which does not authenticate
+    /// with a key. This is assumed if a first-release broker has no operator key in its Lease.
     pub fn has_first_operator(&self) -> bool {
         self.brokers.values().any(|broker| broker.is_first_release() && broker.operator.is_none())
     }

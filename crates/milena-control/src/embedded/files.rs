@@ -164,7 +164,7 @@ impl ObjectFiles {
     }
 }
 
-/// A temporary file that will be renamed to the object's path.
+/// A temporary file with a resource's new content, which is then renamed over the resource's file.
 struct Draft {
     file: File,
     draft: PathBuf,

@@ -52,7 +52,7 @@ const OF_BROKERS: &str = "brokers";
 const ADOPTED: &str = "milena.dev/adopted-from";
 /// Name of the KafkaCluster until a user applies one.
 const DEFAULT_CLUSTER: &str = "milena";
-/// Maximum number of controller rounds per run. Two are normally enough.
+/// Maximum number of calls to `Controller::plan` in one [`Store::decide`]. Two are normally enough.
 const MAX_ROUNDS: usize = 16;
 
 /// A stored broker epoch. In Kubernetes, the broker's Lease holds it instead.
@@ -76,7 +76,8 @@ pub struct Store {
     epochs: BTreeMap<i32, i64>,
     /// Current state of the brokers in this process.
     brokers: BTreeMap<i32, (BrokerInfo, Broker)>,
-    /// Ids of all brokers, or only of the first, which is 0 unless its data directory says otherwise.
+    /// Ids of all brokers, or only the first id, from which the others are numbered. The first id is 0 unless
+    /// the data directory has another.
     broker_ids: BTreeSet<i32>,
     /// Whether this process created the KafkaCluster.
     fresh: bool,
@@ -92,7 +93,8 @@ pub struct Store {
     /// SCRAM credentials, by Kafka user name.
     credentials: BTreeMap<String, UserCredentials>,
     mirrors: mirrors::StoredMirrors,
-    /// Permanent deletions that are not recorded yet. In Kubernetes, brokers list them in their Leases.
+    /// Topics to delete permanently whose deletion is not yet recorded in the KafkaPartitions objects. In
+    /// Kubernetes, brokers list them in their Leases.
     purged: PermanentDeletions,
     controller: Controller,
     assembler: Assembler,
@@ -311,7 +313,7 @@ impl Store {
         done.into_iter().map(|done| if done { Outcome::Succeeded } else { Outcome::Conflict }).collect()
     }
 
-    /// Applies leaders' changes of remote states.
+    /// Records whether partitions have records in the bucket, as their leaders report.
     pub fn change_remote(&mut self, changes: &[RemoteChange]) -> Result<(), FileError> {
         let writes = self.controller.change_remote(changes);
         self.write_partitions(writes)
@@ -443,7 +445,8 @@ impl Store {
             ..Cluster::from(&self.cluster)
         };
         if !others.is_empty() {
-            // Broker IDs may have gaps, so list the brokers after the first as if they were in a pool.
+            // Broker IDs may have gaps, and only pools can have arbitrary IDs. So treat all brokers after the
+            // first as members of a pool.
             (cluster.brokers, cluster.pooled) = (1, others);
         }
         self.controller.apply_cluster(Some(cluster));

@@ -76,8 +76,9 @@ pub fn failing_field<T: DeserializeOwned>(value: &Value, message: &str) -> Vec<S
     }
 }
 
-/// Returns the first unknown field below `path`, which is probably a typo. Being absent from `kept` is not
-/// enough, because serialization also omits default values.
+/// Returns the first unknown field of `given` below `path`, which is probably a typo. `kept` is the object
+/// after parsing and serializing it again. A field that `kept` lacks may still be known, because
+/// serialization omits default values.
 pub fn unknown<T: DeserializeOwned>(given: &Value, kept: &Value, path: &str) -> Option<Vec<String>> {
     let below = |key: &str| format!("{path}/{}", escaped(key));
     match given.pointer(path)? {
@@ -95,7 +96,8 @@ pub fn unknown<T: DeserializeOwned>(given: &Value, kept: &Value, path: &str) -> 
     }
 }
 
-/// Returns whether the object parses with any value at `place`, which means that the field is ignored.
+/// Returns whether the object parses with any value at the JSON pointer `place`, which means that the field
+/// there is ignored.
 fn takes_anything<T: DeserializeOwned>(value: &Value, place: &str) -> bool {
     [Value::Bool(true), Value::from("?"), Value::Array(Vec::new())].into_iter().all(|other| {
         let mut changed = value.clone();

@@ -27,7 +27,8 @@ impl Origins {
     /// Adds the producer zones from one poll of the brokers.
     pub(super) fn add(&mut self, answers: &BTreeMap<i32, Response>) {
         for answer in answers.values() {
-            // Lower the count of partitions that have traffic but no dominant producer zone.
+            // If a partition has traffic but no zone dominates it in this poll, lower its count of polls with
+            // a dominant zone.
             let named = |key: PartitionKey| answer.origins.iter().any(|origin| origin.key() == key);
             for busy in answer.partitions.iter().filter(|one| one.traffic > 0 && !named(one.key())) {
                 if let Some(seen) = self.0.get_mut(&busy.key()) {

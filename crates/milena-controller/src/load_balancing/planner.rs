@@ -208,8 +208,8 @@ impl<'a> MovePlanner<'a> {
         let most = usize::try_from(self.balance.moves_at_a_time).unwrap_or(1);
         let mut choices: Vec<SelectedMove> = Vec::new();
         for way in [MoveKind::Replica, MoveKind::Leader, MoveKind::LeaderOnNewReplica] {
-            // Copy logs for the sake of traffic only after measurements show that leader changes and moves
-            // for disk usage were not enough.
+            // Creating a new replica to balance traffic is expensive. Do it only after new measurements show
+            // that leader changes and moves for disk usage were not enough.
             if way == MoveKind::LeaderOnNewReplica && !choices.is_empty() {
                 break;
             }

@@ -15,8 +15,8 @@ use super::planner::{BrokerLoad, MovePlanner, ReplicaLoad, Resource};
 const AVERAGE_WINDOW: u64 = 4;
 /// Number of samples to wait after a move, so that its effect is measured before the next move.
 const SAMPLES_BETWEEN_MOVES: u64 = 3;
-/// Number of overloaded samples that one balanced sample cancels. Bursts do not add up, and a short lull does
-/// not reset the count.
+/// Amount by which a broker's count of overloaded samples falls with each sample in which it is not
+/// overloaded. Separate bursts therefore do not add up, and a short lull does not reset the count.
 const DECAY: i64 = 2;
 /// Time after a move during which the old log may still occupy disk space.
 const LOG_DELETION_TIME: SignedDuration = SignedDuration::from_mins(10);
@@ -27,7 +27,7 @@ pub(super) struct Samples {
     brokers: BTreeMap<i32, BrokerSamples>,
     /// By resource and broker: the number of samples in which the broker was overloaded.
     overloaded_samples: BTreeMap<(Resource, i32), i64>,
-    /// Number of samples that an overload must exceed before partitions move.
+    /// Partitions move only after a broker has been overloaded in more than this number of samples.
     needed: i64,
     /// Number of samples in the traffic averages.
     sample_count: u64,

@@ -48,8 +48,8 @@ pub(super) fn admit(
     }
     let mut record = known.cloned().unwrap_or_else(|| first_record(mirror, snapshot));
     let uid = mirror.object.metadata.uid.clone().unwrap_or_default();
-    // A re-created KafkaMirror inherits its predecessor's record. If the cutover was already decided, the new
-    // spec's `serving: Source` must not count as a failback request.
+    // A re-created KafkaMirror inherits the persisted state of the deleted KafkaMirror. If the cutover was
+    // already decided, the new spec's `serving: Source` must not count as a failback request.
     record.has_stale_spec |= record.plan.uid != uid && (record.decided || record.plan.phase == Phase::Here);
     let annotations = mirror.object.metadata.annotations.as_ref();
     let annotation = |key: &str| annotations.and_then(|all| all.get(key)).map_or("", |value| value.trim());
@@ -70,8 +70,8 @@ pub(super) fn admit(
     (Some(record), None)
 }
 
-/// Creates a mirror's persisted record. The previous record may have been lost or the KafkaMirror re-created,
-/// and that must not make topics that were cut over follow the source again.
+/// Creates a mirror's persisted state. Topics that were already cut over must not follow the source again,
+/// even if the previous state was lost or the KafkaMirror was re-created.
 fn first_record(mirror: &WantedMirror, snapshot: &MirrorSnapshot<'_>) -> MirrorRecord {
     let status = mirror.object.status.as_ref();
     let was_cut = match snapshot.partitions.is_empty() {

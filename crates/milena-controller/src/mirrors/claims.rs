@@ -88,14 +88,14 @@ impl Claimer {
         if now < self.retry_at || !snapshot.too_old.is_empty() {
             return;
         }
-        // A report may still name topics that the previous attempt claimed.
+        // Skip the topics that already follow the mirror. A broker's report may be too old to reflect that.
         let claimed: BTreeSet<Uuid> = snapshot.fully_following_topics();
         let reports = || snapshot.reports().map(|report| &report.found.topics);
         let candidates = reports().flat_map(|report| &report.candidates).filter(|id| !claimed.contains(*id));
         let topics: BTreeSet<Uuid> = candidates.take(MAX_TOPICS).copied().collect();
         if !topics.is_empty() {
-            // Number the attempt above any that brokers report, because a re-created or restored mirror
-            // record may have a lower number.
+            // Give this takeover attempt a higher number than any that brokers report, because the mirror's
+            // persisted state may have a lower number after it was re-created or restored.
             let last = reports().map(|report| report.claim_round).fold(claims.round, i64::max);
             *claims = Claims { round: last.saturating_add(1), topics, decided: false };
         }
@@ -138,9 +138,10 @@ fn differs(partitions: &[(&Partition<'_>, Option<ClaimOutcome>)]) -> bool {
     partitions.iter().any(|(_, outcome)| *outcome == Some(ClaimOutcome::Differs))
 }
 
-/// Returns whether a claimed topic may leave the mirror plan: a log differs from the source's, or all leaders
-/// have seen `mirror=`. Mirror plans and partition states reach a broker separately, so leaders would accept
-/// writes in between if the topic left earlier.
+/// Returns whether writes to a topic that the mirror is taking over no longer need to be blocked by the
+/// mirror plan. That is the case if a log differs from the source's, or if all leaders have seen `mirror=` in
+/// the partition state. A leader that got the new mirror plan before that state would accept writes in
+/// between.
 fn is_finished(partitions: &[(&Partition<'_>, Option<ClaimOutcome>)]) -> bool {
     differs(partitions) || partitions.iter().all(|(_, outcome)| *outcome == Some(ClaimOutcome::Follows))
 }

@@ -21,13 +21,15 @@ pub(super) fn reconcile(
     let note = detect_cutover(record, snapshot);
     resume_failback(record, snapshot);
     track_diverged(record, snapshot);
-    // Once a spec that requests no failback has been seen, a later failback request is known to be new.
+    // A spec that predates the cutover must not trigger a failback. Once a spec without a failback request
+    // has been seen, any later request is deliberate, so clear the flag that blocks it.
     record.has_stale_spec &= spec.serving == Serving::Source && spec.keep_source_in_step;
     note
 }
 
-/// Records a cutover if all partitions are local although the mirror's record says that the source serves. A
-/// broker has to confirm the cutover, because this operator's partition states may be older than a failback.
+/// Records a cutover if no partition follows the source although the mirror's persisted state says that the
+/// source serves. A broker has to confirm the cutover, because this operator may not have seen a recent
+/// failback in the partition states yet.
 fn detect_cutover(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) -> Option<MirrorNote> {
     let plan = &mut record.plan;
     let is_before_cutover = !matches!(plan.phase, Phase::Here | Phase::Returning) && !record.decided;
@@ -56,9 +58,10 @@ fn resume_failback(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
     }
 }
 
-/// Lists in the mirror plan the partitions whose logs have diverged from the source. Once the source has
-/// expired the offsets that differ, no comparison shows the divergence. Without this list, a new leader would
-/// mistake the divergence for retention and empty the log.
+/// Lists in the mirror plan the partitions whose logs have diverged from the source. After the source's
+/// retention has deleted the differing records, comparing the logs no longer shows the divergence. Without
+/// this list, a new leader would assume that it had merely fallen behind the source's retention, and would
+/// empty its log.
 fn track_diverged(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
     let plan = &mut record.plan;
     // Do not change the mirror plan during a cutover or failback, because brokers would restart their work on

@@ -29,8 +29,8 @@ pub struct Switch {
 /// The mirror state that [`Controller::plan`] needs.
 #[derive(Debug, Default)]
 pub(crate) struct Mirrored {
-    /// By mirror name: whether the source cluster serves. `None` until the mirrors' persisted records have
-    /// been read.
+    /// For each mirror name, whether the source cluster still serves the mirror's topics. `None` until the
+    /// mirrors' persisted state has been read.
     source_serves: Option<BTreeMap<String, bool>>,
     switches: Vec<Switch>,
 }
@@ -68,8 +68,8 @@ impl Controller {
         self.mirrored.switches = switches;
     }
 
-    /// Switches the permitted partitions between mirrored and local. Skips partitions that an election has
-    /// changed in this plan; the mirror's next step requests them again.
+    /// Sets or clears `mirror=` in the partitions from [`Controller::permit_switches`]. Skips partitions that
+    /// an election has just changed; the mirror's next step requests them again.
     pub(crate) fn switch_partitions(&mut self, chunks: &Chunks, writes: &mut Writes<'_>) {
         for Switch { key, partition_epoch, mirror } in std::mem::take(&mut self.mirrored.switches) {
             let Some((chunk, state)) = chunks.find(key) else { continue };

@@ -15,8 +15,8 @@ use milena_crds::{KafkaMirror, names};
 use super::snapshot::MirrorSnapshot;
 use super::{IDLE_POLL_INTERVAL, MirrorNote, Now, Obstacle, Switch, blockers, missing};
 
-/// Shortest poll interval while clients are waiting. In a longer phase, the interval is a tenth of the
-/// phase's age.
+/// Shortest interval between broker polls while a cutover or failback blocks clients. As a phase goes on, the
+/// interval grows to a tenth of the time spent in that phase.
 pub(super) const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Interval between broker polls while a cutover or failback is waiting to start, and the longest interval
 /// once it runs.
@@ -43,7 +43,8 @@ const FEW_SECONDS: i64 = 2;
 /// The timers of one mirror.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// The last seen phase, round and `spec.serving`. `since` is the time at which they last changed.
+    /// The mirror's last seen phase, attempt number and `spec.serving`. `since` is the time at which they
+    /// last changed.
     seen: Option<(Phase, i64, Serving)>,
     since: Duration,
     round_begun: Duration,
@@ -185,7 +186,8 @@ impl Round<'_> {
         annotations.and_then(|all| all.get(names::CUT_WITHOUT_SOURCE)).is_some_and(|value| value == "true")
     }
 
-    /// Returns the first failed check. A forced cutover ignores them all, and still gets the source's last records if it can.
+    /// Returns the first failed check that blocks a cutover or failback. A forced cutover ignores failed
+    /// checks, but still fetches the source's last records if it can.
     fn blocker(&self) -> Option<Obstacle> {
         let is_forced = self.object.spec.serving == Serving::Here && self.may_force_cutover();
         let all = blockers::obstacles(self.record, self.snapshot, &self.object.spec.skip_checks);

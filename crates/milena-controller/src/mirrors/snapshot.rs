@@ -1,4 +1,4 @@
-//! A snapshot of one mirror for one step: its partitions, the brokers and their reports.
+//! The inputs for advancing one KafkaMirror: its partitions, the brokers and their progress reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,7 +46,7 @@ impl Partition<'_> {
     }
 }
 
-/// A snapshot of one mirror.
+/// One KafkaMirror's partitions and the brokers' progress reports, at one point in time.
 pub(super) struct MirrorSnapshot<'a> {
     /// Partitions of the mirror's topics.
     pub(super) partitions: Vec<Partition<'a>>,

@@ -111,9 +111,10 @@ impl Store {
         Ok(())
     }
 
-    /// Makes the broker that has the logs the leader of adopted partitions, in a leader epoch no lower than
-    /// the one on disk. Call it after the controller has run. No client has seen the `new` topics, so they
-    /// start in exactly that epoch, and Kafka's next epoch is higher.
+    /// Makes the broker that has the logs the leader of the partitions adopted from Apache Kafka, in a leader
+    /// epoch no lower than the epoch on disk. Call it after the controller has run. No client has seen the
+    /// topics in `new`, so they keep exactly the epoch on disk. If Kafka runs again, its next epoch is then
+    /// higher.
     pub fn pin(
         &mut self,
         adoption: &Adoption,

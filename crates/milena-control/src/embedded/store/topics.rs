@@ -56,8 +56,8 @@ impl Store {
         Ok((id, object_name))
     }
 
-    /// Rejects a topic whose directories would collide on a case-insensitive file system with those of an
-    /// existing topic or one in `comes`.
+    /// Rejects a topic whose directories would collide with another topic's on a case-insensitive file
+    /// system. Checks existing topics, and the topics in `comes`, which are about to be created.
     pub fn check_case_collision<'a>(
         &'a self,
         name: &str,

@@ -122,7 +122,7 @@ impl Fixture {
         if !asked.is_empty() {
             self.asked += asked.len();
             self.world.settle();
-            // Run the plan that an immediate deadline triggers.
+            // Run the controller again, as the operator does when the next deadline has already passed.
             self.world.settle();
         }
     }

@@ -100,7 +100,8 @@ pub(super) fn has_logs(node: &Node) -> bool {
     names.any(|name| name.topic() != "__cluster_metadata")
 }
 
-/// Reads the claim to the prefix, or writes it if there is none, and adopts it if it belongs to this cluster.
+/// Reads the prefix's claim (`cluster.json`, which names the owner), or writes a claim if there is none.
+/// Adopts the claim if it names this cluster.
 pub(super) async fn acquire_claim(storage: &Storage, node: &Node) -> Result<Claim, BucketError> {
     let (bucket, url) = (&storage.ungated, storage.ungated.location());
     let cluster_id = node.control.image().borrow().cluster_id.to_string();

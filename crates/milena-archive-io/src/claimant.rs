@@ -108,9 +108,10 @@ impl Claimant {
         ))
     }
 
-    /// Waits up to `limit` in case this cluster is a recent backup of a cluster that still runs, so that the
-    /// original can replace the ownership token. A new token in a Lease ends the wait, because another broker
-    /// of this cluster then uses the prefix.
+    /// Waits up to `limit` before using the bucket prefix, in case this cluster was restored from a recent
+    /// backup of a cluster that still runs. The wait gives the original cluster time to replace the ownership
+    /// token, which fences this cluster. The wait ends early if a new token appears in a Lease, because
+    /// another broker of this cluster then already uses the prefix.
     pub(super) async fn yield_to_original(&self, has_saved_tokens: bool, limit: Duration) {
         let shared =
             |lineage: &Lineage| lineage.owner_tokens.values().flatten().copied().collect::<BTreeSet<_>>();
@@ -136,9 +137,10 @@ impl Claimant {
         self.known_uids().iter().any(|uid| claim.uids.contains(uid))
     }
 
-    /// Rejects a claim that has this cluster's name and ID but none of its UIDs, unless the KafkaCluster has
-    /// the takeover annotation. The annotation names the owner, so it has no effect in a later backup or
-    /// against a later owner.
+    /// Rejects a claim (`cluster.json`) that has this cluster's name and ID but none of its resource UIDs,
+    /// because this cluster may be a restored backup of the owner. The takeover annotation on the
+    /// KafkaCluster overrides the check. The annotation names the owner to replace, so it has no effect in a
+    /// later backup or against a later owner.
     pub(super) fn check_objects(&self, claim: &Claim, url: &Location) -> Result<(), BucketError> {
         let Some(owner) = claim.uids.first() else { return Ok(()) };
         if self.has_objects_of(claim) || self.lineage.borrow().takes_over.as_ref() == Some(owner) {

@@ -21,8 +21,8 @@ use super::{
 };
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval between updates of the numbers in the condition's message. They are limited because each change
-/// of a Lease is sent to all brokers.
+/// Interval between updates of the numbers in the `ObjectStorage` condition's message. Updates are infrequent
+/// because the message is stored in the broker's Lease, and each change of a Lease is sent to all brokers.
 const RENEW_INTERVAL: Duration = Duration::from_secs(30);
 /// Upload lag in seconds that is reported even if the bucket responds.
 const BEHIND_SECONDS: u64 = 15 * 60;

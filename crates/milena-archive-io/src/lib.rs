@@ -96,7 +96,7 @@ pub struct Storage {
     claimant: Option<Arc<Claimant>>,
     /// This cluster's claim to its prefix (`cluster.json`), once it is known.
     claimed: watch::Sender<Option<Arc<Claimed>>>,
-    /// Why the prefix cannot be claimed or the restore is stuck.
+    /// The error that keeps this cluster from claiming its bucket prefix or from completing its restore.
     obstacle: Mutex<Option<String>>,
     /// Why this broker failed to take the last restore point, if it is the broker that takes restore points.
     restore_point_error: Mutex<Option<String>>,
@@ -104,7 +104,7 @@ pub struct Storage {
     /// The cluster's restore points. Locked while one is being taken, so that the final restore point at
     /// shutdown waits for the one in progress.
     restore_points: tokio::sync::Mutex<RestorePoints>,
-    /// This broker's part in the restore point that is being taken.
+    /// This broker's state for the newest attempt to take a restore point.
     attempt: Mutex<marks::Attempt>,
     /// Whether a topic deletion was recorded in the bucket since restore points were last expired.
     has_deleted_topics: AtomicBool,
@@ -374,8 +374,8 @@ pub async fn write_final_restore_point(broker: &Services) {
     }
 }
 
-/// Returns whether this broker runs the cluster-wide tasks. If two brokers briefly both do, the duplicate
-/// work is harmless.
+/// Returns whether this broker runs the bucket tasks that the cluster needs only once, such as taking restore
+/// points. If two brokers briefly both run them, the duplicate work is harmless.
 fn runs_cluster_tasks(node: &Node) -> bool {
     let image = &node.view().image;
     !image.from_memory && first_live_broker(image) == Some(node.id)

@@ -243,7 +243,8 @@ async fn restore_acls_and_quotas(node: &Node, catalog: &Catalog) -> Result<(), S
         );
     }
     match grant.await {
-        // In a cluster without authentication, brokers may not write KafkaUsers.
+        // In a cluster without authentication, brokers may lack permission to write KafkaUsers. Skip the ACLs
+        // and quotas instead of failing the restore.
         Err(refusal) if here.authorization.is_none() && !refusal.code.is_retriable() => {
             warn!(%refusal, "skipped restoring ACLs and quotas");
             Ok(())
@@ -252,8 +253,9 @@ async fn restore_acls_and_quotas(node: &Node, catalog: &Catalog) -> Result<(), S
     }
 }
 
-/// Commits each group's offsets in the chosen topics. An offset can be beyond the restored end if the topic was not part of a
-/// consistent cut. It is lowered to the end, so that the group skips none of the records that are written here.
+/// Commits each group's restored offsets for the restored topics. If a topic was not captured at the same
+/// instant as the offsets, an offset can be beyond the restored log's end. Such an offset is lowered to the
+/// log's end, so that the group does not skip new records.
 async fn commit_offsets(
     storage: &Storage,
     broker: &Services,

@@ -63,7 +63,7 @@ pub fn attach_bucket(node: &Node, topic: &Topic, replica: Partition, is_new: boo
         return replica;
     }
     let recorded = topic.remote.get(&replica.index).copied();
-    // A compacted log that is complete on disk can still have older values in the bucket.
+    // A compacted partition can have older values in the bucket even if its local log starts at offset 0.
     let is_ambiguous = replica.reader().log_start_offset() > 0 || replica.config().log.cleanup_compact;
     let may_be_legacy = recorded.is_none() && is_ambiguous && claim::has_had_bucket(node);
     let replica = replica.with_remote_state(recorded, may_be_legacy);

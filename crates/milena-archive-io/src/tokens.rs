@@ -59,7 +59,8 @@ pub fn is_copy_of_bucket_owner(dirs: &LogDirs) -> bool {
 pub(super) struct ClusterTokens {
     url: Location,
     dirs: Vec<PathBuf>,
-    /// End of [`COPY_DELAY`], if it applies.
+    /// The earliest time at which this broker may take the bucket prefix, if it has to wait for
+    /// [`COPY_DELAY`].
     not_before: Option<Instant>,
     control: Arc<dyn ControlPlane>,
     /// The cluster's Kubernetes identity, through which tokens are shared in Leases. `None` in standalone
@@ -80,8 +81,8 @@ impl ClusterTokens {
         }
     }
 
-    /// Returns the path of the data directory that this one was copied from, if it still exists and can take
-    /// the prefix with `token`.
+    /// Returns the path of the original data directory from which this broker's directory was copied, if the
+    /// original still exists and could take the bucket prefix with the ownership token `token`.
     fn find_original(&self, token: Token) -> Option<String> {
         let is_original = |path: &String| {
             let path = Path::new(path);

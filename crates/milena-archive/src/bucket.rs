@@ -195,8 +195,8 @@ impl Bucket {
         self.ownership.as_ref()?.fenced()
     }
 
-    /// Returns the ID of the current period of ownership ([`Token::series`]), if it began with this cluster
-    /// taking the prefix over.
+    /// If this cluster took the prefix over from another cluster, returns the ID of the period of ownership
+    /// ([`Token::series`]) that began with the takeover.
     pub(crate) fn takeover(&self) -> Option<uuid::Uuid> {
         self.ownership.as_ref()?.takeover()
     }

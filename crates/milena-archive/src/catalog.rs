@@ -51,7 +51,7 @@ pub struct Catalog {
     /// Committed offsets, by group id.
     pub groups: BTreeMap<String, GroupOffsets>,
     /// The restore point's sequence number, under which each partition's [`History`] lists its records.
-    /// `None` if the restore point is not a consistent cut of the cluster.
+    /// `None` if the partitions and group offsets were not captured together as one consistent state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sequence: Option<u64>,
 }
@@ -76,8 +76,8 @@ pub struct CatalogTopic {
     /// The end offset of each partition, if the topic is tiered and the restore point is a consistent cut.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ends: Vec<i64>,
-    /// Whether `ends` may be inconsistent with the rest of the restore point, because the topic is mirrored
-    /// or has `remote.log.copy.disable` set.
+    /// Whether the topic's end offsets may not match the restore point's other topics and group offsets,
+    /// because the topic is mirrored or has `remote.log.copy.disable` set.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub inconsistent: bool,
 }

@@ -50,8 +50,8 @@ impl PartitionFolder {
         self.object_of(name).filter(|id| !id.is_tail)
     }
 
-    /// Returns the ID of the object with this name, if it belongs to this partition. The object is a segment,
-    /// or a tail that a restore point uploaded.
+    /// Returns the ID of the object with this name, if it belongs to this partition. The object is either a
+    /// tiered segment or a tail, which holds not yet tiered records that were uploaded for a restore point.
     pub fn object_of(&self, name: &str) -> Option<ObjectId> {
         let id = name.rsplit('/').next()?.parse().ok()?;
         (self.segment(id) == name).then_some(id)
@@ -75,7 +75,7 @@ pub struct ObjectId {
     pub leader_epoch: i32,
     /// A random value that distinguishes uploads of the same records in one epoch.
     pub random: u64,
-    /// Whether a restore point uploaded it, with records that the manifest did not have yet (rule 23).
+    /// Whether the object was uploaded for a restore point, with records that were not tiered yet (rule 23).
     pub is_tail: bool,
 }
 

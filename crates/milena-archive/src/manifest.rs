@@ -26,14 +26,17 @@ pub struct Manifest {
     format: u32,
     /// Leader epoch of the last writer. A leader with a lower epoch must not write (rule 16).
     pub leader_epoch: i32,
-    /// Number of writes. Buckets derive versions from the content, so no two writes may be identical.
+    /// Number of times that the manifest was written. It makes the content of each write unique, because
+    /// buckets derive an object's version from its content.
     pub sequence: u64,
-    /// Version of the partition's remote state in the control plane when this manifest was written. It is 0
-    /// if there was none, or if an earlier release wrote the manifest.
+    /// Version of the partition's remote state when this manifest was written. The remote state is the
+    /// control plane's record of whether the partition has records in the bucket. The value is 0 if there was
+    /// no such state, or if an earlier release wrote the manifest.
     #[serde(default)]
     pub remote_version: u32,
-    /// ID of the last takeover of the prefix after which a leader verified that the listed records match its
-    /// log (rule 22).
+    /// After this cluster takes the prefix over from another cluster, a leader must verify that the
+    /// manifest's records match its log (rule 22). This is the ID of the last takeover for which that was
+    /// done.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) takeover: Option<Uuid>,
     /// Log end offset at the first upload of a compacted partition. The segments below it are the *baseline*.
@@ -52,8 +55,8 @@ pub struct Manifest {
     /// The other clusters' topics from which segments are read in place.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub origins: Vec<OriginLocation>,
-    /// Objects that no manifest will list again, each with its earliest deletion time in milliseconds (rule
-    /// 19).
+    /// Objects that were removed from the manifest and wait for deletion, each with its earliest deletion
+    /// time in milliseconds (rule 19).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retired: Vec<(ObjectId, i64)>,
 }
@@ -173,7 +176,8 @@ impl Manifest {
         self.segments.last().map_or(self.start, |last| last.end)
     }
 
-    /// Returns whether the bucket may hold a value whose tombstone only the uploading replica still has.
+    /// Returns whether the first upload of a compacted partition is incomplete. The bucket may then hold a
+    /// deleted value whose tombstone exists only on the uploading replica.
     pub(crate) fn has_partial_baseline(&self) -> bool {
         !self.segments.is_empty() && self.baseline_end.is_some_and(|end| self.end() < end)
     }

@@ -60,14 +60,15 @@ const LINK_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 pub struct CoordinatorProxy {
     node: Arc<Node>,
     coordinators: Arc<Coordinators>,
-    /// The connections to each source's coordinators, by mirror name. Each link is owned by the mirror's
-    /// task.
+    /// The connections to each source's coordinators, by mirror name. The references are weak because each
+    /// mirror's task owns its connections.
     links: Mutex<BTreeMap<String, Weak<CoordinatorLink>>>,
     /// The cached result of `followed_by_mirror`, with the metadata image that it was computed from.
     followed: Mutex<(Weak<ClusterImage>, FollowingByMirror)>,
 }
 
-/// For each mirror that has partitions, whether any of them follows the source.
+/// By mirror name, whether any of the mirror's partitions still copies records from the source. Mirrors
+/// without partitions are omitted.
 type FollowingByMirror = BTreeMap<Arc<str>, bool>;
 
 /// Why a request has no response from the source.

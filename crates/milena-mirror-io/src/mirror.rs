@@ -91,7 +91,8 @@ impl Mirror {
         self.parts.lock().entry(part).or_default();
     }
 
-    /// Stores the report that a task produced for `plan`, replacing the task's previous report.
+    /// Stores the status report of one of the mirror's tasks, replacing its previous report. `plan` is the
+    /// mirror configuration and phase that the task acted on.
     pub fn note(&self, part: &'static str, plan: &MirrorPlan, found: MirrorFindings) {
         let noted = TaskReport { step: Some((plan.phase, plan.round)), found: Arc::new(found) };
         self.parts.lock().insert(part, noted);

@@ -41,7 +41,8 @@ const PART: &str = "preflight";
 const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between reads of the source's configs.
 const READ_INTERVAL: Duration = Duration::from_secs(5);
-/// Interval between reads if the source hides configs. The fallbacks are expensive, and the source logs each denied request.
+/// Interval between reads of the source's limits if the source hides its configs. It is longer because
+/// inferring the limits from other requests is expensive, and the source logs each denied request.
 const FALLBACK_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum number of transactional ids per DescribeTransactions request.
 const IDS_PER_REQUEST: usize = 500;
@@ -80,13 +81,15 @@ struct Preflight {
 }
 
 impl Preflight {
-    /// Compares the source's limits with this broker's config periodically, until the mirror's plan changes.
+    /// Compares the source's limits with this broker's config periodically, until the mirror's configuration
+    /// or phase changes.
     async fn run_with(&mut self, plan: &MirrorPlan) {
         if plan.without_source || matches!(plan.phase, Phase::Here | Phase::Returning) {
             self.mirror.note(PART, plan, MirrorFindings::default());
             return std::future::pending().await;
         }
-        // A config may have changed just before the cutover, so `Holding` needs a fresh read.
+        // Read the source's configs again in the cutover's `Holding` phase, because one may have changed just
+        // before the cutover.
         let mut is_current = self.limits.is_some() && plan.phase != Phase::Holding;
         loop {
             self.report(plan, is_current);

@@ -90,7 +90,8 @@ impl Comparer {
             let pause = match self.found.waits_for.is_empty() || is_stopped {
                 true => usual,
                 false if is_last => PAUSE_IN_ROUND,
-                // The changes that were just made will be visible soon.
+                // Compare again sooner than usual, because the changes that were just made will be visible
+                // shortly.
                 false => usual / 5,
             };
             sleep(pause).await;

@@ -122,8 +122,8 @@ impl Writers {
                 .waits_for
                 .push("waiting for the first comparison of partitions with the source".to_owned());
         }
-        // Report this explicitly, because the controller may not know yet that a new topic belongs to the
-        // mirror.
+        // Tell the controller explicitly that the failback must wait. The controller may not know yet that a
+        // new topic belongs to the mirror, and would then not wait for its partitions.
         if plan.phase == Phase::Returning && report.ready.len() < self.running.len() {
             report.waits_for.push("waiting for records to be written back to the source".to_owned());
         }

@@ -155,8 +155,9 @@ pub fn belongs_to(plan: &MirrorPlan, topic: &Topic) -> bool {
         && topic.origin.as_ref().is_some_and(|origin| *origin.mirror_uid == *plan.uid)
 }
 
-/// Returns whether a topic was cut over and no user asked this mirror to take it over again. A mirror gets
-/// its own topics back only by failback, so a leftover annotation has no effect after the next cutover.
+/// Returns whether a topic was cut over and no user asked this mirror to take it over again. The annotation
+/// that requests a takeover is ignored for the mirror's own topics, which only a failback returns to the
+/// source. Otherwise a leftover annotation would undo the next cutover.
 #[must_use]
 pub fn stays_local(plan: &MirrorPlan, topic: &Topic) -> bool {
     topic.is_cut_over() && (topic.mirror.as_deref() == Some(&plan.name) || !plan.reclaim.matches(&topic.name))
@@ -241,7 +242,8 @@ pub fn compare<'a>(
             return None;
         }
         match topic.origin {
-            // The mirror cannot finish taking over this topic, so the topic fetches nothing.
+            // The source does not list the topic, so the mirror cannot finish taking it over, and nothing is
+            // fetched for it.
             None => topic.mirror.is_some().then_some(Difference::Unsettled(&topic.name)),
             Some(_) => (is_taken && belongs_to(plan, topic)).then_some(Difference::Unlisted(topic)),
         }

@@ -200,7 +200,8 @@ impl SourceLog {
                 Err(from) if batches.is_empty() => return Ok(Some(Step::LookBack(from))),
                 Err(_) => break,
             };
-            // The source must recognize each of these batches as a duplicate if the step is repeated.
+            // Limit the batches per producer, because Kafka remembers only a producer's last 5 batches and
+            // must recognize all of them as duplicates if they are resent.
             let mut earlier = batches.iter().filter(|batch| batch.header.producer_id == producer.id);
             if earlier.clone().count() >= MAX_IN_FLIGHT
                 || earlier.next_back().is_some_and(|last| last.next_producer() != producer)
@@ -245,8 +246,9 @@ impl SourceLog {
         (is_fit && !self.refused.contains(&(id, epoch))).then_some(Producer { id, epoch, sequence })
     }
 
-    /// Returns the mirror's own producer for a batch at `offset`, given its last batch, or the offset from which the source's
-    /// log has to be read to find that batch.
+    /// Returns the producer id, epoch and sequence under which the mirror itself writes a batch at `offset`.
+    /// `last` is the mirror's previous batch at the source. If that batch has to be found first, returns
+    /// `Err` with the offset from which to read the source's log.
     fn own_producer(&self, last: Option<BatchHeader>, offset: i64) -> Result<Producer, i64> {
         let reach = (offset - OWN_PRODUCER_REACH).max(0);
         let is_usable =

@@ -26,14 +26,15 @@ pub struct Registry {
     subjects: OrdMap<Arc<str>, Arc<Subject>>,
     by_id: Index,
     by_guid: Index,
-    /// Versions, indexed by each version that they refer to.
+    /// For each schema version, the versions that refer to it.
     by_reference: Index,
     /// All contexts except the default context.
     contexts: Arc<BTreeSet<String>>,
     /// The highest schema ID ever assigned in each context.
     highest_ids: Arc<BTreeMap<String, i32>>,
-    /// Record keys that another registry serialized differently, as pairs of Milena's form and the other
-    /// form. Each form needs its own tombstone, or deleted entries would reappear after compaction.
+    /// Record keys in `_schemas` that another registry serialized differently, as pairs of Milena's form and
+    /// the other form. Compaction compares keys byte by byte, so each form needs its own tombstone, or
+    /// deleted entries would reappear.
     key_variants: Arc<BTreeSet<(String, String)>>,
     /// Estimated memory of all versions, in bytes.
     version_bytes: usize,
@@ -154,8 +155,8 @@ impl Registry {
         // malformed.
         self.record_id(context, id);
         let definition = Definition::read(value)?;
-        // Prefer the record's `md5` field as the GUID. Confluent's registry stores it if it has encrypted the
-        // metadata, from which the GUID can then not be computed.
+        // Prefer the record's `md5` field as the GUID. Confluent's registry stores that field when it
+        // encrypts a schema's metadata, because the GUID cannot be computed from encrypted metadata.
         let kept = text(value, "md5")?.and_then(|text| STANDARD.decode(text).ok()?.try_into().ok());
         let guid = kept.map_or_else(|| definition.guid(), u128::from_be_bytes);
         let is_deleted = boolean(value, "deleted")?.unwrap_or(false);

@@ -49,7 +49,8 @@ pub fn check_memory(bytes: usize) -> Result<(), Error> {
 /// Estimates the memory for parsing and printing a schema without its references, in bytes.
 pub fn estimate_memory(format: Format, text: &str) -> usize {
     match format {
-        // Quotes inside comments would hide tokens from the count.
+        // Blank out comments first, because a quote in a comment would look like the start of a string and
+        // hide tokens from the count.
         Format::Avro => estimate_json(&crate::json::blank_comments(text)),
         Format::Json => estimate_json(text),
         Format::Protobuf if !text.contains(['{', ';']) => text.len().saturating_mul(PER_DESCRIPTOR_BYTE),

@@ -83,7 +83,7 @@ pub(crate) struct Connection {
 pub(crate) struct Counts {
     pub received: u64,
     pub sent: u64,
-    /// Total latency of all responses. `slowest` is the maximum.
+    /// Sum of the latencies of all responses.
     pub waited: Duration,
     pub slowest: Duration,
     pub answers: u32,

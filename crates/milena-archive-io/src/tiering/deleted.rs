@@ -58,7 +58,8 @@ pub(super) async fn run(node: &Node, storage: &Storage, archive: &Archive) {
 async fn delete_unreferenced(node: &Node, storage: &Storage, archive: &Archive) -> Result<(), TierError> {
     let topics = std::mem::take(&mut *storage.unreferenced_topics.lock());
     for topic_id in topics {
-        // A restored backup of the custom resources can bring a deleted topic back (rule 13).
+        // Check that the topic is still deleted, because restoring a backup of the custom resources can bring
+        // it back (rule 13).
         let image = node.view().image.clone();
         if image.deleted.contains(&topic_id) || !image.known.contains(&topic_id) {
             let objects = archive.delete_topic(topic_id).await?;

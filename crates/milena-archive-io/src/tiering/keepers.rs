@@ -53,7 +53,8 @@ impl Drop for Task {
 struct Watched {
     replica: Arc<Partition>,
     archived: Arc<ArchivedLog>,
-    /// The task that maintains the partition's segments in the bucket, and the leader epoch that it runs in.
+    /// The leader epoch in which the partition's tiering task (upload, expiry, compaction) was started, and
+    /// the task.
     keeper: Option<(i32, Task)>,
     config: Arc<TopicConfig>,
     /// Base offset of the active segment, and whether all earlier records are below the last stable offset.
@@ -265,7 +266,8 @@ fn policy(node: &Node, replica: &Partition) -> Policy {
     // When disk space is low, upload and delete local segments at once instead of rejecting new records.
     let is_short_of_room = node.dirs.in_service().any(|dir| dir.is_low_on_space() && replica.lies_in(dir));
     let in_a_hurry = TierConfig { local_retention_bytes: 0, copy_lag_ms: 0, ..topic.tier };
-    // A restored topic may not have its config yet, and a mirrored topic follows the retention of its source.
+    // Suspend retention and compaction during a restore, because the topic may not have its config yet. Also
+    // suspend retention for a mirrored topic, which follows the retention of its source.
     let is_restoring = Storage::of(node).is_some_and(|storage| storage.is_restoring());
     let mut log = topic.log.clone();
     log.cleanup_delete &= !is_restoring && !replica.is_mirrored();

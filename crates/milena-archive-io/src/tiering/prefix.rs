@@ -52,9 +52,9 @@ pub async fn check_prefix(bucket: &Bucket, node: &Node) -> Result<(), BucketErro
     )))
 }
 
-/// Rejects a changed bucket URL if the previous prefix has records that the new one lacks. This covers
-/// partitions that an earlier release tiered on other brokers, because the control plane does not record yet
-/// that they have records in the bucket.
+/// Rejects a changed bucket URL if the previous prefix has records that the new prefix lacks. The previous
+/// prefix has to be searched, because the control plane may not know yet about partitions that an earlier
+/// release tiered on other brokers.
 async fn check_previous_prefix(bucket: &Bucket, node: &Node) -> Result<(), BucketError> {
     let url = bucket.location();
     let Some(previous_url) = block_in_place(|| claim::previous_url(node, url)) else { return Ok(()) };

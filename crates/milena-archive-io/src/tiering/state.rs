@@ -17,11 +17,11 @@ use crate::{RETRY_DELAYS, Storage, claim};
 
 /// Interval between checks of the replicas.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// Remote state changes that are proposed within this time are written to the control plane together.
+/// Delay for batching control plane writes that record whether partitions have records in the bucket.
 const BATCH_DELAY: Duration = Duration::from_millis(20);
 
-/// Writes the remote states that this broker's leaders propose to the control plane, until the task is
-/// dropped.
+/// Records in the control plane whether each partition that this broker leads has records in the bucket. Runs
+/// until the task is dropped.
 pub(super) async fn run(node: &Node) {
     let archive = archive(node);
     if archive.is_none() && !claim::has_had_bucket(node) {

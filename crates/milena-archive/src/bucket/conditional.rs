@@ -27,8 +27,9 @@ impl Bucket {
     /// Writes an object if it has version `was`. Without a version, writes it if it does not exist.
     ///
     /// # Errors
-    /// [`BucketError::LostRace`] if another writer has changed the object, unless it now has these bytes. A server that rejects a
-    /// condition although it holds causes another error, because a caller that starts over would be rejected forever.
+    /// [`BucketError::LostRace`] if another writer has changed the object, unless the object now contains
+    /// `bytes`. If the server rejects the write although its precondition holds, a different error is
+    /// returned, because callers retry after `LostRace` and would retry forever.
     pub async fn put_if(
         &self,
         name: &str,

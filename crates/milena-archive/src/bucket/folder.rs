@@ -245,7 +245,7 @@ impl Store for Folder {
             remove_abandoned(path.parent().unwrap_or(root));
             let _lock = lock(root)?;
             fs::remove_file(path)?;
-            // A bucket has no empty folders.
+            // Remove parent directories that are now empty, because a real bucket has no empty folders.
             let mut folders = path.ancestors().skip(1).take_while(|folder| *folder != root);
             let _ = folders.try_for_each(fs::remove_dir);
             Ok(())

@@ -40,7 +40,8 @@ const GOOGLE_WRITE_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Token {
     /// Identifier of an unbroken period of ownership. A takeover starts a new series.
     pub series: Uuid,
-    /// Position of this token in its period of ownership (`series`).
+    /// Sequence number of this ownership token. It increases with each replacement, until a takeover starts a
+    /// new `series`.
     pub sequence: u64,
     /// Random value, written only by the process that generated it.
     pub nonce: Uuid,
@@ -63,7 +64,8 @@ impl Token {
 struct OwnerRecord {
     format: u32,
     token: Token,
-    /// The `incarnation` in `cluster.json` when the token was written.
+    /// The random `incarnation` value that `cluster.json` had when this ownership token was written. The
+    /// token is void once that value changes.
     incarnation: Option<Uuid>,
     /// Whether this period of ownership began with a takeover, after which records may differ from those of
     /// the previous owner.
@@ -87,7 +89,7 @@ pub enum Standing {
     Owner,
     /// The token is another cluster's, and an administrator has asked to take the prefix over.
     TakeoverRequested,
-    /// The cluster must not use the prefix, for this reason.
+    /// The cluster must not use the bucket prefix. The string gives the reason.
     Fenced(String),
 }
 
@@ -120,12 +122,15 @@ pub struct Fenced {
     pub shares_history: bool,
 }
 
-/// When the ownership token is replaced, apart from [`Ownership::acquire`] and [`Ownership::renew`].
+/// Whether bucket writes also replace the ownership token. [`Ownership::acquire`] and [`Ownership::renew`]
+/// always replace it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewal {
-    /// Before every write, so that any copy of the cluster that lacks an uploaded record is fenced.
+    /// The ownership token is replaced before every write. This fences any clone or restored backup of the
+    /// cluster that lacks an uploaded record.
     BeforeWrites,
-    /// Never: writes only verify the token. Sharing a token needs the control plane, and writes must not depend on it.
+    /// Writes only verify the ownership token. Replacing the token needs the control plane, to share the new
+    /// token with the other brokers, and writes must not depend on the control plane.
     Explicit,
 }
 
@@ -141,9 +146,11 @@ type Completed = Option<(u64, Result<(), BucketError>)>;
 #[derive(Default)]
 struct State {
     saved: Vec<Token>,
-    /// `owner.json` as last read or written, if its token was this cluster's.
+    /// The content and version of `owner.json` as last read or written, if it held this cluster's ownership
+    /// token.
     held: Option<(OwnerRecord, Version)>,
-    /// The token to replace and its replacement, while the outcome of that write is unknown. Retries reuse the replacement.
+    /// The old and the new ownership token of a write to `owner.json` whose outcome is unknown. Retries write
+    /// the same new token.
     pending: Option<(Option<Token>, Token)>,
     written_at: Option<Instant>,
     verified: Completed,
@@ -157,8 +164,8 @@ pub struct Ownership {
     renewal: Renewal,
     /// Number of ownership checks started so far.
     started: AtomicU64,
-    /// The known tokens. The lock also serializes the requests for `owner.json`, which must run one at a
-    /// time.
+    /// The ownership tokens that this process knows. The lock also serializes the requests for `owner.json`,
+    /// which must run one at a time.
     state: tokio::sync::Mutex<State>,
     fenced: Mutex<Option<Fenced>>,
     /// ID of the last period of ownership ([`Token::series`]), if it began with a takeover.
@@ -240,7 +247,8 @@ impl Ownership {
         self.check(Check::Verify).await
     }
 
-    /// Replaces the ownership token, which fences every copy of this cluster that was made before this call.
+    /// Replaces the ownership token in the bucket. This fences every clone or backup of this cluster that was
+    /// made before this call.
     ///
     /// # Errors
     /// As [`Ownership::acquire`].
@@ -432,9 +440,10 @@ impl State {
     }
 }
 
-/// Returns the ownership tokens that a bucket may hold from now on, given that it holds `current` and `next`
-/// is about to be written. Tokens of earlier attempts stay because their writes may still arrive. Tokens of
-/// other series stay because the bucket URL may be changed back.
+/// Returns the ownership tokens that a broker must save to recognize its prefix later, given that the bucket
+/// holds `current` and `next` is about to be written. Tokens of earlier write attempts are kept, because
+/// those writes may still arrive. Tokens from other periods of ownership are kept, because the bucket URL may
+/// be changed back.
 fn tokens_to_save(saved: &[Token], current: Option<Token>, next: Option<Token>) -> Vec<Token> {
     let is_superseded = |token: &Token| {
         current.is_some_and(|current| token.series == current.series && token.sequence <= current.sequence)

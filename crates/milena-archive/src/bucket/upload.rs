@@ -22,7 +22,8 @@ pub struct Upload {
     id: Option<String>,
     parts: Vec<String>,
     sent: u64,
-    /// Set if a part is missing. The upload must then never be finished.
+    /// The error, if a part failed to upload. The upload must then never be finished, because the object
+    /// would have a gap.
     broken: Option<BucketError>,
 }
 

@@ -22,8 +22,8 @@ const MAX_CONCURRENT_DELETIONS: usize = 16;
 pub struct Claim {
     /// Kafka cluster ID.
     pub cluster_id: String,
-    /// The name of the KafkaCluster, because a copied KafkaCluster has the same cluster ID. Empty in
-    /// standalone mode.
+    /// The name of the KafkaCluster that owns the prefix. The cluster ID alone is not enough, because a
+    /// copied KafkaCluster resource has the same ID. Empty in standalone mode.
     #[serde(default)]
     pub name: String,
     /// The UID of the KafkaCluster, followed by those of its other custom resources. A restored backup has
@@ -57,10 +57,11 @@ pub struct RestorePlan {
     pub topics: BTreeMap<String, RestoredTopic>,
     /// Whether the restore is complete, so that clients may connect.
     pub done: bool,
-    /// What the restore cannot deliver. Each warning names its topics.
+    /// Warnings about data that cannot be restored. Each warning names the affected topics.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// The topics whose records are no longer all in the origin's bucket.
+    /// The topics that cannot be restored in full, because records are missing from the original cluster's
+    /// bucket.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub incomplete: BTreeSet<String>,
 }
@@ -107,7 +108,8 @@ impl Claim {
         Ok(Some((claim, version)))
     }
 
-    /// Writes the claim if the stored one has version `was`, or if there is none and `was` is `None`.
+    /// Writes this claim to `cluster.json` if that object has version `was`. If `was` is `None`, writes it
+    /// only if the object does not exist.
     ///
     /// # Errors
     /// See [`BucketError`].
@@ -133,7 +135,8 @@ impl Claim {
         self.cluster_id == other.cluster_id && self.name == other.name
     }
 
-    /// Returns whether this claim belongs to the cluster that would write `own`.
+    /// Returns whether this claim (`cluster.json`) names the same cluster as `own`, the claim that the
+    /// caller's cluster would write.
     pub fn belongs_to(&self, own: &Claim) -> bool {
         self.has_same_names(own)
             && (self.uids.is_empty() || self.uids.iter().any(|uid| own.uids.contains(uid)))

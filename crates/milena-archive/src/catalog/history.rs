@@ -29,8 +29,8 @@ pub struct History {
     pub(crate) revision: u64,
     /// Sequence number of the restore point that last changed the partition's contents.
     changed_at: u64,
-    /// The partition's state after each change. While an entry is listed here, `segments` lists all segments
-    /// of its restore points.
+    /// The partition's state after each change. For every restore point that one of these states covers, the
+    /// `segments` field lists all of the partition's segments.
     states: Vec<Entry<State>>,
     segments: Vec<Entry<Segment>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -41,7 +41,8 @@ pub struct History {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Entry<T> {
     since: u64,
-    /// None while the value is current.
+    /// Sequence number of the first restore point to which the value no longer applies. `None` while the
+    /// value is current.
     until: Option<u64>,
     value: T,
 }
@@ -177,7 +178,8 @@ impl History {
         own.map(|entry| entry.value.id).collect()
     }
 
-    /// Returns the sequence number ranges of the entries that only older restore points use.
+    /// Returns the ranges of restore point sequence numbers for which the history keeps segments that are
+    /// no longer current.
     pub(crate) fn past_ranges(&self) -> BTreeSet<(u64, u64)> {
         self.segments.iter().filter_map(|entry| Some((entry.since, entry.until?))).collect()
     }

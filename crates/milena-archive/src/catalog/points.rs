@@ -98,8 +98,8 @@ impl RestorePoints {
         catalog.write(&self.bucket, time_ms).await?;
         self.points.insert(time_ms, Point { sequence: Some(sequence), topics: None });
         self.refresh().await?;
-        // If a later restore point appeared meanwhile, delete this one. Leaders may have considered it
-        // abandoned and released its objects.
+        // If a later restore point appeared meanwhile, delete the restore point that was just written.
+        // Partition leaders may have considered it abandoned and released its objects for deletion.
         if self.last_sequence > sequence {
             self.bucket.delete(&store::name_of(time_ms)).await?;
             return Err(CutError::Superseded(self.last_sequence));

@@ -156,8 +156,9 @@ pub async fn delete_expired_restore_points(
     Ok(())
 }
 
-/// Returns the expired restore points. Within the retention, all of the last hour and the first of each earlier hour are kept.
-/// The newest is always kept.
+/// Returns the times of the restore points to delete. Within the retention period, every restore point of the
+/// last hour is kept, and so is the first restore point of each earlier hour. The newest restore point is
+/// always kept.
 pub(super) fn expired_restore_points(sorted: &[i64], now_ms: i64, retention_ms: i64) -> Vec<i64> {
     let Some((_, earlier)) = sorted.split_last() else { return Vec::new() };
     let mut hours = BTreeSet::new();

@@ -105,7 +105,8 @@ pub struct Archive {
     pub(super) fetch_quota: Quota,
     pub(super) indexes: Slots<ObjectId, Index>,
     pub(super) chunks: Slots<(ObjectId, u64), CachedChunk>,
-    /// Whether `cluster.json` must exist in the prefix before a missing manifest is trusted.
+    /// Whether a leader must find `cluster.json` in the prefix before it concludes that a partition has no
+    /// manifest.
     requires_claim: AtomicBool,
     /// Signaled when a leader proposes a change to whether its partition is recorded as having records in the
     /// bucket.
@@ -225,7 +226,8 @@ impl Archive {
     /// A bucket request failed. Some objects may remain.
     pub async fn delete_topic(&self, topic_id: Uuid) -> Result<usize, TierError> {
         let mut found = self.bucket.list(&layout::topic_folder(topic_id)).await?;
-        // A copy of this cluster that does not know of the deletion must not take the prefix afterwards (rule 22).
+        // Confirm ownership of the prefix first, so that a clone or restored backup of this cluster, which
+        // may still have the topic, cannot take the prefix after the deletion (rule 22).
         self.bucket.confirm_owner().await?;
         // Delete the manifests first, so that none lists a missing object.
         found.sort_by_key(|entry| entry.name.ends_with(".segment"));

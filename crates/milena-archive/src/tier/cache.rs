@@ -204,7 +204,8 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
 }
 
 impl<K: Copy + Eq + Hash, V> State<K, V> {
-    /// Returns the least recently used read-once entry if such entries exceed `PASSED_BYTES`.
+    /// Returns the cache entry to evict early: the least recently used of the entries that were read only
+    /// once. Returns `None` unless those entries together exceed `PASSED_BYTES`.
     fn read_once_victim(&self) -> Option<K> {
         let passed = self.slots.iter().filter_map(|(key, slot)| match slot {
             Slot::Loaded { bytes, used, progress: Progress::Passed, is_in_demand: false, .. } => {

@@ -60,9 +60,9 @@ pub trait LocalLog: Send + Sync {
     fn is_mirrored(&self) -> bool {
         false
     }
-    /// Returns what is known about whether the partition has records in the bucket. By default the control
-    /// plane records nothing: uploads start at once, and the keeper looks for the partition's objects before
-    /// it concludes that there is no manifest.
+    /// Returns what is known about whether the partition has records in the bucket. The default
+    /// implementation is for logs without a control plane. Uploads then start at once, and the partition's
+    /// objects are listed before a missing manifest is accepted.
     fn remote(&self) -> RemoteTracker {
         RemoteTracker::without_control_plane()
     }
@@ -71,7 +71,8 @@ pub trait LocalLog: Send + Sync {
     fn propose_remote(&self, _leader_epoch: i32, _data: RemoteData) {}
 }
 
-/// Uploads, expires and compacts one partition's segments in the bucket during one leader epoch.
+/// The leader's task that uploads, expires and compacts one partition's segments in the bucket during one
+/// leader epoch.
 pub struct Keeper {
     pub(super) log: Arc<ArchivedLog>,
     pub(super) local: Arc<dyn LocalLog>,
@@ -99,7 +100,8 @@ struct Held {
 }
 
 impl Keeper {
-    /// Creates the keeper for a replica that leads in `leader_epoch`.
+    /// Creates the task that uploads, expires and compacts segments for a replica that leads in
+    /// `leader_epoch`.
     pub fn new(log: Arc<ArchivedLog>, local: Arc<dyn LocalLog>, leader_epoch: i32) -> Keeper {
         Keeper {
             log,
@@ -114,11 +116,11 @@ impl Keeper {
         }
     }
 
-    /// Does the work that is due, with at most one segment upload, and returns whether there may be more.
-    /// Cancel safe.
+    /// Does the partition's due uploads, expiry and compaction in the bucket, with at most one segment
+    /// upload. Returns whether there may be more work. Cancel safe.
     ///
     /// # Errors
-    /// The reason why the round ended early. No data is lost.
+    /// The reason why the work ended early. No data is lost.
     pub async fn run_round(&mut self, policy: &Policy) -> Result<bool, TierError> {
         let done = self.work(policy).await;
         let is_trouble = |error: &&TierError| !matches!(error, TierError::Changed);
@@ -159,8 +161,9 @@ impl Keeper {
     async fn take_over(&mut self, policy: &Policy) -> Result<(), TierError> {
         let (found, version) = self.read_manifest(policy).await?;
         if version.is_some() {
-            // Verify ownership after the read. A copy of this cluster takes the prefix before it writes a
-            // manifest, so this check detects a manifest that a copy wrote (rule 22).
+            // Verify ownership of the prefix after reading the manifest. A clone of this cluster takes the
+            // prefix before it writes a manifest, so this check fails if the manifest came from a clone
+            // (rule 22).
             let verified = self.log.archive.bucket.verify_owner().await;
             verified.inspect_err(|_| self.serve_shared_history(&found))?;
         }
@@ -243,7 +246,8 @@ impl Keeper {
         Ok(())
     }
 
-    /// Lets a fenced cluster serve the records that left its disks before another cluster took the prefix (rule 22).
+    /// After another cluster has taken the prefix, lets this fenced cluster keep serving the tiered records
+    /// that both clusters share. `theirs` is the new owner's manifest (rule 22).
     fn serve_shared_history(&self, theirs: &Manifest) {
         let local_start = self.local.reader().log_start_offset();
         let is_shared = self.log.archive.bucket.fenced().is_some_and(|fenced| fenced.shares_history);
@@ -276,8 +280,8 @@ impl Keeper {
         format!("{}/{}", self.log.archive.bucket.location(), self.log.folder.manifest())
     }
 
-    /// Returns whether the control plane does not record if the partition has records in the bucket, although
-    /// reads or compaction depend on that.
+    /// Returns whether the bucket must be checked for this partition's records. That is the case if reads or
+    /// compaction need to know whether there are any, and the control plane has not recorded it.
     fn must_verify(&self, policy: &Policy) -> bool {
         self.local.remote().is_unverified()
             && (self.local.reader().log_start_offset() > 0 || policy.log.cleanup_compact)
@@ -292,7 +296,8 @@ impl Keeper {
         if !(self.must_verify(policy) || (remote.is_unverified() && self.local.is_held())) {
             return Ok(());
         }
-        // An earlier release may have tiered the partition, and only the bucket can tell.
+        // List the partition's objects, because an earlier release may have tiered the partition without
+        // recording that in the control plane.
         let ArchivedLog { archive, folder, .. } = &*self.log;
         archive.verify_prefix().await?;
         let listed = archive.bucket.list(&folder.to_string()).await?;
@@ -329,10 +334,10 @@ impl Keeper {
         Ok((Manifest::empty(reader.log_start_offset()), None))
     }
 
-    /// Replaces the held manifest with a compare-and-swap.
+    /// Writes `next` as the partition's manifest, by compare-and-swap on the last known version.
     async fn publish(&mut self, mut next: Manifest) -> Result<(), TierError> {
-        // Hold no manifest until the write is confirmed, because the response may be lost or the future
-        // canceled.
+        // Forget the cached manifest until the write is confirmed. If the response is lost or the future is
+        // canceled, it is unknown which manifest the bucket has.
         let held = self.held.take().ok_or(TierError::Changed)?;
         if !self.local.leads_in(self.leader_epoch) || self.local.reader().truncations() != held.truncations {
             return Err(TierError::Changed);
@@ -396,7 +401,8 @@ impl Keeper {
         }
         let wanted = self.log.wanted_start();
         let deleted_to = wanted.min(reader.log_end_offset());
-        // A new leader may not know yet that all expired records are committed.
+        // Do not expire past the local log start offset, because a new leader may not know yet that all
+        // expired records are committed.
         let start = start.min(reader.log_start_offset()).max(deleted_to);
         if !policy.tier.enabled && manifest.segments.is_empty() && !self.local.remote().is_present() {
             // The bucket has no records, and none will be uploaded.
@@ -499,9 +505,10 @@ impl Keeper {
         Ok(true)
     }
 
-    /// Writes the first manifest, and then asks the control plane to record that the partition has one. In
-    /// this order, a partition that is recorded as having a manifest always has one. Nothing is uploaded
-    /// until it is recorded, because only then do replicas keep their tombstones.
+    /// Writes the partition's first manifest, and then asks the control plane to record that the manifest
+    /// exists. This order ensures that a recorded manifest is never missing. No segment is uploaded until the
+    /// control plane has recorded the manifest, because only then does local compaction keep the tombstones
+    /// for values in the bucket.
     async fn begin_tiering(&mut self) -> Result<(), TierError> {
         if self.held.as_ref().is_some_and(|held| held.version.is_none()) {
             self.publish(Manifest::clone(&*self.manifest()?)).await?;

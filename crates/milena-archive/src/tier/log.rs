@@ -106,8 +106,8 @@ impl ArchivedLog {
         self.wanted_start.load(Ordering::Acquire)
     }
 
-    /// Requests the deletion of the records below `offset`. The keeper removes them from the manifest and
-    /// then from the disks.
+    /// Requests the deletion of the records below `offset`. The partition's tiering task removes them from
+    /// the manifest and then from the disks.
     pub fn delete_records(&self, offset: i64) {
         self.wanted_start.fetch_max(offset, Ordering::AcqRel);
         self.wake_keeper();

@@ -22,8 +22,8 @@ use crate::{
 
 /// Maximum bytes read from the log at a time.
 const READ_BYTES: usize = 512 << 10;
-/// Maximum attempts to write `restore-points.json`, which the partition's keeper may be pruning at the same
-/// time.
+/// Maximum attempts to write `restore-points.json`. An attempt can lose a race with the partition's tiering
+/// task, which prunes the same file.
 const WRITE_ATTEMPTS: usize = 4;
 
 /// The committed part of a leader's log.
@@ -72,7 +72,8 @@ struct Position {
 /// What was saved for the partition's last restore point.
 pub(super) struct Saved {
     position: Position,
-    /// The transactions whose batches are emptied in `tails`.
+    /// The transactions that were open at the restore point. Their batches were uploaded without records, so
+    /// that a restored partition has no open transaction.
     emptied: BTreeSet<(i64, i64)>,
     tails: Vec<Segment>,
 }
@@ -115,9 +116,10 @@ impl Mark {
         scope: Scope,
         bounds: impl FnOnce() -> Option<Bounds>,
     ) -> Option<Mark> {
-        // The order matters. Deletion is blocked first, so that nothing read afterward can be deleted. The
-        // manifest is read after the local start offset, so that it reaches that offset, and before the high
-        // watermark, so that its compaction used no later records.
+        // The order of these steps matters. Deletion is blocked first, so that nothing that is read afterward
+        // can be deleted. The manifest is read after the local log start offset, so that there is no gap
+        // between the manifest and the local log. The manifest is read before the high watermark, so that no
+        // record in it was compacted away by a record beyond the restore point.
         log.pins.holds.fetch_add(1, Ordering::SeqCst);
         let hold = Hold { log: log.clone(), may_leave_orphan: false };
         let reader = local.reader();
@@ -219,8 +221,9 @@ impl Mark {
         Ok((aborted, open))
     }
 
-    /// Returns the parts of the objects uploaded for earlier restore points (tails) that can be reused: those
-    /// before the first transaction that was open then and has ended since.
+    /// Returns the records that were uploaded for earlier restore points and need no new upload. Reuse stops
+    /// at the first transaction that was open at the earlier restore point and has ended since, because its
+    /// batches were uploaded without records.
     fn reusable_tails(&self, saved: &Saved, open: &OpenTransactions) -> Vec<Segment> {
         let (before, now) = (&saved.position, &self.position);
         let is_same_log = (before.leader_epoch, before.truncations) == (now.leader_epoch, now.truncations);

@@ -23,7 +23,7 @@ use crate::{
 pub(super) struct Pins {
     /// Number of restore points that have noted the partition's end but not saved its records yet.
     pub(super) holds: AtomicUsize,
-    /// Whether the keeper postponed work because a restore point is saving the partition.
+    /// Whether the partition's tiering task postponed work because a restore point is saving the partition.
     pub(super) keeper_waits: AtomicBool,
     /// Whether a failed restore point may have left an unlisted object in the bucket.
     pub(super) has_orphans: AtomicBool,
@@ -53,8 +53,8 @@ impl ArchivedLog {
         self.pins.holds.load(Ordering::SeqCst) > 0
     }
 
-    /// Returns whether the keeper has to wait because a restore point is saving this partition. If so, the
-    /// keeper is woken afterward.
+    /// Returns whether the partition's tiering task has to wait because a restore point is saving the
+    /// partition. If so, the task is woken afterward.
     pub(super) fn waits_for_mark(&self) -> bool {
         self.is_marked() && {
             self.pins.keeper_waits.store(true, Ordering::SeqCst);
@@ -129,9 +129,9 @@ impl Keeper {
         Ok(Some(pinned))
     }
 
-    /// Deletes the `listed` objects that were uploaded for restore points (tails) and that none needs.
-    /// Returns the listed objects that the manifest or a restore point refers to, or `None` while a restore
-    /// point in progress may add more.
+    /// Deletes the `listed` objects that were uploaded for a restore point but that no restore point needs.
+    /// Returns the listed objects that the manifest or a restore point refers to. Returns `None` while a
+    /// restore point is in progress, because it may need more objects.
     pub(super) async fn sweep_tails(
         &self,
         listed: &[Entry],

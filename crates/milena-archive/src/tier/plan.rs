@@ -25,8 +25,8 @@ pub struct Policy {
     pub all_read_bucket: bool,
     /// Delay between the removal of an object from the manifest and its deletion, in milliseconds.
     pub delete_delay_ms: i64,
-    /// Retention of restore points, in milliseconds. Segments are not merged for this long, so that they keep
-    /// their upload times.
+    /// Retention of restore points, in milliseconds. Segments younger than this are not merged, because a
+    /// restore to a given time selects segments by their upload times.
     pub moments_ms: i64,
     /// Whether all objects of the original cluster are copied to this cluster's prefix. It is true for a
     /// restored cluster, and false for a disposable copy (`--copy-of`).
@@ -54,7 +54,8 @@ impl Backlog {
     /// segment.
     pub fn of(waiting: &[SealedSegment], active_bytes: u64, tier: &TierConfig, now_ms: i64) -> Backlog {
         let due = next_to_copy(waiting, active_bytes, i64::MAX, tier, now_ms);
-        // With only a time-based copy lag, a segment is due from the end of that lag.
+        // Time within `remote.copy.lag.ms` does not count as waiting, because the upload is delayed on
+        // purpose.
         let delay_ms = tier.copy_lag_ms.max(0);
         let waited =
             |first: SealedSegment| now_ms.saturating_sub(first.written_ms).saturating_sub(delay_ms).max(0);
@@ -131,7 +132,8 @@ pub(super) fn local_start(
     let bytes = bytes_of(sealed).saturating_add(active_bytes);
     let gone = count_beyond(copied().map(|one| (one.newest_ms, one.bytes)), bytes, limits, policy.now_ms);
     let by_retention = copied().take(gone).last().map_or(0, |last| last.end);
-    // Local logs keep their tombstones, so the range that is compacted in the bucket is served from there.
+    // Drop the local records in the range that is compacted in the bucket, so that reads go to the bucket.
+    // The local copy would still have tombstones that compaction has removed there.
     by_retention.max(manifest.cleaned_to.min(manifest.end())).max(manifest.start)
 }
 

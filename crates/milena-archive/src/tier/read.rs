@@ -220,8 +220,8 @@ impl ArchivedLog {
         self.wake_readers();
     }
 
-    /// Returns whether the error means that the cluster that this one was restored or copied from has deleted
-    /// the segment. If so, the keeper reloads that cluster's manifest.
+    /// Returns whether the error means that a segment is missing from the bucket of the cluster that this one
+    /// was restored or copied from. If so, the partition's tiering task reloads that cluster's manifest.
     pub(super) fn note_missing(&self, segment: &Segment, error: &TierError) -> bool {
         let is_gone = matches!(error, TierError::Missing(_)) && segment.origin.is_some();
         if is_gone {

@@ -58,7 +58,8 @@ impl ArchivedLog {
         let mut best: Option<TimestampOffset> = None;
         let floor =
             |best: &Option<TimestampOffset>| best.map_or(time_ms, |best| best.timestamp.saturating_add(1));
-        // The first chunk read contains the result, unless its newest record has been deleted.
+        // Search segments and chunks by descending timestamp. The first chunk then contains the result,
+        // unless its newest record has been deleted.
         let mut segments: Vec<&Segment> = within(manifest, &offsets).collect();
         segments.sort_by_key(|segment| Reverse(segment.newest_ms));
         for segment in segments {

@@ -74,8 +74,9 @@ impl RemoteTracker {
         self.is_present() || self.is_unverified()
     }
 
-    /// Returns whether the leader of that epoch may upload segments and delete their local copies. It may not while it has
-    /// proposed another state, because that state can be recorded at any time.
+    /// Returns whether the leader in `leader_epoch` may upload segments and delete their local copies. The
+    /// leader must wait while it has a pending proposal to change the partition's tiered storage state,
+    /// because the control plane can record that change at any time.
     pub fn allows_tiering(&self, leader_epoch: i32) -> bool {
         self.lacks_control_plane || (self.is_present() && self.proposal(leader_epoch).is_none())
     }
@@ -91,8 +92,8 @@ impl RemoteTracker {
             && manifest.remote_version < version
     }
 
-    /// Proposes a new remote state. It is ignored while an earlier proposal of the same leader epoch is
-    /// pending.
+    /// Proposes to record in the control plane whether the partition has records in the bucket. Does nothing
+    /// while an earlier proposal of the same leader epoch is pending.
     pub fn propose(&mut self, leader_epoch: i32, data: RemoteData) {
         if self.proposal(leader_epoch).is_none() {
             let version = version(self.recorded).saturating_add(1);

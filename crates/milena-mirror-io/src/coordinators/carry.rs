@@ -35,7 +35,8 @@ const PART: &str = "open transactions";
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between checks of open transactions while a cutover makes clients wait.
 const ROUND_INTERVAL: Duration = Duration::from_millis(10);
-/// Interval between requests for the source's transactions while nothing points to a problem.
+/// Interval between requests for the source's open transactions, while no transaction is suspected of
+/// blocking a cutover.
 const SOURCE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a transaction that cannot stay open across a cutover keeps delaying the cutover after it was last
 /// seen. A producer with short transactions is not seen by every check.

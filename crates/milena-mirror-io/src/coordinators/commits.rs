@@ -42,8 +42,9 @@ impl Drop for EndingLock<'_> {
     }
 }
 
-/// Returns whether a transaction is between a request to end it and its last marker. A timeout here does not count: the source
-/// aborts up to 10 s later, and the outcome is the same whichever cluster writes the markers.
+/// Returns whether a transaction was asked to end and its markers are not all written yet. An abort caused by
+/// a timeout in this cluster does not count. The source aborts the same transaction up to 10 s later, so the
+/// outcome is the same whichever cluster writes the markers.
 pub fn is_being_ended(transaction: &Transaction) -> bool {
     let is_fenced =
         transaction.state == State::PrepareAbort && transaction.generation == Generation::EpochPerTransaction;
@@ -172,7 +173,9 @@ impl CoordinatorLink {
         let is_committed = matches!(source_state, Some(State::PrepareCommit | State::CompleteCommit));
         let is_aborted = matches!(source_state, Some(State::PrepareAbort | State::CompleteAbort));
         let is_same = source_producer == before.producer;
-        // A transaction that has only offsets may begin here before it does at the source.
+        // A transaction that has only offsets may begin here before it does at the source. The source's state
+        // then describes the previous transaction, so it counts only if this transaction has a mirrored
+        // partition.
         let image = self.image();
         let began_at_source = before.partitions.keys().any(|name| self.topic(&image, name).is_some());
         let has_ended = if is_same { began_at_source && (is_committed || is_aborted) } else { true };

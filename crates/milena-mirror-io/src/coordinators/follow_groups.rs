@@ -36,7 +36,7 @@ pub struct Groups {
     pub by_broker: BTreeMap<i32, Vec<Group>>,
     /// The source's share groups, which have no committed offsets.
     pub shares: BTreeMap<String, SourceShareGroup>,
-    /// An error if some groups may be missing.
+    /// The error that kept some mirrored groups from being found, or `Ok` if all were found.
     pub complete: Result<(), Unfinished>,
 }
 
@@ -252,8 +252,9 @@ impl CoordinatorLink {
         Ok(answers)
     }
 
-    /// Copies the source's committed offsets. `follower` is `None` during cutover: all offsets are then
-    /// copied unchanged, and only transactions that stay open across the cutover may have offsets pending.
+    /// Copies the source's committed offsets to the local groups. During cutover, `follower` is `None` and
+    /// all offsets are copied unchanged. At that point, offsets may be pending only in transactions that stay
+    /// open across the cutover.
     pub async fn follow_offsets(
         &self,
         groups: &Groups,

@@ -38,8 +38,9 @@ type Producers = BTreeMap<Arc<str>, Producer>;
 type OpenTransactions = BTreeMap<Arc<str>, Transaction>;
 
 impl CoordinatorLink {
-    /// Syncs the transactional ids with the source. From `Draining` on, this succeeds only when no proxied
-    /// transaction is between its decision and its markers. In `Holding`, it copies all of the source's ids.
+    /// Syncs the local transactional ids with the source's. During a cutover (from the `Draining` stage on),
+    /// this fails while a proxied transaction is decided but its markers are not written yet. In the
+    /// `Holding` stage, it copies all of the source's ids.
     pub async fn follow_transactional_ids(&self, stage: Stage) -> Result<(), Unfinished> {
         // Read the count of in-flight requests before the transactional ids. A request that is no longer
         // counted has already updated its id.

@@ -40,7 +40,7 @@ pub const REBALANCE_TIMEOUT: Duration = Duration::from_secs(86_400);
 const MAX_IDLE_CONNECTIONS: usize = 32;
 /// Maximum number of cached coordinator locations.
 const MAX_KNOWN_COORDINATORS: usize = 100_000;
-/// Time for which a rejected request appears in the mirror's status.
+/// Time for which the mirror's status reports that the source rejected a proxied request.
 const TROUBLE_LIFETIME: Duration = Duration::from_secs(60);
 /// The last version of FindCoordinator that takes a single key.
 const FIND_ONE: i16 = 3;

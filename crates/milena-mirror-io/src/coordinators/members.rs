@@ -375,7 +375,8 @@ impl CoordinatorLink {
                 group_id,
                 Box::new(|coordinator, token, now_ms, effects| match coordinator.is_copy(group_id) {
                     true => coordinator.write_copy(group_id, token, now_ms, effects),
-                    // The coordinator was reloaded in the meantime.
+                    // The local copy of the source's group is gone, because the coordinator was reloaded
+                    // during the delay.
                     false => effects.replies.push((token, Response::Copied(Err(Error::NotCoordinator)))),
                 }),
             )

@@ -48,8 +48,9 @@ impl CoordinatorLink {
     }
 
     /// Infers whether the source committed a transaction that has offsets but no records there. An abort by a
-    /// timeout or by a new producer uses up the next producer epoch. So if a new producer holds exactly that
-    /// epoch, the transaction was committed.
+    /// timeout or by a new producer bumps the producer epoch once, and initializing a new producer bumps it
+    /// again. So if a new producer's epoch is only 1 higher than the transaction's, there was no abort and
+    /// the transaction was committed.
     async fn epoch_proves_commit(&self, id: &str, here: &Transaction) -> Result<bool, NotProxied> {
         let mut call = self.call(CoordinatorKind::Transaction, id).await?;
         if call.version::<DescribeTransactionsRequest>(i16::MAX) < 0 {

@@ -49,8 +49,9 @@ pub type TransactionChange<'a> = Box<
         + 'a,
 >;
 
-/// Counts a request that a cutover must wait for. A request increments the count before it reads the stage,
-/// and the mirror's task reads the count after the stage, so at least one of them sees the other.
+/// Counts a proxied transaction request that a cutover must wait for. A request increments the count before
+/// it reads the mirror's stage, and the mirror's task reads the count after the stage. So either the cutover
+/// sees the request, or the request sees the cutover.
 struct InFlightGuard(Arc<CoordinatorLink>);
 
 impl InFlightGuard {
@@ -126,7 +127,8 @@ impl CoordinatorProxy {
     pub async fn add(&self, version: i16, asked: &Add, group_id: Option<&str>) -> Result<(), NotProxied> {
         self.check_partitions(asked)?;
         let (id, deadline) = (asked.id.as_str(), Instant::now() + MAX_HOLD);
-        // A failback waits for this transaction, so the transaction must not wait for the failback.
+        // Do not hold this request until the failback ends. The failback waits for this transaction to end,
+        // so the two would wait for each other.
         if let Some((Stage::Returning, Some(link))) = self.stage_of(CoordinatorKind::Transaction, id)
             && link.look_up(id).await?.is_some_and(|here| link.is_open_at_source(&here, asked.producer))
         {

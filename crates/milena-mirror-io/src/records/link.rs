@@ -47,8 +47,8 @@ const RESPONSE_BYTES: (usize, usize) = (128 << 10, 4 << 20);
 const FULL_LINKS: usize = 4;
 /// Response time in milliseconds above which the size limit is halved.
 const SLOW_RESPONSE_MS: i64 = 2_000;
-/// Longest gap between fetch responses, in milliseconds, that is assumed too short for a topic to be deleted,
-/// re-created and refilled beyond its old end.
+/// Maximum time between fetch responses, in milliseconds, for which the source's topic is assumed to be
+/// unchanged. In a longer gap, the topic could have been deleted, re-created and refilled beyond its old end.
 const MAX_RESPONSE_GAP_MS: i64 = 2_000;
 /// Delay after an immediate response without new records.
 const IDLE_BACKOFF: Duration = Duration::from_millis(10);
@@ -100,7 +100,8 @@ impl FetchLink {
         link
     }
 
-    /// Adds a partition to fetch. It is fetched until its route is removed, which makes `ticket` outdated.
+    /// Adds a partition to this fetch task. `ticket` identifies the assignment, and becomes outdated when the
+    /// partition is removed from the task.
     pub fn add(&self, slot: Arc<Slot>, ticket: u64, place: SourcePartition) {
         // The send cannot fail, because the fetch task outlives every route that refers to it.
         let _ = self.added.send((slot, ticket, place));

@@ -77,13 +77,13 @@ pub struct ProduceParams<'a> {
 /// Whether a batch can be proxied now.
 #[derive(Clone)]
 pub enum Admission {
-    /// Send it on this route.
+    /// The batch can be sent to the source now, on this route.
     Go(ProxyRoute),
     /// Hold the batch until the cutover attempt ends or the request times out.
     Hold,
-    /// Retry shortly. The text gives the reason.
+    /// The batch cannot be proxied yet, and the caller should retry shortly. The text gives the reason.
     Wait(Cow<'static, str>),
-    /// Reject it with this error.
+    /// The batch must be rejected with this error.
     Refuse(PartitionError),
 }
 
@@ -360,7 +360,8 @@ impl InFlightBatch {
             code,
             NotLeaderOrFollower | LeaderNotAvailable | UnknownTopicOrPartition | KafkaStorageError
         ) {
-            // The client has the right local leader, and only needs to retry.
+            // The partition's leader at the source has changed or is unavailable. The client still has the
+            // right leader in this cluster, so return an error that only makes it retry.
             mirror.records.refresh_leaders();
             code = ResponseError::NotEnoughReplicas;
         }

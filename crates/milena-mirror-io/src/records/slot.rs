@@ -45,7 +45,8 @@ pub(super) struct Status {
     /// fetched.
     pub retry_at: i64,
     pub is_closed: bool,
-    /// The time since which the log is not verified as a prefix of the source's, or `None` while it is.
+    /// The time since which the local log has been waiting for verification that it is a prefix of the
+    /// source's log. `None` once it is verified.
     pub unverified_since: Option<i64>,
     /// The last fault that interrupted fetching.
     pub fault: Option<Fault>,
@@ -70,8 +71,8 @@ pub(super) struct Status {
     pub of_others: Option<(i64, i64)>,
     /// The number of a cutover attempt, and the source's end offset after proxying stopped in that attempt.
     pub asked_end: Option<(i64, i64)>,
-    /// The number of a cutover attempt, and the log end offset up to which that attempt found that all open
-    /// transactions can stay open across the cutover.
+    /// The number of a cutover attempt, and the log end offset at which that attempt checked the partition.
+    /// The check found that all open transactions can stay open across the cutover.
     pub checked_end: Option<(i64, i64)>,
 }
 

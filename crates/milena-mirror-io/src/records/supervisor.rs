@@ -142,9 +142,9 @@ impl Supervisor {
         self.mirror.records.throttle.set_rate(share.unwrap_or(UNLIMITED));
     }
 
-    /// Blocks writes during a failback. Followers block them too, because they may lead next. The block
-    /// outlasts the failback phase, because the mirror's plan may say `Following` before the partition's
-    /// state does.
+    /// Blocks writes to the mirror's partitions during a failback. Followers block writes too, because they
+    /// may lead next. The block outlasts the failback phase, because this broker may learn that the mirror is
+    /// `Following` before it learns that the partition follows the source.
     fn hold_writes(&mut self, plan: &MirrorPlan, view: &View) {
         // A topic that leaves the mirror during a failback never starts to follow the source, so nothing else
         // would unblock its writes.

@@ -85,8 +85,9 @@ impl Claimer {
         }
     }
 
-    /// Blocks writes to exactly those replicas whose topics the mirror is taking over. Returns the comparison
-    /// results so far, and the logs that are still to be compared.
+    /// Blocks writes to the replicas of the existing local topics that the mirror is taking over, and
+    /// unblocks all others. Returns the results of comparing their logs with the source's so far, and the
+    /// logs that are still to be compared.
     fn block_writes(
         &mut self,
         plan: &MirrorPlan,

@@ -66,12 +66,14 @@ pub struct Follower {
     acls: AclSync,
 }
 
-/// Cycles through all topics in batches.
+/// A position in the topic list, so that successive comparisons with the source each cover the next batch of
+/// topics.
 #[derive(Default)]
 pub struct Rotation(Option<Arc<str>>);
 
 impl Rotation {
-    /// Returns the next wanted topics, or all of them for the last comparison of a cutover or a failback.
+    /// Returns the next batch of topics that match `is_wanted`. Returns all matching topics for the last
+    /// comparison of a cutover or a failback.
     pub fn next<'a>(
         &mut self,
         phase: Phase,
@@ -166,7 +168,8 @@ impl Follower {
                 | Difference::CutOver(_) => {}
             }
         }
-        // Check deletions first, because a wiped source must not change topics, configs or ACLs either.
+        // Check for deleted topics first. If the source looks wiped, the mirror must stop before it changes
+        // any local topics, configs or ACLs.
         if self.delete(&pass, &unlisted, &mut troubles).await?.is_break() {
             return Ok(report(&differences, troubles));
         }
@@ -208,7 +211,8 @@ impl Follower {
         unclaimed: &[(&Topic, &SourceTopic)],
     ) -> BTreeSet<Uuid> {
         let (mut refused, mut jobs) = (HashMap::new(), Vec::new());
-        // Skip topics whose claim is in progress, because their partition leaders compare the logs.
+        // Skip topics that the mirror is already taking over, because their partition leaders compare the
+        // logs.
         for (here, there) in unclaimed.iter().filter(|(here, _)| !pass.plan.claims.topics.contains(&here.id))
         {
             let known = self.refused.get(&here.id);
@@ -360,7 +364,7 @@ impl Follower {
 pub struct ComparisonContext<'a> {
     /// This broker.
     pub node: &'a Node,
-    /// The mirror's plan.
+    /// The mirror's configuration and phase, as published by the controller.
     pub plan: &'a MirrorPlan,
     /// The source client.
     pub source: &'a Cluster,
@@ -436,8 +440,9 @@ impl ComparisonContext<'_> {
     }
 
     /// Checks that the logs of an existing local topic are prefixes of the source's, so that the mirror can
-    /// take it over. If its partitions already follow the mirror, no client can have written to them since,
-    /// and this completes the takeover by recording the topic's origin.
+    /// take the topic over. If the partitions are already assigned to the mirror, clients can no longer write
+    /// to the local logs. This function then completes the takeover by recording which source topic the local
+    /// topic mirrors.
     async fn claim(
         &self,
         peers: &Peers,

@@ -56,7 +56,8 @@ pub struct WriterStatus {
     pub end: Option<i64>,
     /// The last time at which the source had all records below the local last stable offset.
     pub in_sync_at: Instant,
-    /// The number of the failback attempt in which the source has all records and clients can write no more.
+    /// The number of the failback attempt for which this partition is ready: client writes are blocked, and
+    /// the source has all records.
     pub ready_in: Option<i64>,
     /// The reason why write-back makes no progress.
     pub trouble: Option<String>,
@@ -87,8 +88,8 @@ pub struct Writer {
     link: Arc<WriteBackLink>,
     topic: Arc<Topic>,
     epoch: i32,
-    /// The offset that a written-back batch should have had at the source, if another client's write took it.
-    /// Otherwise `i64::MAX`.
+    /// The offset at the source that another client's write took from a written-back batch, or `i64::MAX` if
+    /// that has not happened.
     conflict_offset: AtomicI64,
     status: Mutex<WriterStatus>,
 }
@@ -351,7 +352,9 @@ impl Writer {
                 Ok(got) if got == batch.offset() => session.known.note_written(batch),
                 Ok(got) => return Err(WriterError::Misplaced { wanted: batch.offset(), got }),
                 Err(error) if error.kafka().is_some_and(|error| codes.iter().any(|code| error.is(*code))) => {
-                    // Another leader's writes become visible once the source has committed them.
+                    // Another leader of this partition may have written these batches already. Pause before
+                    // reading the source's end offset, because such writes become visible only once the
+                    // source has committed them.
                     sleep(SHORTEST_PAUSE).await;
                     self.refresh_source_end(session).await?;
                     if session.known.end() == batch.offset() && !session.known.note_refused(batch) {

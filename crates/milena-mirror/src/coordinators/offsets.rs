@@ -28,8 +28,8 @@ pub type SourceOffsets = BTreeMap<TopicPartition, FetchedOffset>;
 /// Tracks committed offsets across periodic comparisons with the source.
 #[derive(Debug, Default)]
 pub struct OffsetFollower {
-    /// Local commits (group id and record offset) that the source rewound or deleted, in the previous
-    /// comparison and in the current one.
+    /// Local offset commits that the source has rewound or deleted, as found by the previous comparison and
+    /// by the current comparison. A commit is identified by its group id and the offset of its record.
     rewound: [HashSet<(String, i64)>; 2],
 }
 

@@ -64,8 +64,9 @@ pub struct Cursor {
     source_epoch: Option<i32>,
     /// Whether the source's log may have been replaced unnoticed since the last response.
     needs_check: bool,
-    /// Whether anything was stored since the last comparison with the source's log. Until then `needs_check`
-    /// starts no new comparison, because a slow connection would otherwise never make progress.
+    /// Whether any batch was stored since the last comparison with the source's log. While this is false,
+    /// `needs_check` starts no new comparison. Otherwise a slow connection would only repeat comparisons and
+    /// never store anything.
     has_stored: bool,
     /// The fault from an earlier comparison that found that the source lost records. It clears only when the
     /// logs match again.
@@ -148,8 +149,8 @@ impl Cursor {
         if let Some(loss) = &self.loss {
             return Step::Stop(loss.clone());
         }
-        // After an interruption, a source that was wiped and refilled cannot be told from a source whose
-        // retention deleted records before the mirror fetched them.
+        // After an interruption, this gap has two possible causes that look the same: the source's retention
+        // deleted records before the mirror fetched them, or the source was wiped and refilled.
         let had_break = self.check.is_some() || self.needs_check;
         if !self.has_topic_id && had_break && log.start() < log.end() {
             return Step::Stop(Fault::Disjoint { there: start, here: log.end() });
@@ -199,7 +200,8 @@ impl Cursor {
             compared += batch.bytes.len();
         }
         self.check = Some(check);
-        // A new leader's high watermark may lag briefly.
+        // Wait if the source seems to end before the local log. After an election at the source, the new
+        // leader's high watermark may lag briefly.
         if self.next < end || answer.end < end {
             return Ok(Step::Nothing);
         }

@@ -8,8 +8,8 @@ pub struct LagClock {
     position: i64,
     /// The source's high watermark, or `None` until the source has responded.
     source_end: Option<i64>,
-    /// The last time at which the source had no record that the local log lacks now. While `is_estimate` is
-    /// set, it is derived from the timestamp of the newest record.
+    /// The last time at which the source had no records beyond the local log's current end. While
+    /// `is_estimate` is set, it is derived from the timestamp of the newest record.
     caught_up_at: i64,
     is_estimate: bool,
     /// A source end offset that the local log has yet to reach, and the time at which it was reported.

@@ -34,8 +34,8 @@ impl Fingerprint {
 /// The progress of the search for writes to a source partition after cutover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SourceWriteCheck {
-    /// Nothing is known yet, because this broker started after the cutover. The batch at this offset is
-    /// compared next.
+    /// It is not known yet whether a client wrote to the source, because this broker started after the
+    /// cutover. The batch at this offset is compared next.
     Unknown(i64),
     /// Below this offset, the source has no record that is missing locally.
     SameBelow(i64),

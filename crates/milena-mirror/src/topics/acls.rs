@@ -106,9 +106,10 @@ pub fn user_changes(
     edits.into_iter().filter_map(change).collect()
 }
 
-/// Returns the changes to quotas that belong to no single user, and the quotas that stay unchanged because
-/// they have a different local value. These quotas are all stored in the KafkaCluster, so a local value is
-/// known to be the mirror's only if the source had it `before`.
+/// Returns the changes to quotas that belong to no single user, and the quotas that are left unchanged
+/// because they were set to a different value locally. The KafkaCluster stores mirrored and locally set
+/// quotas together. A local value therefore counts as mirrored only if it matches `before`, the source's
+/// previous quotas.
 #[must_use]
 pub fn shared_quota_changes(
     users: &Users,

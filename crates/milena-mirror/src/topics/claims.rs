@@ -47,9 +47,10 @@ pub fn may_claim(plan: &MirrorPlan, image: &ClusterImage, topic: &Topic) -> bool
         && active_mirror(image, topic).is_none_or(|other| other.name == plan.name)
 }
 
-/// Returns whether a leader may fetch a topic from the source. Fetching can delete local records, so it waits
-/// until the mirror has finished taking over an existing topic. The KafkaTopic gets its origin only after
-/// writes are blocked and the logs are compared a last time.
+/// Returns whether a leader may fetch a topic from the source. Fetching can delete local records, so an
+/// existing local topic is fetched only after the mirror has finished taking it over. The takeover is
+/// finished when the KafkaTopic names its source topic, which happens after writes are blocked and the logs
+/// are compared a last time.
 #[must_use]
 pub fn may_fetch(mirror: &str, topic: &Topic) -> bool {
     topic.mirror.as_deref() == Some(mirror) && topic.origin.is_some()

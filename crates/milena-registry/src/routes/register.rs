@@ -65,8 +65,8 @@ impl<'a> Handler<'a> {
         }
     }
 
-    /// Finds an existing version that makes the registration unnecessary. If the requested number is -1, only the
-    /// latest version qualifies.
+    /// Finds an existing version that makes the registration unnecessary. If the client requests version
+    /// number -1, only the latest version qualifies.
     fn find_registered(
         &self,
         subject: &str,

@@ -44,7 +44,8 @@ struct Decoder<'a> {
 impl<'a> Decoder<'a> {
     fn decode(&mut self, id: Id, depth: usize) -> Result<(), Mismatch> {
         check_depth(depth)?;
-        // A null uses no input bytes, so an array can claim any number of them. The output size is the only limit.
+        // A null uses no input bytes, so a tiny record can declare an array of any number of nulls. Only a
+        // limit on the output size stops that.
         check_growth(self.size, self.out.len())?;
         let this = self.schema.get(id);
         match &this.kind {

@@ -65,7 +65,8 @@ pub fn build(schema: &Schema) -> Result<Value, Error> {
     Ok(Value::Object(Map::from_iter([("$defs".to_owned(), definitions.into())])))
 }
 
-/// Counts the patterns and required names of a subschema, plus 1. Each can cost a pass over the value or produce an error.
+/// Estimates the cost of validating a value against a subschema: the number of its patterns and required
+/// names, plus 1. Each pattern or name can cost a pass over the value or produce an error.
 fn weigh(json: &Json) -> usize {
     let members = |keyword| json.get(keyword).map_or(&[][..], Json::members);
     let dependent =

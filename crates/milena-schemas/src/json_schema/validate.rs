@@ -104,7 +104,8 @@ fn run_guarded<T>(builds_errors: bool, validate: impl FnOnce() -> T) -> Result<T
     USAGE.take().map_or(Ok(()), |usage| usage.result).map(|()| outcome)
 }
 
-/// Returns the approximate stack position. Depth cannot be counted, because a keyword is not told when its subschema ends.
+/// Returns the approximate stack position, which is used to limit recursion. A depth counter would not work,
+/// because `jsonschema` does not tell a custom keyword when its subschema ends.
 fn stack_address() -> usize {
     let marker = 0_u8;
     std::ptr::from_ref(std::hint::black_box(&marker)).addr()

@@ -55,8 +55,9 @@ impl Schema {
             schema.extensions.extend(names.map(|name| (format!("confluent.{name}_meta"), false)));
         }
         schema.file = file;
-        // A descriptor can contain names that a `.proto` file cannot. The stored text would then be unreadable for
-        // every client.
+        // Check that a schema sent as a descriptor can be parsed again once it is printed as a `.proto` file.
+        // A descriptor can contain names that are invalid in a `.proto` file, and no client could then read
+        // the stored text.
         if !text.contains(['{', ';']) {
             let printed = schema.print(false);
             check_memory(estimate_memory(Format::Protobuf, &printed))?;

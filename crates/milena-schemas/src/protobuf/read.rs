@@ -228,7 +228,8 @@ impl FileReader<'_> {
         })
     }
 
-    /// Reads reserved or extension ranges. `beyond` is 1 for messages, whose ranges exclude the end, and 0 for enums.
+    /// Reads reserved or extension ranges. `beyond` is the amount to subtract to make a range's end
+    /// inclusive: 1 for messages and 0 for enums.
     fn read_ranges(
         &self,
         raw: &Raw<'_>,

@@ -184,7 +184,7 @@ fn illegal_steps_are_found() {
     let removes = |next: &mut PartitionState| {
         (next.isr, next.elr, next.leader) = (members(&[0, 2]), members(&[1]), Some(2));
     };
-    assert!(bad(removes).contains("leaves the ISR"));
+    assert!(bad(removes).contains("must not change the ISR"));
     assert!(
         bad(|next| {
             next.leader = Some(0);

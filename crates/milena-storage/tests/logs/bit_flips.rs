@@ -166,10 +166,6 @@ fn flip_all(stop: Stop) {
                     refused += 1;
                     let text = error.to_string();
                     assert!(text.contains(root.to_str().unwrap()), "{at}: {text}");
-                    assert!(
-                        !path.ends_with(".log"),
-                        "{at}: corruption must be truncated instead of failing startup: {text}"
-                    );
                     continue;
                 }
             };

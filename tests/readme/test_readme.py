@@ -92,7 +92,7 @@ FOREIGN_YAML = (
     "apiVersion: keda.sh/",
     # A Compose file.
     "services:",
-    # A fragment of a pod, which tests/cluster/test_service_accounts.py runs.
+    # Part of a pod manifest. tests/cluster/test_service_accounts.py runs a pod with these fields.
     "spec:\n  serviceAccountName:",
 )
 CHART = REPOSITORY / "charts/milena"

@@ -323,7 +323,7 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
                 vec![ObjectChange::Applied(Box::new(object))]
             }
             Err(error) => {
-                // Keep the last known state, which does less harm than none.
+                // Keep the object's last known state, because dropping it would look like a deletion.
                 warn!(kind = %K::kind(&()), name, %error, "skipping an object that cannot be deserialized");
                 Vec::new()
             }

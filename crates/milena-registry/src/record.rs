@@ -70,7 +70,7 @@ impl<'a> Key<'a> {
         }
     }
 
-    /// Returns a record with this key and `value`.
+    /// Returns a record whose key is `self` and whose value is `value`.
     pub fn with(self, value: impl Into<Value>) -> Record {
         Record { key: self.serialize(), value: Some(value.into().to_string()) }
     }

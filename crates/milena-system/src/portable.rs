@@ -75,7 +75,7 @@ pub fn is_in_memory(_: &File, _: u64) -> bool {
     true
 }
 
-/// Does nothing. The next read loads the data.
+/// Does nothing, because there is no portable way to request read-ahead.
 pub fn read_ahead(_: &File, _: u64, _: usize) {}
 
 /// Does nothing. The file stays in the page cache.

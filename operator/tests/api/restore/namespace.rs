@@ -43,7 +43,7 @@ pub struct Identity {
     pub password: String,
     /// The certificate of the KafkaUser `carol`.
     pub certificate: String,
-    /// The credentials entry that a broker wrote on behalf of Kafka's tools.
+    /// The SCRAM credentials of the test user `dave`, which a broker stored as it does for `kafka-configs`.
     pub dave: Option<String>,
 }
 

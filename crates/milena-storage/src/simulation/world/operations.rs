@@ -121,7 +121,7 @@ impl World {
         // A fetch response can end in the middle of a batch.
         bytes.extend_from_within(..30);
         let outcome = self.attempt(|broker| broker.log.append_as_follower(&bytes, NOW));
-        // The leader may consider everything below the follower's log end offset replicated.
+        // A fetch shows the follower's log end offset to the leader, which counts all earlier records as replicated.
         let shown = self.log_end();
         let (done, unacknowledged): (Vec<SentBatch>, Vec<SentBatch>) =
             sent.into_iter().partition(|batch| batch.end() <= shown);

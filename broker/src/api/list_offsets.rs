@@ -57,13 +57,13 @@ const SPECIAL: &[(i64, i16)] = &[
 ];
 
 /// Time that a request waits for a new leader to read the partition's tiered storage manifest, before the
-/// client is told to retry.
+/// client gets a retriable error.
 const MANIFEST_WAIT: Duration = Duration::from_secs(1);
 /// Interval between checks whether the leader has read the tiered storage manifest.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Time that a request waits for a mirrored changelog topic to catch up with the source cluster, before Kafka
-/// Streams is told to retry.
+/// Streams gets a retriable error.
 const SOURCE_END_WAIT: Duration = Duration::from_secs(2);
 
 /// Maximum number of partitions of one request that query the bucket concurrently.

@@ -171,7 +171,7 @@ enum ExistingData {
     Undecided,
 }
 
-/// Returns the existing data that a new delegate takes over. A topic id is only passed on if it belonged to
+/// Returns the existing data that a new delegate takes over. A topic id is only reused if it belonged to
 /// the same KafkaTopic before, because anyone who can write the object can put any id in its annotation.
 fn existing_data(
     inputs: &PlanInputs<'_>,

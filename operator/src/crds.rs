@@ -1,12 +1,15 @@
 //! Detects the deletion of Milena's CRDs. The API server then deletes all resources of that kind, which must
 //! not be mistaken for a user deleting them.
+//!
+//! A CRD is identified by its UID. An operator that has only namespaced permissions cannot read that, and uses
+//! API discovery instead. Discovery shows whether a CRD exists, but not whether it was re-created.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::{Api, Client, ResourceExt as _};
-use milena_crds::GROUP;
+use milena_crds::{GROUP, VERSION};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch::Sender;
 
@@ -22,8 +25,19 @@ pub const MIRRORS: &str = "kafkamirrors";
 /// The kind in [`KINDS`] that early releases did not have.
 const USERS: &str = "kafkausers";
 
+/// Takes the place of the UID of a CRD that exists, if the operator may not read it.
+const UNKNOWN_UID: &str = "unknown";
+
+/// Takes the place of a recorded UID once the operator has concluded that the CRD was re-created.
+const DELETED_UID: &str = "deleted";
+
 /// Delay after a failed read.
 const CRD_READ_RETRY_DELAY: Duration = Duration::from_millis(250);
+
+/// Number of discovery requests that confirm a deletion, and the interval between them. Discovery can show
+/// that a CRD is terminating later than the first of its resources is deleted.
+const DISCOVERY_CHECKS: u32 = 10;
+const DISCOVERY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Tracks the CRD of one watched kind.
 #[derive(Clone)]
@@ -44,54 +58,79 @@ impl CrdTracker {
     /// Records the CRD's UID after a list, so that a later re-creation of the CRD can be detected.
     pub async fn record(&mut self) {
         if self.uid.is_none() {
-            self.uid = self.read_uid().await.flatten();
+            self.uid = self.read_uid().await;
         }
     }
 
     /// Returns whether the same CRD still exists and is not terminating, which means that deletions were
     /// intentional. Call it after observing the deletions. It bypasses the cache.
-    pub async fn still_exists(&self) -> bool {
+    ///
+    /// `is_relist` means that the deletions happened while the watch was disconnected.
+    pub async fn still_exists(&self, is_relist: bool) -> bool {
         let Some(known) = &self.uid else { return true };
-        self.read_uid().await.is_none_or(|uid| uid.as_ref() == Some(known))
+        let Some(now) = self.read_uid().await else { return false };
+        if known != UNKNOWN_UID && now != UNKNOWN_UID {
+            return *known == now;
+        }
+        // The CRD may have been re-created during the disconnection. The operator checks that when it
+        // restarts.
+        if is_relist {
+            return false;
+        }
+        for _ in 0..DISCOVERY_CHECKS {
+            tokio::time::sleep(DISCOVERY_INTERVAL).await;
+            if self.read_uid().await.is_none() {
+                return false;
+            }
+        }
+        true
     }
 
     /// Logs and signals that the CRD was deleted.
     pub fn signal_deletion(&self) {
         tracing::warn!(
             resource = self.plural,
-            "the CRD was deleted with all its resources; brokers keep running, and all resources except \
-             KafkaMirrors will be re-created when the CRD is reinstalled"
+            "resources may have been deleted with their CRD; restarting the operator. Brokers keep running, \
+             and all resources except KafkaMirrors will be re-created when the CRD is reinstalled"
         );
         self.ended.send_replace(true);
     }
 
-    /// Reads the CRD's UID. Returns None if the operator may not read CRDs; every deletion then counts as
-    /// intentional.
-    async fn read_uid(&self) -> Option<Option<String>> {
+    /// Calls [`uid`] until the API server responds.
+    async fn read_uid(&self) -> Option<String> {
         loop {
             match uid(&self.client, self.plural).await {
-                Ok(uid) => return Some(uid),
-                Err(Error::Refused(reason)) => {
-                    tracing::warn!(
-                        resource = self.plural,
-                        reason,
-                        "no permission to read the CRD, so deleting it would count as deleting all its \
-                         resources: reinstall the operator's RBAC roles with the matching chart version"
-                    );
-                    return None;
+                Ok(uid) => return uid,
+                Err(error) => {
+                    tracing::debug!(resource = self.plural, %error, "cannot read the CRD; retrying")
                 }
-                Err(_) => tokio::time::sleep(CRD_READ_RETRY_DELAY).await,
             }
+            tokio::time::sleep(CRD_READ_RETRY_DELAY).await;
         }
     }
 }
 
-/// Returns the UID of a CRD that exists and is not terminating.
+/// Returns the UID of a CRD that exists and is not terminating, or [`UNKNOWN_UID`] in its place.
 async fn uid(client: &Client, plural: &str) -> Result<Option<String>, Error> {
     let api: Api<CustomResourceDefinition> = Api::all(client.clone());
     match with_timeout(api.get_metadata(&format!("{plural}.{GROUP}"))).await {
         Ok(found) if found.metadata.deletion_timestamp.is_none() => Ok(found.uid()),
         Ok(_) | Err(Error::NotFound) => Ok(None),
+        Err(Error::Refused(_)) => Ok(is_discoverable(client, plural).await?.then(|| UNKNOWN_UID.to_owned())),
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns whether API discovery lists a kind with the `create` verb, which a terminating CRD lacks.
+async fn is_discoverable(client: &Client, plural: &str) -> Result<bool, Error> {
+    match with_timeout(client.list_api_group_resources(&format!("{GROUP}/{VERSION}"))).await {
+        Ok(found) => {
+            let kind = found.resources.iter().find(|kind| kind.name == plural);
+            Ok(kind.is_some_and(|kind| kind.verbs.iter().any(|verb| verb == "create")))
+        }
+        Err(Error::NotFound) => Ok(false),
+        // The response for an unknown API group is plain text and has no reason.
+        Err(Error::Api(kube::Error::Api(status))) if status.code == 404 => Ok(false),
         Err(error) => Err(error),
     }
 }
@@ -105,8 +144,7 @@ impl CrdUids {
     /// Reads the current UIDs.
     ///
     /// # Errors
-    /// [`Error::NotFound`] while a CRD is missing or terminating, and [`Error::Refused`] if the operator may
-    /// not read CRDs.
+    /// [`Error::NotFound`] while a CRD is missing or terminating.
     pub async fn read(client: &Client) -> Result<Self, Error> {
         let all = futures::future::try_join_all(KINDS.map(|plural| uid(client, plural))).await?;
         let all = KINDS.into_iter().zip(all);
@@ -124,9 +162,21 @@ impl CrdUids {
 
     /// Returns the kinds whose CRDs were deleted or re-created by `now`, in the order of [`KINDS`].
     pub fn replaced_kinds(&self, now: &Self) -> impl Iterator<Item = &'static str> {
-        KINDS
-            .into_iter()
-            .filter(|plural| self.0.get(*plural).is_some_and(|uid| now.0.get(*plural) != Some(uid)))
+        KINDS.into_iter().filter(|plural| {
+            let differs = self.0.get(*plural).is_some_and(|uid| now.0.get(*plural) != Some(uid));
+            differs && !self.is_undecided(plural, now)
+        })
+    }
+
+    /// Returns whether a kind's CRD exists in `now`, but an unknown UID hides whether it was re-created.
+    pub fn is_undecided(&self, plural: &str, now: &Self) -> bool {
+        let (Some(before), Some(now)) = (self.0.get(plural), now.0.get(plural)) else { return false };
+        before != DELETED_UID && (before == UNKNOWN_UID || now == UNKNOWN_UID)
+    }
+
+    /// Makes [`Self::replaced_kinds`] include a kind.
+    pub fn mark_replaced(&mut self, plural: &str) {
+        self.0.insert(plural.to_owned(), DELETED_UID.to_owned());
     }
 }
 
@@ -144,5 +194,18 @@ mod tests {
         assert!(ended(&[("kafkaclusters", "1"), ("kafkatopics", "2"), ("kafkausers", "3")]).is_empty());
         assert_eq!(ended(&[("kafkaclusters", "1"), ("kafkatopics", "4")]), ["kafkatopics"]);
         assert_eq!(ended(&[]), ["kafkaclusters", "kafkatopics"]);
+    }
+
+    #[test]
+    fn changed_permission_does_not_count_as_replaced() {
+        let topics = |uid: &str| CrdUids([("kafkatopics".to_owned(), uid.to_owned())].into());
+        for (before, now) in [("1", UNKNOWN_UID), (UNKNOWN_UID, "1"), (UNKNOWN_UID, UNKNOWN_UID)] {
+            let (mut before, now) = (topics(before), topics(now));
+            assert!(before.is_undecided("kafkatopics", &now));
+            assert_eq!(before.replaced_kinds(&now).count(), 0);
+            assert_eq!(before.replaced_kinds(&CrdUids::default()).count(), 1);
+            before.mark_replaced("kafkatopics");
+            assert_eq!(before.replaced_kinds(&now).collect::<Vec<_>>(), ["kafkatopics"]);
+        }
     }
 }

@@ -99,7 +99,7 @@ where
                     if let Some(definition) = &mut definition {
                         if !is_intentional && index.removes_known(&event) {
                             // One check that the CRD still exists covers all deletions in the batch.
-                            is_intentional = definition.still_exists().await;
+                            is_intentional = definition.still_exists(matches!(event, Event::InitDone)).await;
                             if !is_intentional {
                                 definition.signal_deletion();
                                 return std::future::pending().await;

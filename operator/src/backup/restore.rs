@@ -16,7 +16,7 @@ use tokio::time::sleep;
 
 use super::save::{crd_uids_annotation, recorded_crd_uids, secret_name, selector};
 use crate::api::{MANAGER, Scope, with_timeout};
-use crate::crds::CrdUids;
+use crate::crds::{CrdUids, KINDS};
 use crate::error::Error;
 use crate::secrets::text;
 use crate::state::cluster_label;
@@ -117,10 +117,9 @@ async fn recreate_if_crds_replaced(
     // If the backup Secrets own no StatefulSet, a tool such as Velero restored them, and their CRD UIDs are
     // outdated or from another Kubernetes cluster. That tool also brings back the custom resources.
     let owns_brokers = first.uid().is_some_and(|uid| owners.contains(&uid));
-    match owns_brokers
-        && recorded_crd_uids(first.annotations())
-            .is_some_and(|noted| noted.replaced_kinds(uids).next().is_some())
-    {
+    let Some(noted) = recorded_crd_uids(first.annotations()).filter(|_| owns_brokers) else { return Ok(()) };
+    let is_undecided = KINDS.iter().any(|plural| noted.is_undecided(plural, uids));
+    match is_undecided || noted.replaced_kinds(uids).next().is_some() {
         true => recreate_resources(client, namespace, cluster, uids).await,
         false => Ok(()),
     }
@@ -137,17 +136,19 @@ async fn recreate_resources(
     let secrets = with_timeout(api.list(&selector(cluster))).await?.items;
     let first =
         secrets.iter().find_map(|secret| Some((secret.name_any(), recorded_crd_uids(secret.annotations())?)));
-    let Some((first, before)) = first else { return Ok(()) };
+    let Some((first, mut before)) = first else { return Ok(()) };
     if before.any_missing_from(uids) {
         return Err(Error::NotFound);
     }
+    for plural in KINDS {
+        if before.is_undecided(plural, uids) && are_all_gone(client, namespace, &secrets, plural).await? {
+            // Record the conclusion first. After an interrupted restore, some resources exist again.
+            before.mark_replaced(plural);
+            record_crd_uids(&api, &first, &before).await?;
+        }
+    }
     for plural in before.replaced_kinds(uids) {
-        let prefix = format!("{plural}.");
-        let backup = secrets.iter().flat_map(|secret| {
-            let keys = secret.data.iter().flat_map(BTreeMap::keys).filter(|key| key.starts_with(&prefix));
-            keys.filter_map(|key| text(secret, key))
-        });
-        let backup: Vec<String> = backup.collect();
+        let backup = copies(&secrets, plural);
         tracing::info!(
             namespace,
             cluster,
@@ -158,19 +159,59 @@ async fn recreate_resources(
         let made = stream::iter(backup).map(|copy| create_from_copy(client, namespace, copy));
         made.buffer_unordered(CONCURRENT_RECREATIONS).try_collect::<()>().await?;
     }
+    record_crd_uids(&api, &first, uids).await
+}
+
+async fn record_crd_uids(api: &Api<Secret>, secret: &str, uids: &CrdUids) -> Result<(), Error> {
     let patch = Patch::Merge(json!({ "metadata": { "annotations": crd_uids_annotation(uids)? } }));
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-    with_timeout(api.patch_metadata(&first, &parameters, &patch)).await?;
+    with_timeout(api.patch_metadata(secret, &parameters, &patch)).await?;
     Ok(())
+}
+
+/// Returns the JSON of each resource of one kind in the backup Secrets.
+fn copies(secrets: &[Secret], plural: &str) -> Vec<String> {
+    let prefix = format!("{plural}.");
+    let found = secrets.iter().flat_map(|secret| {
+        let keys = secret.data.iter().flat_map(BTreeMap::keys).filter(|key| key.starts_with(&prefix));
+        keys.filter_map(|key| text(secret, key))
+    });
+    found.collect()
+}
+
+/// Returns whether the backup has resources of a kind and none of them has survived. Without the CRD's UID,
+/// this is the only sign that the CRD was re-created. A resource without a status is no survivor: a user or a
+/// GitOps tool has applied it again, and no operator has reconciled it since.
+async fn are_all_gone(
+    client: &Client,
+    namespace: &str,
+    secrets: &[Secret],
+    plural: &str,
+) -> Result<bool, Error> {
+    let copies = copies(secrets, plural);
+    for copy in &copies {
+        let object: DynamicObject = serde_json::from_str(copy)?;
+        let found = with_timeout(api_for(client, namespace, &object).get_opt(&object.name_any())).await?;
+        if found.is_some_and(|found| found.data.get("status").is_some()) {
+            return Ok(false);
+        }
+    }
+    Ok(!copies.is_empty())
+}
+
+fn kind_of(object: &DynamicObject) -> &str {
+    object.types.as_ref().map_or("", |types| &types.kind)
+}
+
+fn api_for(client: &Client, namespace: &str, object: &DynamicObject) -> Api<DynamicObject> {
+    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(GROUP, VERSION, kind_of(object)));
+    Api::namespaced_with(client.clone(), namespace, &resource)
 }
 
 /// Creates one resource from its copy in a backup Secret, unless a user has already re-created it.
 async fn create_from_copy(client: &Client, namespace: &str, copy: String) -> Result<(), Error> {
     let object: DynamicObject = serde_json::from_str(&copy)?;
-    let (name, kind) =
-        (object.name_any(), object.types.as_ref().map_or("", |types| types.kind.as_str()).to_owned());
-    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(GROUP, VERSION, &kind));
-    let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &resource);
+    let (name, kind, api) = (object.name_any(), kind_of(&object), api_for(client, namespace, &object));
     let parameters = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
     match with_timeout(api.create(&parameters, &object)).await {
         Err(Error::Conflict) if kind == "KafkaTopic" => {

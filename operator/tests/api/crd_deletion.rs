@@ -12,6 +12,7 @@ use milena_test_support::control_plane::{self, ControlPlane};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
+use crate::legacy_rbac::{kubeconfig_with, rule};
 use crate::operator::{Operator, apply, text, until};
 
 const ID: &str = "11111111-2222-3333-4444-555555555555";
@@ -110,8 +111,25 @@ async fn resources_survive_crd_deletion() {
     let Some(assets) = control_plane::assets() else { return };
     let fixture = Fixture { plane: ControlPlane::start(&assets).await };
     fixture.plane.install().await;
-    let kubeconfig = fixture.plane.kubeconfig();
-    let first = Operator::start(&kubeconfig, "one");
+    delete_crds_and_check_recovery(&fixture, &fixture.plane.kubeconfig()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn resources_survive_crd_deletion_without_permission_to_read_crds() {
+    let Some(assets) = control_plane::assets() else { return };
+    let fixture = Fixture { plane: ControlPlane::start(&assets).await };
+    fixture.plane.install().await;
+    let groups = ["", "apps", "milena.dev", "policy"].map(str::to_owned).into_iter().chain(
+        ["authorization", "coordination", "discovery", "events", "networking", "rbac.authorization"]
+            .map(|group| format!("{group}.k8s.io")),
+    );
+    let rules = groups.map(|group| rule(&group, &["*"], "*")).collect();
+    let kubeconfig = kubeconfig_with(&fixture.plane, rules).await;
+    delete_crds_and_check_recovery(&fixture, &kubeconfig).await;
+}
+
+async fn delete_crds_and_check_recovery(fixture: &Fixture, kubeconfig: &str) {
+    let first = Operator::start(kubeconfig, "one");
     fixture.create_resources().await;
     let secret: Secret = until("alice has a password", async || {
         let found: Option<Secret> = fixture.api().get_opt("alice").await.unwrap();
@@ -141,8 +159,22 @@ async fn resources_survive_crd_deletion() {
     // A different operator process restores the resources.
     fixture.delete_crds().await;
     drop(first);
-    let _second = Operator::start(&kubeconfig, "two");
+    let second = Operator::start(kubeconfig, "two");
     fixture.plane.install().await;
+    fixture.assert_restored(&set, &password).await;
+
+    // While no operator runs, the CRDs are re-created and a GitOps tool applies a topic again.
+    drop(second);
+    fixture.delete_crds().await;
+    fixture.plane.install().await;
+    let topic = json!({ "cluster": "demo", "partitions": 3, "config": { "retention.ms": "5" } });
+    apply(&fixture.plane.client, "KafkaTopic", "sample", topic).await;
+    let _third = Operator::start(kubeconfig, "three");
+    until("the topic has its ID again", async || {
+        let topic: KafkaTopic = fixture.found("sample").await;
+        (topic.topic_id().unwrap().to_string() == ID).then_some(())
+    })
+    .await;
     fixture.assert_restored(&set, &password).await;
 
     // Deleting the KafkaCluster deletes the whole backup.

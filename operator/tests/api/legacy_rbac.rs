@@ -11,12 +11,13 @@ use serde_json::{Value, json};
 
 use super::operator::{Operator, apply, until};
 
+pub fn rule(group: &str, resources: &[&str], verbs: &str) -> Value {
+    let verbs: Vec<&str> = verbs.split(' ').collect();
+    json!({ "apiGroups": [group], "resources": resources, "verbs": verbs })
+}
+
 /// Returns the RBAC rules of the first release.
 fn rules() -> Value {
-    let rule = |group: &str, resources: &[&str], verbs: &str| {
-        let verbs: Vec<&str> = verbs.split(' ').collect();
-        json!({ "apiGroups": [group], "resources": resources, "verbs": verbs })
-    };
     let all = "get list watch create patch delete";
     json!([
         rule("milena.dev", &["kafkaclusters", "kafkatopics"], "get list watch patch"),
@@ -36,6 +37,11 @@ fn rules() -> Value {
 
 /// Starts an operator whose ServiceAccount has the RBAC rules of the first release.
 pub async fn start(plane: &ControlPlane) -> Operator {
+    Operator::start(&kubeconfig_with(plane, rules()).await, "old")
+}
+
+/// Creates a ServiceAccount that has only these RBAC rules, and returns its kubeconfig.
+pub async fn kubeconfig_with(plane: &ControlPlane, rules: Value) -> String {
     let create = PostParams::default();
     let accounts: Api<ServiceAccount> = Api::default_namespaced(plane.client.clone());
     let named =
@@ -43,7 +49,7 @@ pub async fn start(plane: &ControlPlane) -> Operator {
     accounts.create(&create, &serde_json::from_value(named("ServiceAccount", "v1")).unwrap()).await.unwrap();
     let group = "rbac.authorization.k8s.io";
     let mut role = named("ClusterRole", &format!("{group}/v1"));
-    role["rules"] = rules();
+    role["rules"] = rules;
     let roles: Api<ClusterRole> = Api::all(plane.client.clone());
     roles.create(&create, &serde_json::from_value(role).unwrap()).await.unwrap();
     let mut binding = named("ClusterRoleBinding", &format!("{group}/v1"));
@@ -56,7 +62,7 @@ pub async fn start(plane: &ControlPlane) -> Operator {
     let token = accounts.create_token_request("old", &create, &request).await.unwrap().status.unwrap().token;
     let mut kubeconfig: Value = serde_json::from_str(&plane.kubeconfig()).unwrap();
     kubeconfig["users"][0]["user"]["token"] = json!(token);
-    Operator::start(&kubeconfig.to_string(), "old")
+    kubeconfig.to_string()
 }
 
 /// Clusters are still created. A cluster with listeners reports the missing permission.

@@ -40,7 +40,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum number of free nodes considered per broker. Their names go into an annotation and a condition.
 const MAX_CANDIDATES: usize = 20;
 
-/// Limits how many clusters hold a list of all Nodes at once.
+/// Lets only one cluster at a time list all Nodes in search of a free node, because the list is large.
 static NODE_SCANS: Semaphore = Semaphore::const_new(1);
 
 /// Checks one cluster periodically until the cluster is gone or the operator stops.
@@ -194,7 +194,8 @@ async fn restart(
 ) -> Result<String, Error> {
     let sets = StatefulSets::among(&handle.state().owned);
     if sets.have_old_pods() || cluster.status.as_ref().is_some_and(|status| status.replacing.is_some()) {
-        return Ok("they will be moved after other brokers have restarted".to_owned());
+        return Ok("the operator will move a broker after the current rolling restart or volume replacement"
+            .to_owned());
     }
     let mut pods_now = sets.read_pods(pods, Timestamp::now());
     for (id, pod) in &mut pods_now.by_broker {

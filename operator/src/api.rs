@@ -23,7 +23,7 @@ pub const MANAGER: &str = "milena-operator";
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// Page size of Node lists. A Node is often 50 KiB of JSON.
 pub const NODES_PER_PAGE: u32 = 50;
-/// Page size of other lists that grow with the number of topics or users.
+/// Page size of lists that grow with the number of topics or users.
 pub const PAGE_SIZE: u32 = 500;
 /// The status field that lists completed one-time requests. Only the `requests` module may write it, because
 /// writing a stale list would make a request run again.

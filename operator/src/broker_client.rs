@@ -33,8 +33,9 @@ use crate::state::{Handle, State};
 const REQUEST_RETRY_DELAY: Duration = Duration::from_millis(300);
 /// Timeout of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum time that an election waits for a broker to confirm that it is running. Without the confirmation,
-/// the new leader removes the dead broker from the ISR itself, slightly later.
+/// Maximum time that an election after a broker's death waits for each surviving broker to confirm that it is
+/// running. If the confirmation is late, the new partition leader removes the dead broker from the ISR
+/// itself, slightly later.
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Timeout of a mirror report. It is short because clients may be blocked during a cutover or failback.
@@ -188,8 +189,9 @@ impl Broker {
             });
         }
         if wanted.disk_topics {
-            // Request the topics on disk before the partition states. Otherwise the controller could have all
-            // partition states and still have to wait for the topics.
+            // Ask the broker for the topics on its disks before asking for the partition states that it
+            // remembers. The controller needs both responses, and in this order it can act as soon as the
+            // last partition state arrives.
             let response = self.disk_topics().await;
             self.apply_response(handle, response, |state, response| {
                 let disk_topics::Response { epoch, generation, topics, .. } = response;
@@ -239,7 +241,8 @@ impl Broker {
         }
     }
 
-    /// Returns the broker's log generation if it responds immediately.
+    /// Checks that the broker is running. Returns its id and its log generation, which changes whenever it
+    /// may have lost records, or None if it does not respond within [`CONFIRM_TIMEOUT`].
     async fn confirm(&self) -> Option<(i32, Generation)> {
         // The request lists no partitions. The response still has the broker id and log generation.
         let request = known_states::Request::default().encode();

@@ -115,7 +115,7 @@ pub struct UnverifiedBroker {
 /// members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MembershipChanges {
-    /// Whether this operator's public key must be written.
+    /// Whether this operator's public key must be written to the membership object.
     pub operator: bool,
     /// Brokers whose keys must be verified.
     pub unverified: Vec<UnverifiedBroker>,
@@ -191,7 +191,8 @@ pub struct ConnectionGuard(ConnectedBrokers, i32);
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         let mut counts = self.0.counts();
-        // A connection to the broker's next incarnation may already be open.
+        // Decrement the count instead of removing the broker, because it may have restarted and have a second
+        // connection open.
         if let Some(count) = counts.get_mut(&self.1) {
             *count = count.saturating_sub(1);
         }
@@ -297,7 +298,7 @@ impl Brokers {
         self.processes().into_iter().filter(|(id, _)| overdue.contains(id)).collect()
     }
 
-    /// Returns when the next renewal becomes overdue.
+    /// Returns the earliest time at which a broker will be late in renewing its Lease and must be probed.
     pub fn next_overdue(&self, now: Instant) -> Option<Instant> {
         self.leases.next_overdue(now)
     }
@@ -346,9 +347,12 @@ impl Brokers {
         all
     }
 
-    /// Returns brokers that are connected and renewed their Leases recently. A broker that stops disconnects
-    /// first, so if the Lease of a connected broker is released or deleted, another writer did that. The
-    /// broker repairs its Lease within a second, and until then the operator ignores the Lease.
+    /// Returns the brokers that are evidently running, whatever their Leases say now: they are connected to
+    /// the operator and renewed their Leases recently.
+    ///
+    /// A stopping broker disconnects before it releases its Lease. If the Lease of a connected broker is
+    /// released or deleted, another writer must have done that. The broker repairs its Lease within a second,
+    /// and until then the operator ignores the Lease.
     fn contradicted(&self, now: Instant) -> impl Iterator<Item = (i32, Instant, &Broker)> {
         self.records.iter().filter_map(move |(id, record)| {
             let (renewed, broker) = record.renewed.as_ref()?;
@@ -427,7 +431,8 @@ impl Brokers {
     pub fn processes(&self) -> BTreeMap<i32, Process> {
         let process =
             |id: i32, PublishedState { epoch, pod_ip, internal, serves_schemas, .. }: &PublishedState| {
-                // A restored membership object lists the pods of the cluster that it was copied from.
+                // Compare the registered address with that of the broker's current pod. If the membership
+                // object was restored from a backup, it has the addresses of the original cluster's pods.
                 let address = self.records.get(&id).and_then(|record| record.address);
                 let is_current =
                     |known: &&Registration| i64::from(known.epoch) == *epoch || known.address == address;
@@ -549,7 +554,8 @@ impl Brokers {
         self.zones.insert(node, zone);
     }
 
-    /// Returns brokers that have no rack and whose Leases have a different zone than their nodes.
+    /// Returns the brokers whose Leases do not show the zone of their node yet. Skips brokers that already
+    /// report a rack.
     pub fn zone_updates(&self) -> Vec<ZoneUpdate> {
         let zone_updates = |(id, parsed): (i32, &ParsedLease)| {
             let zone = self.zone_of(id).filter(|zone| parsed.published.zone.as_ref() != Some(*zone))?;
@@ -574,8 +580,8 @@ impl Brokers {
     }
 }
 
-/// Returns a pod's address if it uses the brokers' ServiceAccount. Anyone who can create such a pod already
-/// has all of the brokers' permissions.
+/// Returns a pod's IP address, or None if the pod does not run as the brokers' ServiceAccount. Such a pod can
+/// be trusted to be a broker, because anyone who can create it already has all of the brokers' permissions.
 fn address_of(cluster: &str, pod: &Pod) -> Option<IpAddr> {
     let account = pod.spec.as_ref()?.service_account_name.as_ref()?;
     (*account == account_name(cluster)).then(|| pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok())?

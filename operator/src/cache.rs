@@ -50,7 +50,8 @@ impl<K: Object> Publisher<K> {
 
 impl<K: Object> Default for Cache<K> {
     fn default() -> Self {
-        // The store is ready at once, so that a namespace that cannot be listed does not block the others.
+        // Mark the store as ready before any list is complete. Otherwise one namespace that cannot be listed
+        // would block reconciles in all other namespaces.
         let mut writer = Writer::default();
         writer.apply_watcher_event(&Event::InitDone);
         Self {
@@ -212,7 +213,8 @@ pub mod tests {
         let mut changes = cache.subscribe();
         cache.insert(object("x", 1, 2));
         assert_eq!(versions(&mut changes), [1]);
-        // The response to a status write can be the first to show a new spec.
+        // Subscribers also get a spec change that first appears in the response to a status write, before the
+        // watch delivers it.
         cache.record_write(object("x", 2, 4));
         cache.insert(object("x", 2, 3));
         cache.remove(&name_of(&object("x", 2, 4)));

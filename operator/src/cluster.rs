@@ -154,7 +154,7 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
 fn log_error(handle: &Handle, error: &Error) {
     let (namespace, name) = &handle.name;
     if error.is_benign() {
-        tracing::debug!(namespace, name, %error, "KafkaCluster reconcile ended early");
+        tracing::debug!(namespace, name, %error, "KafkaCluster reconcile was interrupted by a routine error");
     } else {
         tracing::warn!(namespace, name, %error, "KafkaCluster reconcile failed; retrying");
     }
@@ -183,8 +183,8 @@ pub fn is_paused(cluster: &KafkaCluster) -> bool {
     cluster.annotations().get(names::PAUSED).is_some_and(|value| value == "true")
 }
 
-/// Validates the cluster, builds and applies its objects, and writes its status (steps 2 to 5). Returns true
-/// if only a watch event can change the result, so that no polling is needed.
+/// Validates the KafkaCluster, builds and applies its objects, and writes its status. Returns true if the
+/// cluster needs no polling, because only a watch event can change the result.
 async fn reconcile_and_report(
     handle: &Handle,
     context: &Context,
@@ -290,8 +290,8 @@ async fn choose_pod_templates(
     Ok(upgrade.is_suspended)
 }
 
-/// Resizes volumes, then builds and applies all objects. Returns whether an upgrade is suspended, and the
-/// volume status.
+/// Resizes the PVCs, then builds and applies all objects of the cluster. Returns whether an image upgrade is
+/// suspended partway, and the progress of the storage changes.
 async fn apply_all(
     handle: &Handle,
     context: &Context,

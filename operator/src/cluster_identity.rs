@@ -68,7 +68,7 @@ pub async fn write_cluster_id(
                 namespace = handle.name.0,
                 name = handle.name.1,
                 reason,
-                "cannot store the cluster id in the KafkaCluster"
+                "the API server rejected the KafkaCluster's cluster id annotation; continuing without it"
             );
             Ok(false)
         }
@@ -99,7 +99,8 @@ pub async fn set_owners_of_secrets(
             _ => Ok(()),
         };
         match done {
-            // Access to Secrets is obtained later in the reconcile.
+            // Ignore a denied request, because the operator only grants itself access to Secrets later in the
+            // reconcile.
             Ok(()) | Err(Error::NotFound | Error::Refused(_)) => {}
             Err(error) => return Err(error),
         }
@@ -107,8 +108,9 @@ pub async fn set_owners_of_secrets(
     Ok(())
 }
 
-/// Cleans up after a deleted KafkaCluster. If `deletes_volumes`, deletes the CA, credentials and user Secrets.
-/// Otherwise keeps the CA and credentials, and removes any owners that an earlier operator set on them.
+/// Cleans up the Secrets of a deleted KafkaCluster. If its volumes are deleted too (`deletes_volumes`),
+/// deletes the CA, credentials and user Secrets. Otherwise keeps the CA and credentials Secrets, and removes
+/// any owner references that the operator had set on them.
 pub async fn clean_up_secrets(
     handle: &Handle,
     context: &Context,
@@ -123,7 +125,8 @@ pub async fn clean_up_secrets(
         let name = secret.name_any();
         let is_lasting = lasting.contains(&name);
         let is_users = SecretMetadata::of(&secret.metadata).component == Component::User.name();
-        // A user's copy of a Secret has the labels, but none of the operator's owner references.
+        // Skip Secrets without an owner reference from the operator. Someone may have copied one of the
+        // operator's Secrets, including its labels.
         let is_owned = secret.owner_references().iter().any(is_set_by_operator);
         if deletes_volumes && is_owned && (is_lasting || is_users) {
             Secrets::new(context, namespace).delete(&name, secret.uid()).await?;

@@ -76,7 +76,7 @@ struct Workers {
     lags: BTreeMap<String, i64>,
 }
 
-/// State shared by the reconcilers of both kinds.
+/// State shared by the KafkaConnect and KafkaConnector reconcilers.
 struct Shared {
     clusters: Arc<Clusters>,
     claimed: NamespaceClaims,

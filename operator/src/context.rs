@@ -94,7 +94,7 @@ impl Context {
 
     /// Waits until this replica is not the leader.
     pub async fn wait_until_standby(&self) {
-        // If the sender is gone, the process is exiting.
+        // Ignore the error of a closed channel, which only happens when the process is exiting.
         let _ = self.leader.clone().wait_for(|holds| !holds).await;
     }
 

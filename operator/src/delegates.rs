@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::watch::{ObjectName, name_of};
 use registry::{KindCache, KindCaches};
 
-/// KafkaTopic or KafkaUser.
+/// A resource kind that can live in a different namespace than its cluster: KafkaTopic or KafkaUser.
 pub trait Kind:
     Resource<DynamicType = (), Scope = NamespaceResourceScope>
     + Clone
@@ -43,7 +43,8 @@ pub trait Kind:
         ready.filter(|ready| ready.observed_generation == self.meta().generation)
     }
 
-    /// Returns whether the object is paused or terminating, so that spec changes are not propagated.
+    /// Returns whether the object is paused or terminating. Its spec changes are then not copied to its
+    /// delegate in the cluster's namespace.
     fn is_paused_or_deleting(&self) -> bool {
         self.annotations().get(names::PAUSED).is_some_and(|value| value == "true")
             || self.meta().deletion_timestamp.is_some()
@@ -98,7 +99,8 @@ pub struct Delegate<K> {
     pub record: DelegateRecord,
 }
 
-/// The content of the annotation [`namespaces::ORIGINAL`].
+/// What the operator records about the KafkaTopic or KafkaUser that a delegate represents. It is stored as
+/// JSON in the delegate's annotation [`namespaces::ORIGINAL`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct DelegateRecord {
@@ -161,8 +163,8 @@ impl<K: Kind> Delegate<K> {
         self.record.delegate_uid.is_some() && self.record.delegate_uid == self.object.uid()
     }
 
-    /// Returns the annotation content for a delegate that must survive the deletion of the object that it
-    /// represents.
+    /// Returns the delegate's record without `delegate_uid`. Once that record is written, deleting the
+    /// KafkaTopic or KafkaUser in the application's namespace no longer deletes the delegate.
     pub fn unbound(&self) -> DelegateRecord {
         DelegateRecord { delegate_uid: None, ..self.record.clone() }
     }

@@ -16,7 +16,7 @@ use crate::args::Args;
 use crate::error::Error;
 use crate::metrics::Metrics;
 
-/// Delay after a failed CRD adoption.
+/// Delay after a failed attempt to take over the CRDs from another Helm release.
 const ADOPTION_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// How long the `helm test` check waits for a Lease renewal.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(90);
@@ -47,7 +47,7 @@ async fn adopt(client: &Client, namespace: &str, release: &str) -> Result<(), Er
         }
         definition.annotations_mut().extend(notes.map(|(key, value)| (key.to_owned(), value.to_owned())));
         definition.labels_mut().insert(names::MANAGED_BY.to_owned(), "Helm".to_owned());
-        // Use Helm's field manager, so that its next apply has no conflicts.
+        // Apply the CRD as Helm's field manager, so that the next `helm upgrade` has no field conflicts.
         with_timeout(api.patch(&name, &PatchParams::apply("helm").force(), &Patch::Apply(&definition)))
             .await?;
         tracing::info!(name, release, "adopted a CRD left by another Helm release");

@@ -87,7 +87,7 @@ async fn main() -> ExitCode {
 
 /// Why the operator exits.
 enum ExitReason {
-    /// It received SIGTERM or SIGINT.
+    /// The operator received SIGTERM or SIGINT.
     Signal,
     /// A CRD was deleted, so the caches are invalid and the operator must restart.
     Restart,

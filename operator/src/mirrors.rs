@@ -36,8 +36,8 @@ const RECONCILE_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(20))
     .with_max_delay(Duration::from_secs(2))
     .without_max_times();
-/// Polling interval until the partition controller has run for the first time. No broker is known before
-/// that.
+/// Polling interval while mirrors wait for the partition controller's first run, before which the operator
+/// knows no brokers.
 const FIRST_PLAN_WAIT: Duration = Duration::from_millis(50);
 
 /// Reconciles the mirrors of one cluster until the cluster is gone or the operator stops.

@@ -147,7 +147,8 @@ impl Task {
         }
     }
 
-    /// Reconciles once. Returns false if something must be retried.
+    /// Reconciles the cluster's topics in other namespaces, and also its users if the KafkaUser cache is
+    /// synced (`knows_users`). Returns false if something must be retried.
     async fn reconcile(&mut self, knows_users: bool) -> bool {
         let handle = self.clusters.find(&self.delegate_cache.cluster);
         let cluster = handle.as_ref().and_then(|handle| handle.state().cluster.clone());

@@ -65,13 +65,14 @@ pub fn classify(object: &ObjectMeta, owner: &Owner) -> Claim {
 pub fn is_created_for(object: &ObjectMeta, cluster: &str) -> bool {
     label(object, names::CLUSTER) == Some(cluster)
         && (label(object, names::MANAGED_BY) == Some(MANAGER) || label(object, names::BROKER).is_some())
-        // Kubernetes copies the labels of a Service to its own EndpointSlices.
+        // Exclude EndpointSlices that Kubernetes manages. They have the same labels, because Kubernetes
+        // copies them from the Service.
         && label(object, SLICE_MANAGED_BY).is_none_or(|program| program == MANAGER)
 }
 
-/// Returns whether an object has the labels and the name of an optional cluster object, which is pruned when
-/// the spec no longer needs it. Labels alone are not enough: a user's copy of a Service has them too, and
-/// must not be pruned.
+/// Returns whether an object has the labels and the name of an object that the operator only creates for some
+/// specs, such as the ZooKeeper Service, and deletes when the spec no longer needs it. Labels alone are not
+/// enough: a user's copy of a Service has them too, and must not be deleted.
 pub fn is_optional_part(plural: &str, object: &ObjectMeta) -> bool {
     let (Some(cluster), Some(name)) = (label(object, names::CLUSTER), object.name.as_deref()) else {
         return false;
@@ -177,8 +178,9 @@ pub async fn release(
     Ok(())
 }
 
-/// Reads the KafkaCluster, bypassing the cache. `kubectl delete --cascade=orphan` removes owner references,
-/// and the watches may deliver that before the deletion.
+/// Checks with the API server that the KafkaCluster exists and is not being deleted, before it adopts an
+/// object. The cache is not enough: `kubectl delete --cascade=orphan` removes owner references, and the
+/// watches may deliver that change before the KafkaCluster's deletion.
 async fn read_living_cluster(context: &Context, owner: &Owner) -> Result<ObjectReference, Error> {
     let api: Api<KafkaCluster> = Api::namespaced(context.client.clone(), &owner.namespace);
     let found = with_timeout(api.get_opt(&owner.cluster)).await?;

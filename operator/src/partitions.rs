@@ -118,7 +118,7 @@ struct Task {
     last_brokers: Brokers,
     /// The summary that was last published to the cluster reconciler.
     summary: PublishedSummary,
-    /// Back-off state for a terminating namespace.
+    /// The growing delays between write attempts while the cluster's namespace is being deleted.
     terminating_waits: backon::ExponentialBackoff,
 }
 
@@ -178,7 +178,8 @@ impl Task {
                     sleep(self.terminating_waits.next().unwrap_or_default()).await;
                     return true;
                 }
-                // The controller already has the object's current state.
+                // A routine error such as a conflict only needs a short delay, because the controller has
+                // already been given the KafkaPartitions object's current state.
                 error if error.is_benign() => wait = wait.max(CONFLICT_RETRY_DELAY),
                 error => {
                     wait = PARTITIONS_WRITE_RETRY_DELAY;
@@ -299,8 +300,8 @@ impl Task {
         let state = self.handle.state();
         let until = |time: Instant| time.saturating_sub(now);
         let expiry = state.brokers.next_expiry(now).map_or(LONGEST_WAIT, until);
-        // The controller never runs for a terminating cluster, so a deadline that has passed would stay due
-        // forever.
+        // Ignore the controller's deadlines while the cluster is being deleted. The controller no longer runs
+        // then, so a deadline that has passed would wake this task in a busy loop.
         let is_deleted =
             state.cluster.as_ref().is_some_and(|cluster| cluster.metadata.deletion_timestamp.is_some());
         let deadline =

@@ -25,8 +25,8 @@ pub struct HandledRequest<'a> {
     pub uid: Option<&'a str>,
     /// Name of the annotation.
     pub annotation: &'static str,
-    /// The annotation's value without previously handled parts. If it has changed since, the annotation is
-    /// kept.
+    /// The pending requests in the annotation, as they were read before handling them. If they have changed
+    /// since, the annotation is not removed.
     pub text: &'a str,
     /// The part of the annotation's value that was handled and must not run again.
     pub carried_out: &'a str,

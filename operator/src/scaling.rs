@@ -114,7 +114,10 @@ impl Server {
     }
 
     fn credentials(&self) -> io::Result<Arc<Credentials>> {
-        self.credentials.borrow().clone().ok_or_else(|| io::Error::other("there is no certificate yet"))
+        self.credentials
+            .borrow()
+            .clone()
+            .ok_or_else(|| io::Error::other("the external metrics server has no TLS certificate yet"))
     }
 
     async fn handle(

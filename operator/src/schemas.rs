@@ -110,7 +110,7 @@ struct SchemasReconciler {
     handle: Weak<Handle>,
     clock: Clock,
     checks: HashMap<ObjectName, ScheduledCheck>,
-    /// Whether the cluster accepts each namespace, as last checked.
+    /// By namespace: the cached result of checking whether the KafkaCluster allows KafkaSchemas from it.
     permits: HashMap<String, Permit>,
 }
 
@@ -124,7 +124,8 @@ impl Reconciler for SchemasReconciler {
         self.operator.wait_until_active().await
     }
 
-    /// Registers the schemas that are due for a check. If no schema is due, sends no request.
+    /// Registers the KafkaSchemas that have changed or are due for a periodic check. If there are none, sends
+    /// no request.
     async fn reconcile(&mut self, _: Arc<ClusterKey>) -> Result<Requeue, Error> {
         let handle = self.find_cluster();
         self.context.may_write()?;
@@ -221,7 +222,8 @@ impl SchemasReconciler {
         Ok(())
     }
 
-    /// Looks up the cluster, and switches `context` to the context for its namespace.
+    /// Returns the cluster's handle, and updates `self.context` so that it only allows writes while this
+    /// operator holds the Lease of the cluster's namespace.
     fn find_cluster(&mut self) -> Option<Arc<Handle>> {
         let found = self.clusters.find(&self.cluster);
         let handle = found.as_ref().map_or_else(Weak::new, Arc::downgrade);

@@ -60,7 +60,7 @@ pub struct SecretMetadata {
     pub version: String,
     /// UID of its first owner.
     pub owner: String,
-    /// Value of its component label.
+    /// Value of the Secret's `app.kubernetes.io/component` label.
     pub component: String,
     /// The annotation with its certificate's renewal time and the fingerprint of the signing CA.
     pub certificate: Option<String>,
@@ -95,7 +95,8 @@ pub struct DesiredSecret<'a> {
     pub component: Component,
     /// Keys and values.
     pub data: Vec<(&'static str, String)>,
-    /// Value of the certificate annotation.
+    /// Value of the annotation `milena.dev/certificate`: the renewal time of a user's certificate, and the CA
+    /// that signed it.
     pub certificate: Option<String>,
 }
 
@@ -110,7 +111,8 @@ impl Owner {
         }
     }
 
-    /// Builds a Secret for this owner, to replace a Secret with the owners `present`.
+    /// Builds a Secret for this owner. `present` has the owner references of the existing Secret that it
+    /// replaces, if any.
     fn secret(&self, wanted: DesiredSecret<'_>, present: &[OwnerReference]) -> Secret {
         let own = (!wanted.component.lives_with_volumes()).then(|| self.reference.clone());
         let labels = [

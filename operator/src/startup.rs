@@ -47,7 +47,8 @@ pub fn start(
     let (for_clusters, nodes) = (claimed.clone(), cluster::watch_nodes(context.client.clone()));
     let clusters = Arc::new(Clusters::new(clock, move |handle| {
         let begin = for_clusters.context_for(&handle);
-        // The receiver lives as long as the operator.
+        // Sending cannot fail, because the task that watches Secrets keeps the receiver until the operator
+        // exits.
         let _ = namespaces.send(handle.name.0.clone());
         tokio::spawn(cluster::run(Arc::clone(&handle), begin.clone()));
         tokio::spawn(backup::run(Arc::clone(&handle), begin.clone()));
@@ -100,8 +101,8 @@ pub fn start(
     clusters
 }
 
-/// Starts the watches that the first release did not have. The operator keeps working if its RBAC roles or
-/// CRDs are too old for them.
+/// Starts the watches that were added after the first release, such as that of KafkaUsers. The operator keeps
+/// working if the installed RBAC roles or CRDs are too old for these watches.
 fn start_optional_watches(
     context: &Context,
     clusters: &Arc<Clusters>,
@@ -182,7 +183,7 @@ async fn watch_secrets(
     }
 }
 
-/// Starts a group of watches.
+/// Starts several watches that share one flag for reporting that their initial lists are complete.
 struct Starter<'a> {
     context: &'a Context,
     lists: Arc<PendingLists>,

@@ -49,12 +49,12 @@ pub struct State {
     pub users: BTreeMap<String, Arc<KafkaUser>>,
     /// The cluster's KafkaMirrors, by name.
     pub mirrors: BTreeMap<String, Arc<KafkaMirror>>,
-    /// Whether the cluster has had a mirror since the operator started. Brokers keep their RBAC permissions,
-    /// which they need to see the last mirror's removal.
+    /// Whether the cluster has had a KafkaMirror since the operator started. If so, brokers keep the RBAC
+    /// permissions for mirrors, without which they could not see that the last mirror was removed.
     pub had_mirrors: bool,
     /// The Secrets that the operator created for the cluster and its users.
     pub secrets: BTreeMap<String, SecretMetadata>,
-    /// Recent deletions of objects that the operator creates.
+    /// Recently deleted objects, so that a late response to a write does not put them back into the cache.
     deletions: Deletions,
     /// The controller that decides on the cluster's topics and partitions.
     pub controller: Controller,
@@ -236,8 +236,8 @@ impl Clusters {
             if is_over {
                 state.controller = Controller::new(&name.1);
             }
-            // Keep the state while the cluster has Secrets. They can outlive the cluster, and their watch
-            // would not deliver them again.
+            // Keep a deleted cluster's cached state while any of its Secrets exist. If the cluster is
+            // re-created, the watch will not deliver these Secrets again.
             let empty = is_over && state.secrets.is_empty();
             state.closed = empty;
             (wake, empty, std::mem::take(&mut state.backup.has_changes))
@@ -367,7 +367,8 @@ impl Clusters {
                 () => Wake::ObjectsAndUsers,
             }
         });
-        // This process's own writes, such as a renewed certificate, must also reach other namespaces.
+        // Update the users' Secrets in application namespaces even if this process made the change itself,
+        // for example by renewing a certificate.
         self.delegates.wake(&cluster);
     }
 
@@ -385,8 +386,8 @@ impl Clusters {
             state.back_up_topic(&name, topic.as_ref());
             match topic {
                 Some(topic) => state.controller.apply_topic(Arc::new(topic.with_open_requests())),
-                // Without a KafkaCluster, the topic cannot be soft-deleted. Keep its data as that of a
-                // missing topic.
+                // Without a KafkaCluster, the topic cannot be soft-deleted. Treat the KafkaTopic as missing
+                // instead of deleted, which keeps the topic's data.
                 None if state.cluster.is_none() => {
                     state.controller.remove_topic(&name, Removal::FoundMissing)
                 }

@@ -1,5 +1,6 @@
-//! Limits how many clusters upgrade their image at once. A cluster takes one of a limited number of slots for
-//! each broker restart, so a new leader needs no state from the previous leader.
+//! Limits how many clusters upgrade their broker image at once. A cluster needs one of a limited number of
+//! slots before each broker restart. Slots are only kept in memory, so after an operator failover each
+//! cluster simply takes a slot again.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

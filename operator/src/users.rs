@@ -117,8 +117,8 @@ impl Reconciler for UsersReconciler {
     async fn reconcile(&mut self, key: Arc<ClusterKey>) -> Result<Requeue, Error> {
         let name = name_of(&*key);
         if let Some(mut listed) = self.secrets_listed.take() {
-            // Continue after the timeout. Without permission to list Secrets, each write reveals whether its
-            // Secret exists.
+            // Continue even if the Secrets were not listed in time. The operator may lack permission to list
+            // them, and then learns whether a user's Secret exists when it writes that Secret.
             let _ = timeout(SECRETS_LIST_TIMEOUT, listed.wait_for(|listed| listed.contains(&name.0))).await;
         }
         let handle = self.clusters.find(&name).ok_or(Error::NotFound)?;

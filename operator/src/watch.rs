@@ -77,8 +77,8 @@ pub struct Watch<K: Resource> {
     pub definition: Option<CrdTracker>,
 }
 
-/// Passes every change to `sink`, forever. If objects are deleted because their CRD is, it stops delivering
-/// changes instead.
+/// Runs a watch and passes every change to `sink`. Never returns. If the kind's CRD is deleted, it stops
+/// delivering changes, so that the resulting deletions are not mistaken for a user's.
 pub async fn deliver<K>(watch: Watch<K>, metrics: Metrics, mut sink: impl FnMut(Change<K>))
 where
     K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
@@ -141,7 +141,7 @@ fn is_unavailable(error: &watcher::Error) -> bool {
     else {
         return false;
     };
-    // The response for an unknown kind is plain text and has no reason.
+    // Match the status code, because the 404 for an unknown kind is plain text without a `reason` field.
     matches!(cause, kube::Error::Api(status) if status.is_forbidden() || status.code == 404)
 }
 
@@ -209,7 +209,8 @@ impl Index {
         let object = match object.0 {
             Ok(object) => object,
             Err(error) => {
-                // Keep the cached version, because a stale state does less harm than none.
+                // If the new version of an object cannot be parsed, keep the previous version in the cache.
+                // That does less harm than treating the object as deleted.
                 tracing::warn!(namespace = name.0, name = name.1, %error, "skipping an object that cannot be parsed");
                 return;
             }

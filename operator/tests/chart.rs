@@ -34,7 +34,8 @@ fn chart_contains_current_crds() {
     assert_eq!(definitions.keys().collect::<Vec<_>>(), chart.keys().collect::<Vec<_>>());
     for (name, text) in definitions {
         assert!(chart.get(&name) == Some(&text), "{name} differs: run `cargo run -p milena-crds --bin gen`");
-        // The chart's template adds an annotation below this line.
+        // The chart's template inserts an annotation below the `metadata:` line, so each CRD must have
+        // exactly one such line.
         assert_eq!(text.lines().filter(|line| *line == "metadata:").count(), 1, "{name}");
     }
 }
@@ -143,7 +144,7 @@ fn digests_and_pull_secrets_reach_the_operator_and_the_brokers() {
 fn pods_have_no_fixed_user_by_default() {
     let Some(helm) = Helm::find() else { return };
     let mut security = json!({ "runAsNonRoot": true, "seccompProfile": { "type": "RuntimeDefault" } });
-    // The value is absent after `helm upgrade --reuse-values`.
+    // Null simulates `helm upgrade --reuse-values` from a chart version that did not have this value.
     let deployment = helm.object("Deployment", "operator.podSecurityContext=null").unwrap();
     assert_eq!(deployment["spec"]["template"]["spec"]["securityContext"], security);
     let test = helm.object("Pod", "operator.podSecurityContext.runAsUser=1000").unwrap();
@@ -173,7 +174,7 @@ fn flow_schema_defaults_to_cluster_wide_installs() {
 #[test]
 fn external_metrics_are_opt_in() {
     let Some(helm) = Helm::find() else { return };
-    // The value is absent after `helm upgrade --reuse-values`.
+    // Null simulates `helm upgrade --reuse-values` from a chart version that did not have this value.
     for values in ["externalMetrics.enabled=false", "externalMetrics=null"] {
         let rendered = json!(helm.template(&["--set", values]).unwrap()).to_string();
         assert!(!rendered.contains("-scaling") && !rendered.contains("EXTERNAL_METRICS"), "{values}");

@@ -35,7 +35,9 @@ pub async fn delete_backup_secrets(context: &Context, handle: &Handle) -> Result
     let first = first.filter(|first| first.metadata.deletion_timestamp.is_none());
     let Some(uid) = first.and_then(|first| first.uid()) else { return Ok(()) };
     let owns_brokers = handle.state().backup.owns_brokers(&uid);
-    // Keep the Secrets, because a restore from a backup creates them before the KafkaCluster.
+    // Backup Secrets that own no StatefulSet, of a KafkaCluster that this process has never seen, may be part
+    // of a restore in progress. Do not delete them: a tool such as Velero restores Secrets before the
+    // KafkaCluster.
     if !owns_brokers && !handle.state().backup.had_cluster {
         return Ok(());
     }

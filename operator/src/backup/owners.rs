@@ -21,7 +21,7 @@ use crate::state::backup_ledger::{Name, Owned, OwnerPolicy};
 enum OwnerChange {
     /// Set this owner, plus the first backup Secret as a second owner.
     SetBoth(OwnerReference),
-    /// Set only this owner.
+    /// Set this owner, without the backup Secret as a second owner.
     Adopt(OwnerReference),
     /// Delete the object, which is the Secret of a deleted KafkaUser.
     Delete,
@@ -54,7 +54,8 @@ pub async fn add_missing_owners(
                 }
             }
             Err(Error::NotFound) => {}
-            // A Lease changes every second, so conflicts are common. Continue with the other objects.
+            // The owner patch often conflicts on a broker's Lease, which is renewed every second. Update the
+            // other objects before returning the conflict.
             Err(Error::Conflict) => result = Err(Error::Conflict),
             Err(error) => return Err(error),
         }

@@ -22,7 +22,7 @@ use crate::secrets::text;
 use crate::state::cluster_label;
 use crate::watch::ObjectName;
 
-/// Delay after a failure.
+/// Delay after a failed attempt to re-create custom resources from the backup Secrets.
 const RECREATE_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Delay between checks for a missing CRD.
 const MISSING_CRD_DELAY: Duration = Duration::from_secs(1);
@@ -72,8 +72,9 @@ async fn recreate_with_retries(client: &Client, scope: &Scope) {
 
 async fn recreate_in_all_clusters(client: &Client, scope: &Scope) -> Result<(), Error> {
     let uids = CrdUids::read(client).await?;
-    // Find clusters by their StatefulSets, because the operator can only read Secrets in namespaces with a
-    // cluster. Use the API server's cache, because elections wait for this list.
+    // Find clusters by their StatefulSets and not by their backup Secrets, because the operator may only read
+    // Secrets in namespaces that have a cluster. Let the API server respond from its cache, which is faster,
+    // because no partition leader is elected until this check is done.
     let ours = ListParams::default().labels(&format!("{}={MANAGER}", names::MANAGED_BY)).match_any();
     let mut clusters: BTreeMap<ObjectName, BTreeSet<String>> = BTreeMap::new();
     for api in scope.apis::<StatefulSet>(client) {

@@ -21,7 +21,7 @@ use crate::state::Handle;
 use crate::state::backup_format::{key, of_topic, of_user};
 use crate::state::backup_ledger::Changes;
 
-/// Component label of the backup Secrets.
+/// Value of the `app.kubernetes.io/component` label on the backup Secrets.
 const COMPONENT: &str = "copies";
 /// Annotation of the first backup Secret: the UIDs of the CRDs at the time of the backup, as JSON.
 const CRD_UIDS_ANNOTATION: &str = "milena.dev/definitions";
@@ -68,8 +68,9 @@ pub async fn write(context: &Context, handle: &Handle) -> Result<(), Error> {
         let opened = open_ledger(context, handle, &api).await;
         opened.inspect_err(|_| handle.state().backup.close())?;
     }
-    // Backup Secrets that own no StatefulSet are new or were restored. The CRD UIDs that they record may come
-    // from another Kubernetes cluster.
+    // If the backup Secrets own no StatefulSet, they are new or a tool has restored them. The CRD UIDs that
+    // they record may then come from another Kubernetes cluster, so a different UID does not mean that a CRD
+    // was deleted.
     let owns_brokers = handle.state().backup.owns_brokers(&first.uid);
     if !owns_brokers || handle.state().backup.has_due() {
         let now = CrdUids::read(&context.client).await?;

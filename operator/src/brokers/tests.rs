@@ -134,7 +134,7 @@ fn connected_broker_survives_foreign_lease_release_or_deletion() {
         assert!(brokers.next_expiry(SECOND).is_some());
         drop(connection);
         assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Dead, "the process has disconnected");
-        // Nobody repairs the Lease.
+        // If the broker does not repair its Lease in time, it counts as dead even though it is connected.
         let _connection = brokers.connected().hold(0);
         assert_eq!(liveness(&brokers, 0, SECOND * 4), Liveness::Dead);
     }

@@ -44,8 +44,9 @@ pub fn to_status_problem(error: &Error) -> Option<Invalid> {
     }
 }
 
-/// Applies the objects that differ, in order, then prunes the rest. If `cannot_read_secrets`, the operator cannot read
-/// Secrets, so `desired` is incomplete and nothing is pruned.
+/// Applies, in order, each `desired` object that differs from its live version, then deletes the cluster's
+/// objects that are no longer desired. If `cannot_read_secrets`, `desired` is incomplete, so nothing is
+/// deleted.
 pub async fn apply(
     handle: &Handle,
     context: &Context,

@@ -53,9 +53,9 @@ pub fn decide(
     (!right).then_some(Reason::Edited)
 }
 
-/// Returns whether an apply reverted another writer's change to `live`. `got` is the response. If
-/// `was_applied` is false, this process has never applied the object, so an absent object is new and was not
-/// deleted.
+/// Returns whether an apply undid another writer's edit or deletion of an object. `live` is the object before
+/// the apply, and `got` the object after it. `was_applied` says whether this process has applied the object
+/// before; if not, a missing object counts as new and not as deleted.
 pub fn reverted_drift(
     reason: Reason,
     was_applied: bool,

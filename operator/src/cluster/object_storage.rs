@@ -40,8 +40,8 @@ pub fn check(spec: &KafkaClusterSpec) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the brokers' environment variables. There are none without a bucket, so that existing pods do not
-/// restart.
+/// Returns the environment variables that configure object storage in broker pods. A cluster without a bucket
+/// gets none, so that upgrading the operator does not change its pod template and restart its brokers.
 pub fn variables(spec: &KafkaClusterSpec) -> impl Iterator<Item = (&'static str, String)> {
     let (own, origin) = (spec.object_storage.as_ref(), spec.origin());
     let names = |names: &[String]| (!names.is_empty()).then(|| names.join(","));
@@ -98,7 +98,8 @@ pub fn add_workload_identity(
 /// Builds the `ObjectStorage` condition from the status in each broker's Lease, which is `Ready` or `Reason:
 /// message`.
 pub fn condition(cluster: &KafkaCluster, reported: &BTreeMap<i32, String>) -> Option<Condition> {
-    // Without spec.objectStorage there is a condition only while a broker reports that it needs a bucket.
+    // If `spec.objectStorage` is unset, the `ObjectStorage` condition only exists while a broker reports that
+    // it needs a bucket.
     let url = || cluster.spec.object_storage.as_ref().map(|storage| &storage.url);
     let brokers = cluster.spec.broker_ids();
     let mut with_offline_partitions =

@@ -19,7 +19,7 @@ use super::{quantity, volumes};
 pub struct Pool {
     /// Name of the pool. None for the default pool, which has the brokers of `spec.brokers`.
     pub name: Option<String>,
-    /// The name of its StatefulSet.
+    /// Name of the pool's StatefulSet.
     pub set: String,
     /// Ids of the brokers to run: those in the spec, plus removed brokers that still hold partitions.
     pub ids: Range<i32>,
@@ -31,7 +31,8 @@ pub struct Pool {
     pub resources: Option<ResourceRequirements>,
     /// Scheduling options and additions for the pods.
     pub pod: PodOptions,
-    /// The revision of the pod template, and the config entries whose change restarts the pods.
+    /// The inputs of the pool's pod template that are not in the KafkaCluster: the template revision, and the
+    /// broker config entries that only take effect on a restart.
     pub basis: TemplateInputs,
 }
 
@@ -170,7 +171,8 @@ fn retain_used_brokers_and_volumes(
         }
         pool.storage.volumes = pool.storage.volumes.max(volumes::count(set).min(MAX_VOLUMES));
     }
-    // Bring back brokers whose StatefulSet was deleted or scaled down manually.
+    // Extend the pool to brokers that still hold partitions but are in no StatefulSet, because someone
+    // deleted the StatefulSet or scaled it down manually.
     while pool.ids.end < MAX_BROKERS && in_use.contains(&pool.ids.end) && !taken.contains(&pool.ids.end) {
         pool.ids.end = pool.ids.end.saturating_add(1);
     }

@@ -35,8 +35,9 @@ pub struct Replacement {
 }
 
 impl Replacement {
-    /// Returns the progress of a volume replacement as stored in the status, for a reconcile that could not
-    /// advance it. `why` is the reason to report.
+    /// Returns the state of a broker's volume replacement, unchanged from the KafkaCluster's status, for use
+    /// when this reconcile cannot advance it. A pending replacement is reported as blocked, with the message
+    /// `why`.
     pub fn before(cluster: &KafkaCluster, why: &str) -> Self {
         let is_lost = stored_replacement(cluster).is_some_and(|known| known.lost_node.is_some());
         let asked = is_lost || cluster.annotations().contains_key(names::REPLACE_BROKERS);

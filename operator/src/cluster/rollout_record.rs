@@ -25,8 +25,8 @@ pub struct Record {
     pub settings: String,
     /// The template of each StatefulSet.
     pub templates: Templates,
-    /// The templates from before the current upgrade. Brokers that still use them do not restart on a
-    /// rollback.
+    /// The pod templates from before the current image upgrade. A rollback returns to exactly these
+    /// templates, so that brokers that were not upgraded yet do not restart.
     #[serde(default, skip_serializing_if = "Templates::is_empty")]
     pub former: Templates,
 }

@@ -74,7 +74,8 @@ impl StatefulSets {
         self.iter().flat_map(|(name, set)| ids(set).map(move |id| (id, names::pod(name, id)))).collect()
     }
 
-    /// Converts the `found` pods into the input for choosing the next restart.
+    /// Summarizes, for each broker pod in `found`, its readiness and whether it has the current pod template.
+    /// The controller uses the result to choose the next broker to restart.
     pub fn read_pods(&self, found: &[Pod], now: Timestamp) -> Pods {
         let found: BTreeMap<String, &Pod> = found.iter().map(|pod| (pod.name_any(), pod)).collect();
         let mut by_broker = BTreeMap::new();

@@ -43,7 +43,8 @@ pub struct TemplateInputs {
 }
 
 impl TemplateInputs {
-    /// Returns the inputs for new pods with this config.
+    /// Returns the newest pod template revision, with the entries of `config` that only take effect on a
+    /// restart.
     pub fn newest(config: &Config) -> Self {
         Self { revision: NEWEST, restart_settings: build::restart_settings(&build::properties(config)) }
     }
@@ -60,8 +61,8 @@ pub struct Template {
 /// Templates by StatefulSet name.
 pub type Templates = BTreeMap<String, Template>;
 
-/// Gives each pool the pod template revision that leaves its pods unchanged, or else the newest revision.
-/// Records the chosen templates for the next reconcile.
+/// Chooses the pod template revision of each pool. A pool keeps its revision if that avoids restarting its
+/// pods, and otherwise gets the newest revision. Records the chosen templates for the next reconcile.
 ///
 /// # Errors
 /// Fails if a template cannot be serialized.
@@ -104,8 +105,9 @@ fn has_no_pods(set: &DynamicObject) -> bool {
     stateful_sets::is_observed(set) && stateful_sets::number(set, "/status/replicas") == 0
 }
 
-/// Returns the inputs that reproduce the last applied template, or the template from before an upgrade that
-/// is being rolled back.
+/// Returns the template revision and config with which the pool's pod template equals the last applied
+/// template, or the template from before an upgrade that is being rolled back. Returns None if the template
+/// changes in any case.
 fn unchanged_inputs(
     cluster: &ResolvedCluster,
     pool: &Pool,

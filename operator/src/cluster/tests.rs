@@ -214,7 +214,8 @@ fn zookeeper_is_opt_in() {
     assert_eq!(added[0].as_ref().unwrap()["value"], json!("0.0.0.0:2181"));
     assert_eq!(added[1].as_ref().unwrap()["containerPort"], json!(2181));
     assert_eq!(template, without);
-    // Up-to-date CRDs already reject this in the API server.
+    // The operator rejects `spec.zookeeper` together with `spec.authorization`, in case the installed CRD is
+    // too old to reject it.
     let both = cluster(
         json!({ "storage": { "size": "1Gi" }, "zookeeper": {}, "authorization": { "type": "simple" } }),
     );

@@ -109,7 +109,8 @@ fn count_brokers(cluster: &ResolvedCluster, pods: &[Pod], image: &str) -> Broker
         cluster.pools.wanted.iter().flat_map(|pool| pool.ids.clone().map(|id| names::pod(&pool.set, id)))
     {
         let pod = pods.iter().find(|pod| pod.name_any() == name);
-        // A missing pod will get the new image, unless admission rejects it.
+        // Count a missing pod as upgraded, because it will be created with the new image unless admission
+        // rejects it.
         let has_it =
             pod.is_none_or(|pod| pod.annotations().get(build::IMAGE).is_some_and(|has| has == image));
         brokers.wanted += 1;

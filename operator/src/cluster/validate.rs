@@ -59,7 +59,7 @@ pub struct ResolvedCluster {
 pub struct Invalid {
     /// Condition reason.
     pub reason: &'static str,
-    /// What is wrong and how to fix it.
+    /// A description of the problem and how to fix it.
     pub message: String,
 }
 

@@ -39,7 +39,7 @@ const TEMPLATES: &str = "/spec/volumeClaimTemplates";
 #[derive(Default)]
 pub struct ClaimCache(Option<(Option<i64>, Instant, Vec<PersistentVolumeClaim>)>);
 
-/// The state of the volumes.
+/// The progress and problems of applying storage changes to a cluster's PVCs.
 #[derive(Debug, Default)]
 pub struct Outcome {
     /// Why the volumes cannot be expanded.
@@ -127,7 +127,8 @@ async fn resize(
             Patch::Merge(json!({ "spec": { "resources": { "requests": { "storage": resize.size } } } }));
         match with_timeout(api.patch(&resize.claim, &patch_params(), &patch)).await {
             Ok(_) | Err(Error::NotFound) => {}
-            // Before Kubernetes 1.32, a PVC's request cannot be lowered. The volume is already large enough.
+            // Kubernetes before 1.32 rejects lowering a PVC's requested size. Ignore that, because the volume
+            // only ends up larger than needed.
             Err(Error::Refused(_)) if !resize.is_growth => {}
             Err(Error::Refused(why)) => {
                 let message = format!(
@@ -193,7 +194,8 @@ pub async fn delete_if_templates_differ(
             DeleteParams { propagation_policy: Some(PropagationPolicy::Orphan), ..delete_params(live) };
         with_timeout(api.delete(&name, &orphan)).await?;
         let note = format!(
-            "{} of {} per broker; re-creating the StatefulSet while its pods keep running",
+            "{} of {} per broker requested; re-creating the StatefulSet to change its volume claim \
+             templates. Its pods keep running",
             if count(desired) == 1 { "A volume".to_owned() } else { format!("{} volumes", count(desired)) },
             wanted.size
         );

@@ -161,7 +161,8 @@ fn auth_config(way: Option<AuthenticationType>, secret: &str) -> Vec<(&'static s
     }
 }
 
-/// Returns the spec of the workers' KafkaUser, or None for OAuth, whose principal the operator does not know.
+/// Returns the spec of the KafkaUser that the operator creates for the Connect workers. Returns None for
+/// OAuth, because the operator does not know which principal the workers' token has.
 fn own_user(connect: &KafkaConnect, way: AuthenticationType) -> Option<Value> {
     let (field, authentication) = match way {
         AuthenticationType::OAuth => return None,

@@ -14,7 +14,8 @@ use crate::cluster::diff::{self, Applied};
 use crate::context::Context;
 use crate::error::Error;
 
-/// The last apply by this process, per kind.
+/// Applies a KafkaConnect's objects. It remembers the hashes of the last apply for each kind, so that it can
+/// skip unchanged objects.
 #[derive(Default)]
 pub struct Applier(HashMap<String, Applied>);
 

@@ -25,7 +25,8 @@ use crate::error::Error;
 use crate::reconciler::{Reconciler, Requeue};
 use crate::requests::{self, HandledRequest};
 
-/// Delay before repeating a request that a worker rejected, or a state change that it has not shown yet.
+/// Delay before repeating a REST request that a worker rejected, or a pause, resume or stop that the
+/// connector's status does not show yet.
 const REQUEST_RETRY_DELAY: Duration = Duration::from_secs(20);
 /// Delay before repeating a rejected request to change offsets. Workers reject them briefly while a sink's
 /// consumers leave their group.
@@ -35,7 +36,7 @@ const SECRET_PROPAGATION_DELAY: Duration = Duration::from_secs(10);
 /// Condition type that reports ignored annotations. Only present while there are any.
 const REQUESTS: &str = "Requests";
 
-/// A request that a worker rejected, with the time and the reason.
+/// A connector config or one-time request that a Connect worker rejected, with the time and the reason.
 struct Rejection<T> {
     what: T,
     at: Instant,
@@ -63,7 +64,8 @@ pub struct ConnectorReconciler {
     requested: Option<(ConnectorState, Instant)>,
     rejected_config: Option<Rejection<Settings>>,
     rejected_request: Option<Rejection<Request>>,
-    /// The version of the connector's Secrets, and since when the operator has waited for workers to have it.
+    /// A hash of the Secret values that the connector's config refers to, and when the operator began to wait
+    /// for these values to reach the workers.
     awaited_secrets: Option<(String, Instant)>,
     /// Number of reconciles in which the worker did not respond. The next reconcile tries a different worker.
     misses: usize,
@@ -125,8 +127,8 @@ impl ConnectorReconciler {
         let before = connector.status.clone().unwrap_or_default();
         let generation = connector.metadata.generation;
         if std::mem::replace(&mut self.generation, generation) != generation {
-            // Continue the previous leader's restart count from the status, unless the spec has changed
-            // since.
+            // Load the connector's count of automatic restarts from its status, where an earlier operator
+            // process may have left it. Reset the count if the spec has changed since.
             let known =
                 Restarts { count: before.restarts, last: before.last_restart.as_ref().map(|time| time.0) };
             self.restarts =

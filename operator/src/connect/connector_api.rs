@@ -41,8 +41,9 @@ impl Worker<'_> {
         Ok((Some(running), self.read("status").await?))
     }
 
-    /// Fills in the status. Topics and offsets are only fetched if `is_idle`, and keep their values if the
-    /// request fails.
+    /// Fills in the KafkaConnector's `status` from the worker's report (`seen`). Fetches the topics and
+    /// offsets only if the connector has no change in progress (`is_idle`), and keeps their previous values
+    /// if that fails.
     pub async fn describe(
         &self,
         seen: &ConnectorStatus,
@@ -118,7 +119,8 @@ impl Worker<'_> {
 pub async fn has_secrets(worker: SocketAddr, class: &str, found: &[&SecretValue]) -> Option<bool> {
     const SETTING: &str = "tasks.max";
     let markers: String = found.iter().map(|found| placeholder(&found.marker())).collect();
-    // Omit the connector's config, because validating it would connect to the external system.
+    // Send only the class and `tasks.max`. If the worker validated the connector's full config, it would
+    // connect to the external system.
     let body = json!({ "connector.class": class, SETTING: format!("{markers}1") });
     let simple_name = class.rsplit(|one: char| !one.is_ascii_alphanumeric()).next()?;
     let path = format!("/connector-plugins/{simple_name}/config/validate");

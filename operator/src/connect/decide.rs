@@ -21,7 +21,8 @@ const SECRETS_VERSION: &str = "milena.secrets.version";
 /// Back-off after the first restart. It doubles with each restart, up to the maximum.
 const MIN_BACKOFF_SECONDS: i64 = 10;
 const MAX_BACKOFF_SECONDS: i64 = 600;
-/// The restart count resets once a connector has run this much longer than its next back-off.
+/// How long a connector must stay healthy, in addition to its current restart back-off, before its count of
+/// automatic restarts is reset.
 const STABLE_PERIOD: SignedDuration = SignedDuration::from_mins(2);
 
 /// The response to `GET /connectors/NAME/status`.
@@ -152,8 +153,8 @@ pub fn request(connector: &KafkaConnector) -> (Option<Request>, Vec<String>) {
     (first, ignored)
 }
 
-/// Parses offsets from a list, a single entry, or the REST API's `{"offsets": […]}`. A suffix such as `#2` is
-/// ignored.
+/// Parses connector offsets from JSON: a list of entries, a single entry, or the REST API's `{"offsets":
+/// […]}`. Ignores text after the JSON, such as the `#2` that users append to repeat a request.
 fn offsets_in(text: &str) -> Option<Value> {
     let given = serde_json::Deserializer::from_str(text).into_iter::<Value>().next()?.ok()?;
     let list = match given.get("offsets").unwrap_or(&given) {

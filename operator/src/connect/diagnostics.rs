@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use kube::ResourceExt as _;
 
-/// Maximum number of characters in a message.
+/// Maximum number of characters in a condensed error message for a status.
 const MAX_MESSAGE_CHARS: usize = 600;
 const CAUSE: &str = "Caused by: ";
 

@@ -20,7 +20,8 @@ pub const MAX_LISTED: usize = 200;
 /// Maximum size of the offsets in a status.
 const MAX_OFFSET_BYTES: usize = 32_000;
 
-/// The reason and message of a true (`Ok`) or false (`Err`) condition.
+/// The content of a status condition: `Ok` with the reason and message if the condition is true, and `Err` if
+/// it is false.
 pub type Verdict = Result<(&'static str, String), NotReady>;
 
 /// Builds a condition, keeping `lastTransitionTime` if the status value is unchanged.
@@ -112,8 +113,8 @@ pub fn offsets(response: &Value, workers: &Workers) -> Vec<PodPart> {
         .filter_map(|text| serde_json::from_str(text).ok())
         .filter(Value::is_object)
         .map(|mut one| {
-            // The API server drops nulls from a merge patch, so the status would be rewritten on every
-            // reconcile.
+            // Remove null fields, which a merge patch cannot store. Otherwise the stored status would never
+            // equal the desired status, and every reconcile would write it again.
             drop_nulls(&mut one);
             PodPart(one)
         })

@@ -57,7 +57,8 @@ pub fn value_of(secret: Option<&Secret>, reference: &Reference) -> Result<Secret
     let Reference { secret: name, key } = reference;
     let secret = secret.ok_or_else(|| format!("there is no Secret {name}: create it with the key {key}"))?;
     let label = |name: &str| secret.labels().get(name).map(String::as_str);
-    // A KafkaUser's Secret has the `connection` label if its cluster is in another namespace.
+    // A KafkaUser's Secret has the component label `user`, or `connection` if the user's cluster is in
+    // another namespace.
     let is_of_user =
         [Some(Component::User.name()), Some(CONNECTION_COMPONENT)].contains(&label(names::COMPONENT));
     // Refuse the operator's own Secrets, except those of users. With the key of the cluster CA, a connector

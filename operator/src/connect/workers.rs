@@ -53,7 +53,7 @@ pub struct ConnectReconciler {
     /// A guard that makes the operator keep renewing the Lease that lets it manage this namespace.
     _claim: Arc<()>,
     applier: Applier,
-    /// The referenced values in the Secret that workers mount.
+    /// The values of the `${secrets:NAME:KEY}` references, as last copied into the Secret that workers mount.
     secrets: Values,
     /// Whether the platform assigns user ids to pods.
     assigns_users: Option<bool>,
@@ -269,7 +269,8 @@ impl ConnectReconciler {
         }
         let before = worker_secrets::read_collected(&context, &connect).await?;
         let values = worker_secrets::read_values(&context, &namespace, &named).await?;
-        // The Secret keys in use are only known once the workers run the current spec.
+        // Only remove unused keys from the mounted Secret once all workers run the current spec. Until then,
+        // an old worker may still need them.
         let is_current = connect
             .status
             .as_ref()

@@ -109,8 +109,9 @@ pub struct DelegateRegistry {
 }
 
 impl DelegateRegistry {
-    /// Records a change of a KafkaTopic or KafkaUser. Returns the change for further handling, unless the
-    /// object is in another namespace than its cluster.
+    /// Updates the caches with a watch event for a KafkaTopic or KafkaUser. Returns None if the object is in
+    /// a different namespace than its cluster. Otherwise returns the event, which the caller must also apply
+    /// to the cluster's state.
     pub fn record_change<K: Kind>(&self, change: Change<K>) -> Option<Change<K>> {
         let (name, cluster) = match &change {
             Change::Applied(object) | Change::Found(object) | Change::Deleted(object) => {
@@ -167,7 +168,8 @@ impl DelegateRegistry {
         delegate_cache.wake.notify_one();
     }
 
-    /// Wakes a cluster's task after some other change to the cluster.
+    /// Wakes the task that reconciles a cluster's topics and users in other namespaces, after a change to
+    /// something else that it reads, such as a Secret.
     pub fn wake(&self, cluster: &ObjectName) {
         if let Some(delegate_cache) = lock(&self.clusters).get(cluster) {
             delegate_cache.wake.notify_one();

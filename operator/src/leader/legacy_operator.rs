@@ -18,7 +18,7 @@ use crate::error::Error;
 
 /// Type of the condition that is added to a KafkaCluster's status to see whether another operator removes it.
 const PROBE_CONDITION: &str = "OtherOperator";
-/// Interval between checks whether the condition still exists.
+/// Interval between checks whether another operator has removed [`PROBE_CONDITION`] from the status.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns whether another operator reconciles the cluster within `wait`. This operator must not

@@ -35,16 +35,17 @@ const DURATION: Duration = Duration::from_secs(20);
 const PERIOD: Duration = Duration::from_secs(3);
 /// Delay after a failed request.
 const CLAIM_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Maximum time that another active operator needs to reveal itself.
+/// How long to wait for a sign of another operator installation before managing a namespace.
 const DETECTION_TIME: Duration = Duration::from_secs(3);
-/// If the `Members` condition disappears this many times, another operator is removing it. A restore can
-/// remove it once or twice.
+/// Number of times that a KafkaCluster's `Members` condition must disappear before the operator suspects that
+/// another operator is removing it. Restoring the KafkaCluster from a backup can also remove it once or
+/// twice.
 const CONTESTED_REMOVALS: u32 = 3;
 /// Interval for repeating the Event, because Events expire after an hour.
 const EVENT_REPEAT_INTERVAL: Duration = Duration::from_secs(600);
 
-/// The namespaces in which this operator installation tries to hold the Lease that lets it manage them.
-/// Clones share the same state.
+/// The namespaces that this operator installation wants to manage. It may only write in a namespace while it
+/// holds that namespace's Lease. Clones share the same state.
 #[derive(Clone)]
 pub struct NamespaceClaims {
     context: Context,
@@ -52,7 +53,8 @@ pub struct NamespaceClaims {
 }
 
 struct NamespaceEntry {
-    /// Whether this replica is active in the namespace.
+    /// Whether this replica may write in the namespace: it is the leader, and its installation holds the
+    /// namespace's Lease.
     is_active: watch::Receiver<bool>,
     clusters: Vec<Weak<Handle>>,
     /// A guard that keeps the namespace's Lease renewed. Each task that belongs to no cluster holds a clone.
@@ -119,7 +121,8 @@ impl NamespaceClaims {
         let mut all = self.wanted();
         let Some(wanted) = all.get_mut(name) else { return true };
         wanted.clusters.retain(|handle| handle.strong_count() > 0);
-        // The tasks of a deleted cluster still clean up, if this operator manages the namespace.
+        // If this operator manages the namespace, keep its Lease until the tasks of deleted clusters have
+        // finished their cleanup.
         let has_work =
             wanted.clusters.iter().filter_map(Weak::upgrade).any(|one| is_ours || !one.is_closed());
         let has_work = has_work || Arc::strong_count(&wanted.claim) > 1;
@@ -134,7 +137,8 @@ impl NamespaceClaims {
 /// Another operator that manages the namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum OtherOperator {
-    /// Identified by the namespace and name of its leader election Lease, which match its Deployment.
+    /// An operator that holds the namespace's Lease. The value is the namespace and name of its leader
+    /// election Lease, which are also those of its Deployment.
     Named(String),
     /// An operator of version 0.1.0.
     Legacy,
@@ -182,7 +186,7 @@ impl Claimant {
                     PERIOD
                 }
                 Err(error) => {
-                    tracing::debug!(namespace = self.namespace, %error, "failed to claim a namespace; retrying");
+                    tracing::debug!(namespace = self.namespace, %error, "failed to acquire or renew the namespace's Lease; retrying");
                     CLAIM_RETRY_DELAY
                 }
             };
@@ -201,9 +205,11 @@ impl Claimant {
     /// Checks the Lease once. A standby replica only reads it, so that it can start immediately when it
     /// becomes the leader.
     async fn claim(&mut self, leads: bool) -> Result<(), Error> {
-        // After a failed check, the wait for expiry starts over.
+        // Forget when the other holder's Lease was first seen, so that the wait for its expiry starts over if
+        // this check fails.
         let seen = self.seen.take();
-        // Even a forbidden read does not prove that there is no other operator.
+        // Report every failed read as a timeout, so that it is retried. After a "forbidden" error, the caller
+        // would manage the namespace without the Lease, even though another operator may hold it.
         let lease = with_timeout(self.api.get_opt(LEASE)).await.map_err(|_| Error::Timeout)?;
         let spec = lease.as_ref().and_then(|lease| lease.spec.clone()).unwrap_or_default();
         let is_contested = self.is_contested(leads);
@@ -225,7 +231,8 @@ impl Claimant {
         }
         if (is_beginning || is_contested) && self.detects_legacy_operator().await? {
             self.yield_to(OtherOperator::Legacy).await;
-            // Clear the Lease, so that the next leader also probes for a 0.1.0 operator first.
+            // If this installation held the namespace's Lease, clear it. The next leader replica then has to
+            // acquire the Lease again, and checks for an operator of version 0.1.0 before it does.
             let Some(lease) = lease.filter(|_| !is_new) else { return Ok(()) };
             return self.write(Lease { spec: None, ..lease }).await;
         }
@@ -247,7 +254,8 @@ impl Claimant {
         }
     }
 
-    /// Returns whether an operator without the namespace's Lease seems to be writing statuses too.
+    /// Returns whether another operator seems to write the KafkaClusters' statuses without holding the
+    /// namespace's Lease, as version 0.1.0 does.
     fn is_contested(&self, leads: bool) -> bool {
         let is_active = leads && *self.ours.borrow();
         let mut is_contested = false;
@@ -278,8 +286,9 @@ impl Claimant {
         first.is_some_and(|first| name_of(first) != context.lease)
     }
 
-    /// Suspends this operator in the namespace, and probes for a 0.1.0 operator on a cluster that has been
-    /// reconciled.
+    /// Returns whether an operator of version 0.1.0 also manages the namespace. The check needs a
+    /// KafkaCluster that has been reconciled before, and suspends this operator's reconciles in the
+    /// namespace.
     async fn detects_legacy_operator(&self) -> Result<bool, Error> {
         if !self.context().wait_until_active().await {
             return Err(Error::NotLeader);

@@ -33,13 +33,13 @@ pub struct Connections {
 }
 
 impl Connections {
-    /// Creates an empty set. Open connections are recorded in `connected`, and exited processes are sent to
-    /// `exits`.
+    /// Starts with no connections. Brokers with an open connection are recorded in `connected`, and broker
+    /// processes that have exited are sent to `exits`.
     pub fn new(identity: Identity, connected: ConnectedBrokers, exits: mpsc::Sender<ExitedProcess>) -> Self {
         Self { identity, connected, held: BTreeMap::new(), exits }
     }
 
-    /// Keeps connections to exactly these processes.
+    /// Keeps a connection open to each of these broker processes, and closes all other connections.
     pub fn hold(&mut self, processes: &BTreeMap<i32, Process>) {
         self.held.retain(|broker, (held, task)| {
             let keep = processes.get(broker) == Some(held);

@@ -98,8 +98,9 @@ async fn check_responds(identity: &Identity, process: &Process) -> io::Result<()
 }
 
 impl Liveness {
-    /// Confirms newly expired Leases. Returns false if the API server does not respond, in which case no
-    /// election could be written anyway.
+    /// Reads each broker Lease that has newly expired in the cache from the API server, to confirm that it
+    /// was not renewed. Returns false if the API server does not respond, in which case no election could be
+    /// written anyway.
     pub async fn confirm_expired_leases(&mut self) -> bool {
         let now = self.clock.now();
         let (expired, is_suspicious) = {
@@ -119,8 +120,8 @@ impl Liveness {
         is_answered
     }
 
-    /// Reads one Lease, bypassing the cache. If so many Leases expired together that an API server problem is
-    /// more likely, also probes the broker.
+    /// Reads a broker's Lease, bypassing the cache. `is_suspicious` means that several Leases expired
+    /// together, which suggests an API server problem. The broker is then also probed directly.
     async fn confirm_expired_lease(
         &self,
         id: i32,

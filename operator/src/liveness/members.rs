@@ -26,7 +26,7 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::state::Handle;
 
-/// Delay before the next attempt.
+/// Delay before trying again to update the keys and addresses in the membership object.
 const MEMBERS_WRITE_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Whether the operator is currently updating the registered keys and addresses of the cluster's members.
@@ -113,7 +113,8 @@ async fn verify(context: &Context, unverified: &UnverifiedBroker) -> Option<(i32
     Some((broker, Registration { epoch, address: Some(address), endpoint }))
 }
 
-/// Returns the apply patch with this operator's key. It leaves the brokers' entries unchanged.
+/// Returns the server-side apply patch that writes this operator's public key to the cluster's membership
+/// object. It leaves the brokers' keys unchanged.
 fn with_operator(cluster: &KafkaCluster, context: &Context) -> Value {
     let name = cluster.name_any();
     let labels =

@@ -101,8 +101,9 @@ async fn annotate(
     context.may_write()?;
     let (namespace, cluster) = &handle.name;
     let api: Api<Lease> = Api::namespaced(context.client.clone(), namespace);
-    // Remove the renewal label, because other brokers watch only Leases without it. A broker of an earlier
-    // release would keep the label from its predecessor and stay invisible to them.
+    // Remove the label `milena.dev/renewal`, because other brokers only watch Leases without it. A broker of
+    // an earlier release does not know the label. If a newer broker process left the label on the Lease, it
+    // would stay there and hide the Lease from the other brokers.
     let patch = json!({ "metadata": {
         "labels": { names::RENEWAL: null },
         "annotations": { names::OPERATOR_KEY: operator_annotation(key, epoch) },

@@ -93,8 +93,8 @@ impl Records {
             let newest = secrets.get(&name).await?.and_then(|found| found.resource_version());
             return if newest.as_ref() == Some(version) { Ok(()) } else { Err(Error::Conflict) };
         }
-        // Keep the `mirrors.json` key after the last mirror is gone. Brokers treat a Secret without it as
-        // accidentally re-created.
+        // Write the `mirrors.json` key even if no mirror is left. If the key is missing, brokers assume that
+        // the credentials Secret was deleted by accident and re-created.
         let text = ByteString(serde_json::to_vec(records)?);
         let change = json!({ "metadata": { "resourceVersion": version }, "data": { MIRRORS_KEY: text } });
         *version = secrets.patch(&name, change).await?;

@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Polling interval while a Secret is invalid, because someone is probably fixing it.
 const INVALID_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The cached Secrets.
+/// A cache of the Secrets that a cluster's KafkaMirrors refer to.
 #[derive(Default)]
 pub struct Sources {
     secrets: BTreeMap<String, SecretData>,

@@ -9,8 +9,8 @@ use super::plan::Rejection;
 /// Secret keys and their values.
 pub type Settings = Vec<(&'static str, String)>;
 
-/// Returns the settings for the best listener for a user, or only the user name if no listener supports its
-/// authentication type.
+/// Returns the connection settings for a user's Secret, based on the listener that suits the user best. If no
+/// listener supports the user's authentication type, returns only the user name.
 pub fn settings(cluster: &KafkaCluster, user: &KafkaUser) -> Result<Settings, Rejection> {
     let mut settings = vec![("username", user.user_name())];
     let listener = match &cluster.spec.listeners {

@@ -23,7 +23,7 @@ const REFUSED_DELAY: Duration = Duration::from_secs(10);
 /// One namespace watch that all clusters share.
 #[derive(Default)]
 pub struct LabelWatch {
-    /// None until the first list is complete.
+    /// The UIDs and labels of all namespaces. None until the watch has listed them.
     known: Sender<Option<Arc<Namespaces>>>,
     is_started: AtomicBool,
 }
@@ -34,7 +34,8 @@ impl LabelWatch {
         self.known.subscribe()
     }
 
-    /// Returns the namespaces, or None if they are `needed` and not listed yet.
+    /// Returns the UIDs and labels of all namespaces. Until the watch has listed them, returns None if they
+    /// are `needed`, and an empty set otherwise.
     pub fn now(&self, needed: bool) -> Option<Arc<Namespaces>> {
         self.known.borrow().clone().or_else(|| (!needed).then(Arc::default))
     }

@@ -40,7 +40,7 @@ impl Rejection {
     }
 }
 
-/// The inputs that all decisions of one reconcile share.
+/// The inputs for planning the writes for both topics and users in other namespaces, fixed for one reconcile.
 pub struct PlanInputs<'a> {
     /// The cluster's namespace policy.
     pub policy: &'a Policy,
@@ -167,8 +167,8 @@ impl PlanInputs<'_> {
     }
 }
 
-/// Returns the write that turns an object with a delegate's name back into a delegate. `milena topics
-/// restore` creates such an object without the annotation.
+/// Returns the write that restores a delegate's `milena.dev/delegate-of` annotation, which names the object
+/// that it represents. `milena topics restore` re-creates a delegate without that annotation.
 pub fn adopt(delegate: String, (namespace, name): &ObjectName) -> Write {
     let annotations = json!({ DELEGATE_OF: format!("{namespace}/{name}") });
     Write::PatchDelegate(delegate, json!({ "metadata": { "annotations": annotations } }))

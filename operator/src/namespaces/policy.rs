@@ -48,7 +48,7 @@ pub enum Permit {
 pub struct Policy {
     /// Namespace and name of the KafkaCluster.
     pub name: ObjectName,
-    /// The KafkaCluster.
+    /// The KafkaCluster, or None if it does not exist or is being deleted.
     pub cluster: Option<Arc<KafkaCluster>>,
     selector: Option<Result<Selector, String>>,
     scope: Scope,

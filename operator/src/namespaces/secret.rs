@@ -47,7 +47,7 @@ const PASSWORD_POLL_INTERVAL: Duration = Duration::from_secs(300);
 /// A request to write a user's Secret.
 #[derive(Debug)]
 pub struct SecretRequest {
-    /// The user.
+    /// The KafkaUser in the application's namespace that the Secret is for.
     pub original: Arc<KafkaUser>,
     /// The name of the delegate's Secret, if it has one.
     pub source: Option<String>,
@@ -60,7 +60,8 @@ pub struct SecretRequest {
 /// The result of writing a user's Secret.
 #[derive(Clone, Debug)]
 pub struct SecretResult {
-    /// The hash of the inputs.
+    /// The [`SecretRequest::input_hash`] of the write. If the current hash differs, the Secret is out of
+    /// date.
     pub input_hash: u64,
     /// Success, or the reason why there is no Secret.
     pub outcome: Result<(), Rejection>,
@@ -78,7 +79,8 @@ struct Entry {
 
 type Entries = Arc<Mutex<HashMap<ObjectName, Entry>>>;
 
-/// The Secrets written for one cluster's users, with a watch in each of their namespaces.
+/// Tracks the Secrets that the operator wrote for a cluster's users in application namespaces, and watches
+/// them for changes.
 pub struct UserSecrets {
     delegate_cache: Arc<DelegateCache>,
     entries: Entries,
@@ -94,7 +96,7 @@ impl Drop for AbortOnDrop {
 }
 
 impl UserSecrets {
-    /// Creates an empty set.
+    /// Starts with no tracked Secrets and no watches.
     pub fn new(delegate_cache: Arc<DelegateCache>) -> Self {
         Self { delegate_cache, entries: Entries::default(), watches: HashMap::new() }
     }
@@ -107,7 +109,7 @@ impl UserSecrets {
             .collect()
     }
 
-    /// Returns whether any Secret is due for a refresh.
+    /// Returns whether it is time to retry writing a user's Secret, or to poll a user-provided password.
     pub fn is_due(&self) -> bool {
         lock(&self.entries).values().any(Entry::is_due)
     }
@@ -134,7 +136,8 @@ impl UserSecrets {
     /// Writes a user's Secret and caches the result.
     pub async fn write_secret(&self, executor: &Executor<'_>, order: &SecretRequest) -> Result<(), Error> {
         let name = name_of(&*order.original);
-        // If the Secret changes in the meantime, the watch removes this entry and the write is repeated.
+        // Insert a placeholder before the write. If someone changes the Secret during the write, the watch
+        // removes the placeholder, and the write is repeated.
         lock(&self.entries).insert(name.clone(), Entry::default());
         let made = match sync_secret(executor, order).await {
             Err(Error::Refused(why)) => Err(Rejection::new("SecretNotMade", why)),
@@ -162,7 +165,8 @@ impl Entry {
     }
 }
 
-/// Drops the cached result of each Secret that is changed or deleted.
+/// Watches the users' Secrets in one namespace. When a Secret is changed or deleted, forgets the result of
+/// its last write, so that it is written again.
 async fn watch(context: Context, namespace: String, delegate_cache: Arc<DelegateCache>, entries: Entries) {
     let made = format!("{}={MANAGER},{}={COMPONENT}", names::MANAGED_BY, names::COMPONENT);
     let watch: Watch<PartialObjectMeta<Secret>> = Watch {
@@ -207,7 +211,7 @@ fn password_reference(user: &KafkaUser) -> Option<&SecretKey> {
     Some(&user.spec.authentication.as_ref()?.password.as_ref()?.value_from.secret_key_ref)
 }
 
-/// Creates or updates the Secret. Returns its resourceVersion.
+/// Creates or updates a user's Secret in the application's namespace. Returns its resourceVersion.
 async fn sync_secret(
     executor: &Executor<'_>,
     order: &SecretRequest,
@@ -266,7 +270,8 @@ async fn sync_secret(
     Ok(Ok(version))
 }
 
-/// Grants the operator access to Secrets. The namespace owns the RoleBinding, because users come and go.
+/// Creates the RoleBinding that gives the operator access to Secrets in an application's namespace. Its owner
+/// is the Namespace and not a KafkaUser, because it must outlive any single user.
 async fn obtain_secret_access(executor: &Executor<'_>, namespace: &str) -> Result<(), Error> {
     let Some(found) = executor.inputs.namespaces.all.get(namespace) else { return Ok(()) };
     let reference = OwnerReference {
@@ -289,7 +294,7 @@ async fn choose_password(
     found: Option<&Secret>,
     source: &Secret,
 ) -> Result<Result<String, Rejection>, Error> {
-    // Editors append a newline.
+    // Strip the trailing newline that text editors append to a password.
     let read = |secret: &Secret, key: &str| {
         let text = text(secret, key)?;
         Some(text.trim_end_matches(['\r', '\n']).to_owned()).filter(|password| !password.is_empty())

@@ -67,7 +67,8 @@ pub fn by_namespace<'a>(
     let mut all: HashMap<&str, BTreeSet<&str>> = HashMap::new();
     for delegate in cache.delegates.values().filter(|delegate| !has_lost_name(&delegate.object)) {
         let topic = &delegate.object;
-        // A re-created delegate has no status for a while, but its clients must keep their access.
+        // A re-created delegate has no status at first. Count its topic anyway if no other KafkaTopic claims
+        // the name, so that the namespace's users keep their ACLs for it.
         if has_partitions(topic) || (inputs.claims)(topic.topic_name()) == [topic.name_any()] {
             all.entry(&delegate.of.0).or_default().insert(topic.topic_name());
         }
@@ -167,12 +168,14 @@ fn claim(
 enum ExistingData {
     None,
     Of(Uuid),
-    /// The outcome is not known yet, because the topic's deletion is about to be recorded.
+    /// Not known yet: the topic with the requested id was deleted, but the controller has not recorded the
+    /// deletion.
     Undecided,
 }
 
-/// Returns the existing data that a new delegate takes over. A topic id is only reused if it belonged to
-/// the same KafkaTopic before, because anyone who can write the object can put any id in its annotation.
+/// Returns the id of the existing topic whose data a new delegate takes over, if any. The id must have
+/// belonged to the same KafkaTopic before. The topic id annotation alone is not trusted, because anyone who
+/// can write the KafkaTopic could name another namespace's topic in it.
 fn existing_data(
     inputs: &PlanInputs<'_>,
     original: &KafkaTopic,
@@ -181,8 +184,9 @@ fn existing_data(
     let here = Some(inputs.policy.reference());
     let status = original.status.as_ref().filter(|status| status.partitions > 0 && status.cluster == here);
     if let Some(id) = status.and_then(|status| status.topic_id.as_ref()?.parse().ok()) {
-        // The application's KafkaTopic had a delegate, which was deleted or lost with the cluster's
-        // namespace.
+        // The status has a topic id, so this KafkaTopic had a delegate before. That delegate was deleted,
+        // alone or with the cluster's namespace. Reuse the id unless it is in use or the topic was deleted on
+        // purpose.
         let is_lost = matches!(use_of(id), TopicIdUse::Missing | TopicIdUse::Unknown);
         return Ok(if is_lost { ExistingData::Of(id) } else { ExistingData::None });
     }
@@ -277,8 +281,8 @@ fn merge(agreed: &KafkaTopicSpec, original: &KafkaTopicSpec, delegate: &KafkaTop
     }
 }
 
-/// Returns the one-time requests in an object's annotations, except those that its status or the delegate's
-/// lists as handled.
+/// Returns the pending one-time requests, such as elections or reassignments, in a KafkaTopic's annotations.
+/// A request is not pending if the status of the KafkaTopic or of its delegate lists it as handled.
 fn open_requests(object: &KafkaTopic, delegate: Option<&KafkaTopic>) -> Vec<(&'static str, String)> {
     let asked = |name: &&str| Some(((*name).to_owned(), object.annotations().get(*name)?.clone()));
     let mut open: BTreeMap<String, String> = REQUESTS.iter().filter_map(asked).collect();
@@ -313,7 +317,8 @@ fn movable_requests(
 /// current generation.
 fn copy_status(inputs: &PlanInputs<'_>, original: &KafkaTopic, delegate: &KafkaTopic) -> Option<Write> {
     let (ready, mut there) = (delegate.ready()?, delegate.status.clone()?);
-    // A re-created delegate does not know which requests were handled earlier.
+    // Merge the delegate's list of handled one-time requests into the application's list instead of replacing
+    // it, because a re-created delegate starts with an empty list.
     let before = original.status.as_ref().map(|status| status.carried_out.clone()).unwrap_or_default();
     for (annotation, requests) in std::mem::replace(&mut there.carried_out, before) {
         remember(&mut there.carried_out, &annotation, &requests.join(","));

@@ -31,7 +31,8 @@ pub fn gets_certificate(user: &KafkaUser) -> bool {
 enum Holder<'a> {
     /// A KafkaUser in the cluster's namespace that is not a delegate.
     Own(&'a KafkaUser),
-    /// A delegate, and whether the KafkaUser that it represents exists.
+    /// A KafkaUser of another namespace, represented by its delegate. The flag is false if only the delegate
+    /// still exists.
     Delegate(&'a Delegate<KafkaUser>, bool),
     /// A KafkaUser of another namespace whose delegate is about to be created.
     New(ObjectName),
@@ -149,14 +150,15 @@ impl<'a> Names<'a> {
 }
 
 impl Holder<'_> {
-    /// Returns the namespace and name of the user name's current holder, if that holder has priority over a
-    /// user in `namespace` with this delegate.
+    /// Returns the namespace and name of this holder's KafkaUser if it wins the user name against a competing
+    /// KafkaUser in `namespace`. `delegate` is the competitor's delegate, if it already has one.
     fn has_priority(&self, namespace: &str, delegate: Option<&Delegate<KafkaUser>>) -> Option<ObjectName> {
         let age = |one: &Delegate<KafkaUser>| (one.object.creation_timestamp(), one.object.name_any());
         match self {
-            // A KafkaUser that is later created in the cluster's namespace only adds ACLs if it has no
-            // authentication. With authentication it is a different user and takes the name, because the
-            // other namespace must not get its ACLs.
+            // If the competitor already has a delegate, a KafkaUser of the same name in the cluster's
+            // namespace only wins if it has `spec.authentication`. Without that field, it just grants more
+            // ACLs to the same user. With it, it is a different user, whose ACLs the other namespace must not
+            // get.
             Self::Own(own) => {
                 (delegate.is_none() || own.spec.authentication.is_some()).then(|| name_of(*own))
             }

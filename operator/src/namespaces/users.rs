@@ -23,9 +23,9 @@ pub struct UserInputs<'a> {
     pub topics: &'a KindCache<KafkaTopic>,
     /// Every KafkaUser in the cluster's namespace.
     pub all: &'a [Arc<KafkaUser>],
-    /// Users whose passwords were set with Kafka's tools.
+    /// Names of the users whose passwords were set with Kafka's tools.
     pub passwords: &'a HashSet<String>,
-    /// Versions of the Secrets in the cluster's namespace, by name.
+    /// The resourceVersion of each of the cluster's Secrets, by Secret name.
     pub secrets: &'a BTreeMap<String, String>,
     /// The result of writing each user's Secret in its own namespace.
     pub given: &'a HashMap<ObjectName, SecretResult>,
@@ -125,7 +125,8 @@ impl Planner<'_> {
         delegate: Option<&Delegate<KafkaUser>>,
     ) -> Vec<Write> {
         let (inputs, name) = (self.inputs, name_of(&**original));
-        // A paused user still loses the ACLs that it may no longer have.
+        // While a KafkaUser is paused or terminating, ignore its spec and start from its delegate's spec.
+        // ACLs that the namespace may no longer grant are still removed.
         let source: &KafkaUser = match (original.is_paused_or_deleting(), delegate) {
             (false, _) => original,
             (true, Some(delegate)) => &delegate.object,

@@ -34,13 +34,13 @@ const REFUSED_DELAY: Duration = Duration::from_secs(15);
 pub enum Outcome {
     /// Every write succeeded or was rejected.
     Done,
-    /// A write must be retried.
+    /// At least one write failed and must be retried.
     Failed,
     /// A delegate could not be updated, so it may still grant ACLs that its user must no longer have.
     DelegateBehind,
 }
 
-/// The context for writes.
+/// Sends the writes of one reconcile to the API server, and caches the responses.
 pub struct Executor<'a> {
     /// The operator's context.
     pub context: &'a Context,
@@ -67,7 +67,7 @@ impl Writer {
         self.refused.values().any(|until| *until <= Instant::now())
     }
 
-    /// Forgets the rejections whose delay has passed.
+    /// Forgets the rejected writes whose retry delay has passed, so that they are tried again.
     pub fn expire_delays(&mut self) {
         self.refused.retain(|_, until| *until > Instant::now());
     }
@@ -80,7 +80,8 @@ impl Writer {
         mut jobs: Vec<Job<K>>,
     ) -> Outcome {
         let version = |job: &Job<K>| job.original.as_ref().map(|it| (it.uid(), it.meta().generation));
-        // Never delay a write that may revoke ACLs.
+        // Skip jobs that the API server rejected recently, unless they patch or delete a delegate. Such a
+        // write may revoke ACLs and must not wait.
         let changes_delegate =
             |job: &Job<K>| matches!(job.writes.first(), Some(Write::PatchDelegate(..) | Write::Delete(..)));
         jobs.retain(|job| changes_delegate(job) || !self.refused.contains_key(&version(job)));
@@ -174,7 +175,8 @@ impl Executor<'_> {
     /// Copies a Kafka client's change to the original KafkaTopic, and gives up the ownership of the changed fields.
     async fn write_back_topic(&self, namespace: &str, name: &str, patch: &Value) -> Result<(), Error> {
         let api: Api<KafkaTopic> = Api::namespaced(self.context.client.clone(), namespace);
-        // The cached object has no managed fields.
+        // Read the KafkaTopic from the API server, because the cache strips the `managedFields` that are
+        // needed below.
         let before = with_timeout(api.get(name)).await?;
         let mut after = with_timeout(api.patch(name, &patch_params(), &Patch::Merge(patch))).await?;
         if let Some(release) = managed_fields::release_patch(MANAGER, &before, &after) {
@@ -235,13 +237,15 @@ impl Executor<'_> {
                 }
                 let namespace = &self.delegate_cache.cluster.0;
                 return Err(Error::Refused(format!(
-                    "the delegate name {namespace}/{name} is already in use: rename this object"
+                    "this object needs a delegate named {name} in the cluster's namespace {namespace}, but that \
+                     name is in use: rename this object"
                 )));
             }
             made => made?,
         };
-        // Tie the delegate to the application's object immediately. That object may be deleted before the
-        // next reconcile, and the delegate must then be deleted too.
+        // Record the delegate's own UID in its annotation, which means that it is deleted with the KafkaTopic
+        // or KafkaUser that it represents. Do that immediately, because that object may be deleted before the
+        // next reconcile.
         let record = DelegateRecord { delegate_uid: made.uid(), ..record.clone() };
         let patch = json!({ "metadata": { "uid": made.uid(), "annotations": { ORIGINAL: record.text() } } });
         self.delegate_cache.apply_response(made);

@@ -1,6 +1,6 @@
-//! Takes over the managed fields of an object that another tool created from a copy. An apply only removes
-//! fields that its own manager has set. Without this, the port of a listener that is removed later would stay
-//! forever.
+//! Makes the operator the field manager of an object that another tool restored from a backup. A server-side
+//! apply only removes fields that its own manager has set. Without the takeover, a restored Service would
+//! keep a listener's port even after the listener is removed from the spec.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{FieldsV1, ManagedFieldsEntry};
 use serde_json::{Map, Value};

@@ -59,7 +59,8 @@ pub async fn remove_handled_request(
     }
 }
 
-/// Pins the partitions that a KafkaTopic's assignment or reassignment annotation has placed, before that
+/// Excludes partitions from load balancing after a user has placed them with an assignment or reassignment
+/// annotation, by adding them to the KafkaTopic's `milena.dev/pinned` annotation. Call it before the user's
 /// annotation is removed.
 async fn pin(context: &Context, done: &HandledRequest<'_>, placed: &BTreeSet<i32>) -> Result<(), Error> {
     if placed.is_empty() {
@@ -74,7 +75,8 @@ async fn pin(context: &Context, done: &HandledRequest<'_>, placed: &BTreeSet<i32
     with_timeout(api.patch(done.name, &parameters, &Patch::Merge(body))).await.map(drop)
 }
 
-/// Removes election requests that were handled or rejected. Later reconciles do not wait for it.
+/// Removes handled or rejected leader election requests from the annotations of KafkaTopics. Runs in the
+/// background, so reconciles do not wait for it.
 pub async fn remove_election_requests(
     context: Context,
     handle: Arc<Handle>,
@@ -87,7 +89,7 @@ pub async fn remove_election_requests(
 
 async fn remove_election_request(context: &Context, handle: &Handle, done: HandledElectionRequest) {
     let HandledElectionRequest { name, uid, text, refused } = &done;
-    // A rejected election may be requested again.
+    // Do not record rejected elections as handled, so that the user can request them again.
     let is_refused =
         |one: &&str| one.parse::<ElectionRequest>().is_ok_and(|wish| refused.contains(&wish.partition));
     let carried_out: Vec<&str> = text.split(',').filter(|one| !is_refused(one)).collect();

@@ -52,8 +52,8 @@ struct Queues {
     /// Topics with a delayed write that only reports out-of-sync replicas, ordered by when to evaluate them
     /// again.
     minor: VecDeque<(Instant, String)>,
-    /// Topics whose status write about out-of-sync replicas has already been delayed. Until the given time,
-    /// their next such write is not delayed again.
+    /// Topics whose status write about out-of-sync replicas has just waited for [`MINOR_WAIT`]. If the
+    /// controller issues the write again before the given time, it is queued without a second wait.
     waited: HashMap<String, Instant>,
 }
 
@@ -81,8 +81,8 @@ impl Queues {
         let count = self.minor.partition_point(|(until, _)| *until <= now);
         let names: Vec<String> = self.minor.drain(..count).map(|(_, name)| name).collect();
         if !names.is_empty() {
-            // Drop expired entries, because most topics are back in sync after the delay and never repeat
-            // their write.
+            // Drop expired entries from `waited`. Most topics are back in sync after the delay, so no later
+            // write removes their entries.
             self.waited.retain(|_, until| now < *until);
             self.waited.extend(names.iter().map(|name| (name.clone(), now + MINOR_WAIT)));
         }
@@ -190,7 +190,8 @@ async fn patch(context: &Context, api: &Api<KafkaTopic>, write: &StatusWrite) ->
         }
     }
     if let Some(id) = write.id {
-        // Require the resourceVersion, because a concurrent change may have set a different id.
+        // Write the topic id annotation only if the KafkaTopic is unchanged, because a concurrent change may
+        // have set a different id.
         let annotations = json!({ names::TOPIC_ID: id.as_hyphenated().to_string() });
         let metadata =
             json!({ "uid": write.uid, "resourceVersion": write.version, "annotations": annotations });
@@ -227,7 +228,8 @@ mod tests {
         // The next write is delayed again.
         queues.put(write("behind", true), begun + MINOR_WAIT);
         assert_eq!((queues.due.len(), queues.due_minor.len()), (1, 1));
-        // A write is also delayed again if the topic had nothing to write when its last delay passed.
+        // The topic "passing" has nothing to write when its delay ends, so a later write for it is delayed
+        // again.
         assert_eq!(queues.take_elapsed(begun + 2 * MINOR_WAIT), ["passing", "behind"]);
         queues.put(write("passing", true), begun + 3 * MINOR_WAIT);
         assert_eq!((queues.due_minor.len(), queues.minor.len()), (1, 1));

@@ -19,7 +19,7 @@ pub struct PublishedSummary {
     at: Instant,
     /// When the summary was last compared.
     checked_at: Instant,
-    /// When a postponed update is due.
+    /// When to publish a change of the summary that was postponed to limit the update rate.
     due: Option<Instant>,
 }
 
@@ -59,7 +59,8 @@ impl PublishedSummary {
 
     /// Returns when to check again if no event arrives.
     pub fn next_check(&self) -> Option<Instant> {
-        // Lease renewals carry the reassignment progress but wake no task.
+        // Poll while partitions are moving. Brokers report the progress in their Lease renewals, which wake
+        // no task.
         let moves = (self.summary.moving > 0).then(|| self.checked_at + PROGRESS_INTERVAL);
         self.due.into_iter().chain(moves).min()
     }

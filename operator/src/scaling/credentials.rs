@@ -106,7 +106,7 @@ async fn refresh(
         store(context, &secret, &authority, own_address).await.map_err(of_secret)?;
     }
     let front_proxy = read_front_proxy(context).await.map_err(|error| {
-        format!("the ConfigMap extension-apiserver-authentication in kube-system: {error}")
+        format!("cannot use the ConfigMap extension-apiserver-authentication in kube-system: {error}")
     })?;
     current.send_replace(Some(Arc::new(sign(&authority, &host_name(context), front_proxy, now)?)));
     if is_leader {
@@ -153,7 +153,8 @@ async fn publish(context: &Context, authority: &Authority) -> Result<(), Failure
     let service = (service.namespace.unwrap_or_default(), service.name.unwrap_or_default());
     if service != (context.lease.0.clone(), object_name(context)) {
         return Err(format!(
-            "it points to the Service {}/{}, and a cluster can have only one external metrics provider",
+            "it points to another provider's Service, {}/{}, and a Kubernetes cluster can have only one \
+             external metrics provider",
             service.0, service.1
         )
         .into());

@@ -79,7 +79,7 @@ async fn only_cluster(context: &Context, namespace: &str) -> Result<String, Erro
     // List at most 2 clusters, because a second cluster already makes the query ambiguous.
     let names: Vec<String> = match with_timeout(api.list_metadata(&ListParams::default().limit(2))).await {
         Ok(list) => list.iter().map(|cluster| cluster.name_any()).collect(),
-        // The operator does not watch this namespace.
+        // The operator may not list KafkaClusters in this namespace, so it manages none there.
         Err(Error::Refused(_)) => Vec::new(),
         Err(error) => return Err(ErrorResponse::unavailable(error)),
     };
@@ -87,20 +87,22 @@ async fn only_cluster(context: &Context, namespace: &str) -> Result<String, Erro
         [only] => return Ok(only.clone()),
         [] => (
             StatusCode::NOT_FOUND,
-            "no KafkaCluster: select one with the labels cluster and cluster-namespace",
+            "no KafkaCluster: add the labels cluster and cluster-namespace to the metric selector",
         ),
-        _ => (StatusCode::BAD_REQUEST, "several KafkaClusters: select one with the label cluster"),
+        _ => (StatusCode::BAD_REQUEST, "several KafkaClusters: add the label cluster to the metric selector"),
     };
     Err(ErrorResponse::new(status, format!("the namespace {namespace} has {advice}")))
 }
 
-/// Returns whether other namespaces may only access their own groups.
+/// Returns whether the cluster restricts each application namespace to the consumer groups that are named
+/// after it.
 fn isolates_namespaces(spec: &KafkaClusterSpec) -> bool {
     spec.authorization.is_some()
         && spec.namespaces.as_ref().is_none_or(|them| them.rights != NamespaceRights::Any)
 }
 
-/// Returns whether a group's name is one that the namespace may grant ACLs for.
+/// Returns whether a consumer group belongs to a namespace: its id is the namespace's name, optionally
+/// followed by `.` or `_` and a suffix.
 fn is_group_of(namespace: &str, group: &str) -> bool {
     group.strip_prefix(namespace).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '_']))
 }
@@ -128,8 +130,9 @@ impl Brokers<'_> {
                             StatusCode::BAD_REQUEST,
                             "the group is a share group, which has no committed offsets",
                         )),
-                        // A committed offset proves read access. Without this check, a namespace could see
-                        // the offsets of any topic.
+                        // An application namespace only gets the lag of a topic for which its group has
+                        // committed an offset, which proves that it may read the topic. Otherwise it could
+                        // see the offsets of any topic.
                         Some(topic)
                             if only_of.is_some() && positions.iter().all(|one| one.offset.is_none()) =>
                         {

@@ -22,7 +22,8 @@ use crate::ownership::Owner;
 /// Number of checks whether a new RoleBinding is in effect, which takes a moment.
 const ACCESS_CHECKS: u32 = 40;
 const ACCESS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Back-off between checks whether another replica has obtained access.
+/// Back-off between checks whether the operator may read a namespace's Secrets yet. Another replica may be
+/// the one that creates the RoleBinding.
 const ACCESS_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(100))
     .with_max_delay(Duration::from_secs(15))

@@ -33,7 +33,7 @@ pub struct Ledger {
     /// older than these changes, and must not override them.
     watched: Option<BTreeSet<String>>,
     owned: BTreeMap<Name, Owned>,
-    /// Whether there may be work to do.
+    /// Whether the task that maintains the backup Secrets must be woken, because something has changed.
     pub has_changes: bool,
     /// Whether this process has seen the KafkaCluster and has not deleted its backup Secrets since.
     pub had_cluster: bool,
@@ -60,14 +60,14 @@ pub struct Owned {
 /// The owners that an object should have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OwnerPolicy {
-    /// The KafkaCluster and the first backup Secret.
+    /// For most objects: the owners are the KafkaCluster and the first backup Secret.
     Ordinary,
     /// For the CA and credentials: the KafkaCluster and the first backup Secret if the volumes are deleted
     /// with the cluster, and otherwise none.
     WithVolumes,
     /// For the membership object, which lists the brokers' keys: only the KafkaCluster.
     Members,
-    /// For a user's Secret: the KafkaUser.
+    /// For a user's Secret: the owners are the KafkaUser and the first backup Secret.
     Users,
 }
 
@@ -191,7 +191,8 @@ impl Ledger {
         }
     }
 
-    /// Queues the changes of a failed write again, unless newer changes are pending.
+    /// Queues the changes of a failed write to a backup Secret again, except for keys that already have a
+    /// newer pending change.
     pub fn failed(&mut self, changes: Changes) {
         for (key, text) in changes {
             self.due.entry(key).or_insert(text);

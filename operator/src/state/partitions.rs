@@ -24,8 +24,8 @@ struct ChunkMetadata {
     /// UID of the owning KafkaCluster.
     owner: Option<String>,
     uid: Option<String>,
-    /// The UID that the object records as its own. A mismatch identifies an object that was restored from a
-    /// backup.
+    /// The UID in the object's `milena.dev/own-uid` annotation. If it differs from the actual UID, the object
+    /// was restored from a backup.
     recorded_uid: Option<String>,
     is_copy: bool,
     cluster_id: Option<String>,
@@ -71,8 +71,9 @@ impl State {
         named_cluster_id(cluster.annotations()).or_else(left).or_else(|| cluster.cluster_id())
     }
 
-    /// Returns the KafkaPartitions objects whose metadata must be updated: new objects, restored copies, and
-    /// objects with a wrong owner or cluster id.
+    /// Returns the numbers of the KafkaPartitions objects whose metadata must be updated, because they do not
+    /// record their own UID (they are new or were restored from a backup), or have the wrong owner or cluster
+    /// id.
     fn chunks_with_old_metadata(&self) -> Vec<u32> {
         let Some(cluster) = &self.cluster else { return Vec::new() };
         let (owner, id) =

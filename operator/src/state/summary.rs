@@ -41,11 +41,12 @@ pub struct Summary {
     pub bytes: i64,
     /// Partitions that have moved since the reassignments started.
     pub moved: i32,
-    /// Number of brokers that may hold partitions.
+    /// Number of brokers that should hold partitions, which excludes brokers that are being drained or
+    /// removed.
     pub staying: i32,
     /// Number of replicas on each broker that is being drained but keeps running.
     pub emptying: BTreeMap<i32, i32>,
-    /// Brokers that should receive replicas but are down.
+    /// While brokers are being drained: the brokers that should receive their replicas but are down.
     pub away: BTreeSet<i32>,
     /// Topics that block draining, because they have more replicas than there are remaining brokers.
     pub stuck: Vec<String>,

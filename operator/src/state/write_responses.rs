@@ -61,8 +61,8 @@ impl State {
         }
     }
 
-    /// Stores the response to a status write. A new spec is left to the watch, which may have to deliver
-    /// older specs first.
+    /// Caches the KafkaCluster that a status write returned, unless it has a newer spec. Spec changes must
+    /// come from the watch, which may still have to deliver earlier specs in order.
     pub fn apply_status_response(&mut self, response: KafkaCluster) {
         if let Some(known) = &mut self.cluster
             && follows(&response, known)

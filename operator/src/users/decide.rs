@@ -22,7 +22,8 @@ pub enum Step {
     },
     /// Generate a password, or apply a changed password.
     Password,
-    /// Poll a user-provided password that was already applied. Its Secret is not watched.
+    /// Check whether a user-provided password has changed since it was applied. This needs polling, because
+    /// the operator does not watch the Secret that holds it.
     PollPassword,
     /// Issue a certificate.
     Certificate,
@@ -35,7 +36,7 @@ pub enum Step {
 pub struct UserProblem {
     /// Condition reason.
     pub reason: &'static str,
-    /// What is wrong and how to fix it.
+    /// A description of the problem and how to fix it.
     pub message: String,
 }
 
@@ -137,7 +138,8 @@ pub fn has_valid_certificate(secret: &SecretMetadata, signer: Option<&str>, now:
     })
 }
 
-/// Formats the reference from a credentials entry to the Secret version that it was derived from.
+/// Returns `SECRET/RESOURCE_VERSION`, by which a user's entry in the credentials Secret records which
+/// password Secret it was derived from.
 pub fn version_of(secret: &str, version: &str) -> String {
     format!("{secret}/{version}")
 }

@@ -18,7 +18,7 @@ const LENGTH: usize = 32;
 
 /// A new or changed password.
 pub struct NewPassword {
-    /// The Secret that holds it.
+    /// Metadata of the user's Secret, which holds the password.
     pub secret: SecretMetadata,
     /// The key and content of the user's entry in the credentials Secret.
     pub entry: (String, String),

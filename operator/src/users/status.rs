@@ -34,7 +34,7 @@ pub async fn write(
 pub fn status(user: &KafkaUser, verdict: Result<(), UserProblem>) -> KafkaUserStatus {
     let has_secret = has_password(user) || has_certificate(user);
     let name = user.name_any();
-    // A user no longer belongs to a cluster that was deleted.
+    // If the KafkaCluster no longer exists, the status stops naming it as the user's cluster.
     let is_lost = verdict.as_ref().is_err_and(|problem| problem.reason == UserProblem::NO_CLUSTER);
     let (value, reason, mut message) = match verdict {
         Err(problem) => ("False", problem.reason, problem.message),

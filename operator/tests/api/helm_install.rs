@@ -131,8 +131,8 @@ impl Fixture {
             let api: Api<DynamicObject> = Api::all_with(self.plane.client.clone(), &resource);
             for object in api.list(&tracked).await.unwrap() {
                 let options = object.annotations().get("argocd.argoproj.io/sync-options");
-                // Secrets that live as long as the volumes have no owner, and after a restore no object has
-                // an owner.
+                // Every object needs `Prune=false`, because any of them can lack an owner: the CA and
+                // credentials Secrets by design, and all others after a restore.
                 let stays = options.is_some_and(|all| all == "Prune=false");
                 assert!(stays, "{kind} {}", object.name_any());
             }

@@ -42,7 +42,8 @@ async fn listeners_and_users() {
     plane.install().await;
     let legacy_operator = legacy_rbac::start(&plane).await;
     legacy_rbac::operator_works_with_legacy_roles(&plane).await;
-    // The next operator checks for shared nodes as soon as it starts.
+    // Put the brokers on one node before starting the current operator, which checks for shared nodes at
+    // startup.
     scale::put_brokers_on_one_node(&plane.client).await;
     drop(legacy_operator);
     let _operator = Operator::start(&plane.kubeconfig(), "all");

@@ -96,8 +96,8 @@ async fn topic_syncs_in_both_directions(fixture: &Fixture) {
         json!({ "cluster": "kafka/demo", "partitions": 4, "config": { "segment.ms": "70000" } })
     );
 
-    // The API server accepts every change, because a rejection would make `kubectl apply --force` delete the
-    // object.
+    // The API server accepts even changes that cannot be applied, and the status reports them. If it rejected
+    // them, `kubectl apply --force` would delete and re-create the KafkaTopic.
     fixture
         .patch(TOPIC, at, json!({ "spec": { "cluster": "other", "topicName": "else", "partitions": 1 } }))
         .await;
@@ -185,7 +185,8 @@ async fn only_the_owner_restores_a_deleted_topic(fixture: &Fixture) {
 async fn a_secret_is_deleted_while_the_operator_reads_it(fixture: &Fixture) -> String {
     let mut password = String::new();
     for attempt in 0..8 {
-        // Wait, because the operator would delay the read right after a reconcile.
+        // Wait out the minimum interval between reconciles, so that the operator reads the Secret immediately
+        // after the patch.
         tokio::time::sleep(Duration::from_millis(400)).await;
         fixture
             .patch("Secret", "shop/alice", json!({ "metadata": { "labels": { "touched": "yes" } } }))
@@ -267,8 +268,8 @@ async fn user_names_cannot_be_taken_over(fixture: &Fixture) {
     fixture
         .patch("Secret", "kafka/demo-credentials", json!({ "stringData": { "dave": r#"{"user": "dave"}"# } }))
         .await;
-    // Once the operator has reacted to a later Secret change in this namespace, it has also seen the new
-    // credentials entry.
+    // Wait until the operator has seen the credentials of `dave`: change another Secret in the same
+    // namespace, and wait until the operator reverts that later change.
     let source = qualified_name(&fixture.delegate(USER, "billing/brought").await);
     fixture.patch("Secret", &source, json!({ "stringData": { "password": "other" } })).await;
     until("the password is restored", async || {
@@ -293,7 +294,8 @@ async fn user_names_cannot_be_taken_over(fixture: &Fixture) {
 async fn disallowed_namespace_keeps_its_data(fixture: &Fixture, password: &str) {
     let (orders, private) = (fixture.id("shop/orders").await, fixture.delegate(TOPIC, "shop/private").await);
     fixture.label("shop", None).await;
-    // Delete immediately, so that the operator may see the deletion before the label change.
+    // Delete the KafkaTopic right after removing the namespace's label, so that the operator may see the two
+    // changes in either order.
     fixture.delete(TOPIC, "shop/private").await;
     fixture.wait_for_reason(TOPIC, "shop/orders", "NamespaceNotAllowed").await;
     fixture.wait_for_reason(USER, "shop/alice", "NamespaceNotAllowed").await;

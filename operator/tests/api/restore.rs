@@ -223,7 +223,8 @@ async fn cluster_is_restored_from_git(client: &Client, objects: &[Value], before
 /// have no owners.
 async fn ca_survives_stale_owner_references(client: &Client, objects: &[Value], before: &Identity) {
     let space = TestNamespace::empty(client, "stale").await;
-    // Use unknown UIDs, because the garbage collector skips objects whose owners exist in another namespace.
+    // Replace the owner UIDs with UIDs that no object has. The original owners still exist in another
+    // namespace, so the garbage collector would skip objects that refer to them.
     let mut objects = objects.to_vec();
     for one in
         objects.iter_mut().filter_map(|one| one.pointer_mut("/metadata/ownerReferences")?.as_array_mut())

@@ -62,7 +62,8 @@ pub fn properties(all: &Config) -> String {
     text
 }
 
-/// Escapes like `java.util.Properties`: key and line terminators, and spaces that would be dropped.
+/// Escapes a key or value for a Java properties file: backslashes, line breaks, tabs, spaces that the parser
+/// would drop, and characters that are special in a key.
 fn escape(text: &str, key: bool) -> String {
     let mut escaped = String::with_capacity(text.len());
     for (index, character) in text.chars().enumerate() {

@@ -131,9 +131,12 @@ pub fn spec_with_ip_families<'a>(listeners: impl Iterator<Item = &'a Listener>) 
     }
 }
 
-/// Returns the client ports: the default port, or one per listener. Listener ports have numeric targets,
-/// because pods do not declare them. The schema registry's target is a name, so that during a rolling update
-/// it only routes to pods that serve it.
+/// Returns the Service ports for clients: the default Kafka port or one port per listener, plus the schema
+/// registry's port.
+///
+/// A listener's `targetPort` is a number, because the pods do not declare listener ports. The schema
+/// registry's `targetPort` is a name, so that during a rolling update the Service only routes to pods that
+/// already declare that port.
 fn client_ports(cluster: &ResolvedCluster) -> impl Iterator<Item = ServicePort> + use<> {
     let ports = match &cluster.spec.listeners {
         None => vec![port("kafka", names::KAFKA_PORT)],

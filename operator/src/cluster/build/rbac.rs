@@ -18,11 +18,13 @@ pub fn service_account(cluster: &ResolvedCluster) -> ServiceAccount {
 
 /// Builds the brokers' Role.
 ///
-/// Brokers always read their cluster's resources, and write topics and configs for Kafka clients, partition
-/// state and their own Lease. With authentication or authorization, they also read the listeners Secret,
-/// write users for Kafka's tools, and create access reviews. With mirrors, brokers need the same permissions
-/// to read the mirror plans and to copy the source's ACLs. They also must patch KafkaMirrors for a cutover
-/// requested through Kafka's tools.
+/// Brokers always read their cluster's resources. They write partition state, their own Lease, and the topics
+/// and configs that Kafka clients change.
+///
+/// With authentication or authorization, they also read the listeners Secret, write the users that Kafka's
+/// tools create, and create access reviews. With KafkaMirrors, they need those same permissions to read the
+/// mirrors' state and to copy the source cluster's ACLs. They also patch a KafkaMirror when Kafka's tools
+/// request a cutover.
 pub fn role(cluster: &ResolvedCluster) -> Role {
     let mut role = role_without_users(cluster);
     if cluster.has_mirrors {

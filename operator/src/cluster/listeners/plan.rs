@@ -55,7 +55,7 @@ pub struct Plan {
 pub struct ListenerProblem {
     /// Condition reason.
     pub reason: &'static str,
-    /// What is wrong and how to fix it.
+    /// A description of the problem and how to fix it.
     pub message: String,
     /// Whether the problem disables the listener.
     pub is_unserved: bool,

@@ -102,7 +102,8 @@ pub async fn unbind(context: &Context, namespace: &str, cluster: &str, saved: &m
     }
     let api: Api<ClusterRoleBinding> = Api::all(context.client.clone());
     let name = name_of(namespace, cluster);
-    // Read first, so that a cluster without listeners causes no writes.
+    // Check that the ClusterRoleBinding exists before revoking it, so that a cluster that never had a binding
+    // causes no writes.
     let result = match with_timeout(api.get_opt(&name)).await {
         Ok(Some(binding)) => revoke(&api, &binding).await,
         Ok(None) => Ok(()),

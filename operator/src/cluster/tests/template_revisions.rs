@@ -31,7 +31,8 @@ impl ClusterObjects {
         let sets = live([self.stateful_set.clone()]);
         let mut cluster =
             validate(&cluster(self.spec.clone()), &defaults(), &sets, &BTreeSet::new()).unwrap();
-        // An installation may always have had pull Secrets for the operator's own pod.
+        // The operator may have been installed with image pull Secrets that earlier releases did not pass on
+        // to brokers. They must not restart brokers either.
         cluster.defaults.pull_secrets = vec!["registry".to_owned()];
         let before = Record::read(&cluster, Some(&self.config_map), &sets).unwrap();
         cluster.record.images = before.images.clone();

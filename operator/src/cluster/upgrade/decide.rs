@@ -25,7 +25,8 @@ struct FailedUpgrade {
 }
 
 impl Images {
-    /// Returns the images of a cluster whose brokers all have `image`.
+    /// Returns the state of a cluster that runs `image` with no upgrade in progress. If `has_served`, `image`
+    /// also counts as the last working image.
     pub fn running(image: &str, has_served: bool) -> Self {
         Self { current: image.to_owned(), good: has_served.then(|| image.to_owned()), failed: None }
     }
@@ -49,8 +50,8 @@ pub struct UpgradeTarget<'a> {
     pub has_served: bool,
 }
 
-/// The desired number of brokers and how many are upgraded. `taken` and `in_sync` are only set during an
-/// upgrade.
+/// The desired number of brokers, and how many of them are upgraded. The upgraded brokers are only counted
+/// during an upgrade.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BrokerCounts {
     /// The desired number of brokers.
@@ -88,7 +89,8 @@ pub fn decide(
     must_wait: impl FnOnce() -> Option<Wait>,
 ) -> (Images, Progress) {
     let attempt = FailedUpgrade { image: target.image.to_owned(), retry: target.retry.map(str::to_owned) };
-    // Removing the annotation does not request a retry.
+    // A failed upgrade is retried when the annotation `milena.dev/retry-upgrade` gets a new value, but not
+    // when it is removed.
     let has_failed = |failed: &FailedUpgrade| {
         failed.image == target.image && (target.retry.is_none() || *failed == attempt)
     };

@@ -13,8 +13,8 @@ use crate::cluster::quantity;
 
 /// Time within which a kubelet that supports online expansion has grown a mounted file system.
 const ONLINE_RESIZE_TIMEOUT: SignedDuration = SignedDuration::from_secs(120);
-/// Smallest expansion in bytes. Kubernetes only allows lowering a PVC's request to a value above its current
-/// capacity.
+/// Minimum number of bytes by which a lowered PVC request must exceed the volume's current capacity.
+/// Kubernetes does not allow lowering the request to the capacity itself.
 const MIN_GROWTH_BYTES: u128 = 1024 * 1024;
 
 /// The size and class of a claim template.
@@ -49,7 +49,7 @@ pub struct Resize {
 pub struct PoolClaims {
     /// PVCs whose requested size must change.
     pub resize: Vec<Resize>,
-    /// Whether every broker's volumes are at least as large as the live template.
+    /// Whether every broker's volumes have reached the size in the live StatefulSet's volume claim template.
     pub have_template_size: bool,
     /// A message about volumes that are still too small, and what they wait for.
     pub growing: Option<String>,

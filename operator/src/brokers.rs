@@ -253,7 +253,7 @@ impl Brokers {
             record.node = node;
         }
         record.mislabeled = MislabeledPod::of(pod);
-        let address = address_of(cluster, pod);
+        let address = trusted_pod_address(cluster, pod);
         let has_address = address.is_some() && record.address != address;
         record.address = address;
         let is_changed = record.mislabeled.is_some() || has_moved || has_address;
@@ -339,7 +339,7 @@ impl Brokers {
             (id, Broker { liveness: liveness(&id), rack, node, ..parsed.published.broker.clone() })
         };
         let mut all: broker::Brokers = self.parsed_leases().map(broker).collect();
-        for (id, _, broker) in self.contradicted(now) {
+        for (id, _, broker) in self.evidently_running(now) {
             if all.get(&id).is_none_or(|judged| judged.liveness == Liveness::Dead) {
                 all.insert(id, Broker { liveness: Liveness::Unknown, ..broker.clone() });
             }
@@ -353,7 +353,7 @@ impl Brokers {
     /// A stopping broker disconnects before it releases its Lease. If the Lease of a connected broker is
     /// released or deleted, another writer must have done that. The broker repairs its Lease within a second,
     /// and until then the operator ignores the Lease.
-    fn contradicted(&self, now: Instant) -> impl Iterator<Item = (i32, Instant, &Broker)> {
+    fn evidently_running(&self, now: Instant) -> impl Iterator<Item = (i32, Instant, &Broker)> {
         self.records.iter().filter_map(move |(id, record)| {
             let (renewed, broker) = record.renewed.as_ref()?;
             let until = renewed.saturating_add(MIN_LEASE_DURATION);
@@ -375,7 +375,7 @@ impl Brokers {
 
     /// Returns when liveness must be evaluated again if no event arrives.
     pub fn next_expiry(&self, now: Instant) -> Option<Instant> {
-        let contradicted = self.contradicted(now).map(|(_, until, _)| until);
+        let contradicted = self.evidently_running(now).map(|(_, until, _)| until);
         self.leases.next_expiry(now).into_iter().chain(contradicted).min()
     }
 
@@ -582,7 +582,7 @@ impl Brokers {
 
 /// Returns a pod's IP address, or None if the pod does not run as the brokers' ServiceAccount. Such a pod can
 /// be trusted to be a broker, because anyone who can create it already has all of the brokers' permissions.
-fn address_of(cluster: &str, pod: &Pod) -> Option<IpAddr> {
+fn trusted_pod_address(cluster: &str, pod: &Pod) -> Option<IpAddr> {
     let account = pod.spec.as_ref()?.service_account_name.as_ref()?;
     (*account == account_name(cluster)).then(|| pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok())?
 }

@@ -146,9 +146,9 @@ impl Context {
 
 /// Truncates a note to the API server's limit of 1,024 bytes.
 fn shorten(mut note: String) -> String {
-    const LONGEST: usize = 1024;
-    if note.len() >= LONGEST {
-        let end = (0..LONGEST - 4).rev().find(|index| note.is_char_boundary(*index)).unwrap_or(0);
+    const MAX_NOTE_BYTES: usize = 1024;
+    if note.len() >= MAX_NOTE_BYTES {
+        let end = (0..MAX_NOTE_BYTES - 4).rev().find(|index| note.is_char_boundary(*index)).unwrap_or(0);
         note.truncate(end);
         note.push('…');
     }

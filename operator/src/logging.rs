@@ -12,7 +12,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use crate::args::LogFormat;
 
 /// Maximum number of buffered lines. If stderr is read too slowly, further lines are dropped.
-const LINES: usize = 4096;
+const MAX_BUFFERED_LINES: usize = 4096;
 
 /// Logs to stderr at the levels in `directives` until the returned guard is dropped. A separate thread does
 /// the writing, so that a slow reader never blocks an election.
@@ -21,7 +21,8 @@ const LINES: usize = 4096;
 /// Fails if the directives cannot be parsed.
 pub fn start(directives: &str, format: LogFormat) -> Result<WorkerGuard, ParseError> {
     let filter = levels::filter(levels::parse(directives)?);
-    let lines = NonBlockingBuilder::default().buffered_lines_limit(LINES).thread_name("milena-log");
+    let lines =
+        NonBlockingBuilder::default().buffered_lines_limit(MAX_BUFFERED_LINES).thread_name("milena-log");
     let (writer, until_dropped) = lines.finish(std::io::stderr());
     let subscriber = tracing_subscriber::registry().with(filter);
     let lines =

@@ -135,7 +135,7 @@ pub async fn adopt(
         return Ok(present);
     }
     let is_adopted = claim == Claim::Orphan && owner.reference.kind == KafkaCluster::kind(&());
-    let cluster = if is_adopted { Some(read_living_cluster(context, owner).await?) } else { None };
+    let cluster = if is_adopted { Some(confirm_cluster_exists(context, owner).await?) } else { None };
     let is_applied = present.annotations.as_ref().is_some_and(|all| all.contains_key(names::APPLIED));
     let managers = present.managed_fields.as_deref().filter(|_| is_adopted && is_applied);
     let managed_fields = managers.and_then(managed_fields::take_over);
@@ -181,7 +181,7 @@ pub async fn release(
 /// Checks with the API server that the KafkaCluster exists and is not being deleted, before it adopts an
 /// object. The cache is not enough: `kubectl delete --cascade=orphan` removes owner references, and the
 /// watches may deliver that change before the KafkaCluster's deletion.
-async fn read_living_cluster(context: &Context, owner: &Owner) -> Result<ObjectReference, Error> {
+async fn confirm_cluster_exists(context: &Context, owner: &Owner) -> Result<ObjectReference, Error> {
     let api: Api<KafkaCluster> = Api::namespaced(context.client.clone(), &owner.namespace);
     let found = with_timeout(api.get_opt(&owner.cluster)).await?;
     let lives = |found: &KafkaCluster| {

@@ -40,7 +40,7 @@ use query::{Metric, Query, Route};
 const GROUP: &str = "external.metrics.k8s.io";
 const VERSION: &str = "v1beta1";
 /// An empty OpenAPI v2 document, which is also an empty v3 index. The API has no writable kinds.
-const NO_PATHS: &[u8] = br#"{"swagger":"2.0","info":{"title":"Milena","version":"v1beta1"},"paths":{}}"#;
+const EMPTY_OPENAPI: &[u8] = br#"{"swagger":"2.0","info":{"title":"Milena","version":"v1beta1"},"paths":{}}"#;
 
 /// An error response. The message appears in the autoscaler's conditions and Events.
 #[derive(Debug, PartialEq, Eq)]
@@ -135,7 +135,7 @@ impl Server {
             // Discovery needs no authorization, as for Kubernetes' own APIs.
             Route::Resources => return Ok(respond(StatusCode::OK, resources().to_string().into())),
             Route::Group => return Ok(respond(StatusCode::OK, group().to_string().into())),
-            Route::OpenApi => return Ok(respond(StatusCode::OK, Bytes::from_static(NO_PATHS))),
+            Route::OpenApi => return Ok(respond(StatusCode::OK, Bytes::from_static(EMPTY_OPENAPI))),
             Route::Metric { namespace, metric } => (namespace, metric),
         };
         if let Caller::User(user) = &caller {

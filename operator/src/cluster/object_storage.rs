@@ -102,14 +102,13 @@ pub fn condition(cluster: &KafkaCluster, reported: &BTreeMap<i32, String>) -> Op
     // it needs a bucket.
     let url = || cluster.spec.object_storage.as_ref().map(|storage| &storage.url);
     let brokers = cluster.spec.broker_ids();
-    let mut with_offline_partitions =
-        reported.iter().filter(|(id, text)| brokers.contains(id) && *text != READY);
-    let (value, reason, message) = if let Some((id, text)) = with_offline_partitions.next() {
+    let mut failing_brokers = reported.iter().filter(|(id, text)| brokers.contains(id) && *text != READY);
+    let (value, reason, message) = if let Some((id, text)) = failing_brokers.next() {
         let is_reason = |(reason, _): &(&str, &str)| {
             (1..64).contains(&reason.len()) && reason.chars().all(|one| one.is_ascii_alphabetic())
         };
         let (reason, message) = text.split_once(": ").filter(is_reason).unwrap_or(("Failing", text));
-        let others = match with_offline_partitions.count() {
+        let others = match failing_brokers.count() {
             0 => String::new(),
             count => format!(" (and {count} more)"),
         };

@@ -22,14 +22,14 @@ use crate::brokers::CONTAINER;
 use crate::hash::fnv1a;
 
 /// The pod template revision of the 0.1.0 releases, which spreads brokers across zones.
-const FIRST: u8 = 1;
+const FIRST_REVISION: u8 = 1;
 /// The pod template revision that also spreads brokers across nodes.
-pub const OVER_NODES: u8 = 2;
+pub const NODE_SPREAD_REVISION: u8 = 2;
 /// The pod template revision that adds resource requests, the image annotation and the operator's pull
 /// Secrets, and omits the fixed user id on OpenShift.
-pub const WITH_REQUESTS: u8 = 3;
+pub const RESOURCE_REQUESTS_REVISION: u8 = 3;
 /// The pod template revision for new pods.
-const NEWEST: u8 = WITH_REQUESTS;
+const NEWEST: u8 = RESOURCE_REQUESTS_REVISION;
 
 /// The inputs of a pod template other than the KafkaCluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -147,9 +147,9 @@ pub fn template_inputs_of(set: &DynamicObject) -> Option<TemplateInputs> {
     let spread = template.pointer("/spec/topologySpreadConstraints").and_then(Value::as_array);
     let is_over_nodes = |one: &Value| one.get("topologyKey").and_then(Value::as_str) == Some(NODE);
     let revision = match () {
-        () if annotations.get(IMAGE).is_some() => WITH_REQUESTS,
-        () if spread.is_some_and(|all| all.iter().any(is_over_nodes)) => OVER_NODES,
-        () => FIRST,
+        () if annotations.get(IMAGE).is_some() => RESOURCE_REQUESTS_REVISION,
+        () if spread.is_some_and(|all| all.iter().any(is_over_nodes)) => NODE_SPREAD_REVISION,
+        () => FIRST_REVISION,
     };
     let restart_settings = annotations.get(names::RESTART_SETTINGS).and_then(Value::as_str)?.to_owned();
     Some(TemplateInputs { revision, restart_settings })

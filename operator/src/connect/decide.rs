@@ -141,7 +141,7 @@ pub fn request(connector: &KafkaConnector) -> (Option<Request>, Vec<String>) {
             RESET_OFFSETS => Ok(Action::ResetOffsets),
             RESTART => Ok(Action::Restart),
             RESTART_TASK => plain(text).parse().map(Action::RestartTask).or(Err("must be a task id")),
-            _ => offsets_in(text).map(Action::AlterOffsets).ok_or(
+            _ => parse_offsets(text).map(Action::AlterOffsets).ok_or(
                 "must be JSON in the format of status.offsets: [{\"partition\": {…}, \"offset\": {…}}]",
             ),
         };
@@ -155,7 +155,7 @@ pub fn request(connector: &KafkaConnector) -> (Option<Request>, Vec<String>) {
 
 /// Parses connector offsets from JSON: a list of entries, a single entry, or the REST API's `{"offsets":
 /// […]}`. Ignores text after the JSON, such as the `#2` that users append to repeat a request.
-fn offsets_in(text: &str) -> Option<Value> {
+fn parse_offsets(text: &str) -> Option<Value> {
     let given = serde_json::Deserializer::from_str(text).into_iter::<Value>().next()?.ok()?;
     let list = match given.get("offsets").unwrap_or(&given) {
         Value::Array(list) => list.clone(),

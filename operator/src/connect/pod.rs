@@ -108,15 +108,15 @@ pub fn template(connect: &KafkaConnect, basis: &TemplateInputs<'_>) -> Value {
             // A Service named `kafka` would set variables that some images read as config.
             "enableServiceLinks": false,
             "terminationGracePeriodSeconds": TERMINATION_GRACE_SECONDS,
-            "securityContext": overlaid(security, options.security_context.as_ref()),
-            "initContainers": joined(parts.init_containers, &options.init_containers),
-            "containers": joined(vec![worker], &options.sidecars),
-            "volumes": joined(parts.volumes, &options.volumes),
+            "securityContext": override_with_user_fields(security, options.security_context.as_ref()),
+            "initContainers": append_user_entries(parts.init_containers, &options.init_containers),
+            "containers": append_user_entries(vec![worker], &options.sidecars),
+            "volumes": append_user_entries(parts.volumes, &options.volumes),
             "affinity": options.affinity,
             "nodeSelector": Some(&options.node_selector).filter(|all| !all.is_empty()),
-            "tolerations": joined(Vec::new(), &options.tolerations),
-            "topologySpreadConstraints": joined(Vec::new(), &options.topology_spread_constraints),
-            "imagePullSecrets": joined(Vec::new(), &options.image_pull_secrets),
+            "tolerations": append_user_entries(Vec::new(), &options.tolerations),
+            "topologySpreadConstraints": append_user_entries(Vec::new(), &options.topology_spread_constraints),
+            "imagePullSecrets": append_user_entries(Vec::new(), &options.image_pull_secrets),
             "priorityClassName": options.priority_class_name,
         },
     })
@@ -155,7 +155,7 @@ fn container(connect: &KafkaConnect, options: &WorkerPod, access: &Access, mount
         "image": spec.image,
         "imagePullPolicy": options.image_pull_policy,
         "command": command,
-        "env": joined(env, &options.env),
+        "env": append_user_entries(env, &options.env),
         "ports": [{ "name": PORT, "containerPort": REST_PORT, "protocol": "TCP" }],
         // A worker scans all its plugins before it listens. Liveness only checks the port, so that a worker
         // is not killed while brokers are down.
@@ -163,8 +163,8 @@ fn container(connect: &KafkaConnect, options: &WorkerPod, access: &Access, mount
         "livenessProbe": probe("tcpSocket", listens(), 10, 6),
         "readinessProbe": probe("httpGet", json!({ "path": "/connectors", "port": PORT }), 3, 5),
         "resources": resources,
-        "securityContext": overlaid(container_security(), options.container_security_context.as_ref()),
-        "volumeMounts": joined(mounts, &options.volume_mounts),
+        "securityContext": override_with_user_fields(container_security(), options.container_security_context.as_ref()),
+        "volumeMounts": append_user_entries(mounts, &options.volume_mounts),
         "terminationMessagePolicy": "FallbackToLogsOnError",
     })
 }
@@ -174,7 +174,7 @@ fn container_security() -> Value {
     json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } })
 }
 
-fn overlaid(mut own: Value, given: Option<&PodPart>) -> Value {
+fn override_with_user_fields(mut own: Value, given: Option<&PodPart>) -> Value {
     if let (Some(own), Some(PodPart(Value::Object(given)))) = (own.as_object_mut(), given) {
         own.extend(given.clone());
     }
@@ -182,7 +182,7 @@ fn overlaid(mut own: Value, given: Option<&PodPart>) -> Value {
 }
 
 /// Returns the operator's entries followed by the user's, or None if both are empty.
-fn joined(mut own: Vec<Value>, given: &[PodPart]) -> Option<Vec<Value>> {
+fn append_user_entries(mut own: Vec<Value>, given: &[PodPart]) -> Option<Vec<Value>> {
     own.extend(given.iter().map(|part| part.0.clone()));
     Some(own).filter(|all| !all.is_empty())
 }

@@ -36,7 +36,7 @@ const DEFAULTS: [(&str, &str); 9] = [
 /// Prefixes of the config keys by which the operator and other workers reach a worker.
 const RESERVED: [&str; 3] = ["listeners", "rest.advertised.", "admin.listeners"];
 /// Prefixes of the config keys that are also copied to the connectors' clients.
-const OF_ALL_CLIENTS: [&str; 3] = ["security.", "ssl.", "sasl."];
+const SHARED_CLIENT_PREFIXES: [&str; 3] = ["security.", "ssl.", "sasl."];
 const LEVELS: [&str; 7] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL", "OFF"];
 /// Default log levels. `RestServer` would otherwise log every probe and every poll by the operator.
 const DEFAULT_LEVELS: [(&str, &str); 3] = [
@@ -114,7 +114,8 @@ pub fn settings(
         named.extend(references::rewrite(&mut given, &namespace)?);
     }
     all.extend(given);
-    let shared = all.iter().filter(|(name, _)| OF_ALL_CLIENTS.iter().any(|begin| name.starts_with(begin)));
+    let shared =
+        all.iter().filter(|(name, _)| SHARED_CLIENT_PREFIXES.iter().any(|begin| name.starts_with(begin)));
     let for_clients = |(name, value): (&String, &String)| {
         ["producer", "consumer", "admin"].map(|client| (format!("{client}.{name}"), value.clone()))
     };

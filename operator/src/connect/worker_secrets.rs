@@ -25,7 +25,7 @@ const SECRETS_VERSION: &str = "milena.dev/secrets-version";
 
 /// Reads the Secret that workers mount. In a namespace without a KafkaCluster, the operator first grants
 /// itself access to Secrets.
-pub async fn read_collected(context: &Context, connect: &KafkaConnect) -> Result<Option<Secret>, Error> {
+pub async fn read_mounted_secret(context: &Context, connect: &KafkaConnect) -> Result<Option<Secret>, Error> {
     let (namespace, name) = (connect.namespace().unwrap_or_default(), secret_name(connect));
     let secrets = Secrets::new(context, &namespace);
     match secrets.get(&name).await {

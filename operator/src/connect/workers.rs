@@ -267,7 +267,7 @@ impl ConnectReconciler {
         for connector in connectors.iter().filter(|_| !properties::has_own_secrets(&connect)) {
             named.extend(references::rewrite(&mut spec_config(connector), &namespace).unwrap_or_default());
         }
-        let before = worker_secrets::read_collected(&context, &connect).await?;
+        let before = worker_secrets::read_mounted_secret(&context, &connect).await?;
         let values = worker_secrets::read_values(&context, &namespace, &named).await?;
         // Only remove unused keys from the mounted Secret once all workers run the current spec. Until then,
         // an old worker may still need them.

@@ -72,7 +72,7 @@ async fn write_members(
 ) -> Result<(), Error> {
     let object = MembersObject { handle, context, name: object_name(&handle.name.1) };
     if missing.operator {
-        object.write(&Patch::Apply(with_operator(cluster, context)), true).await?;
+        object.write(&Patch::Apply(operator_key_patch(cluster, context)), true).await?;
     }
     let gone =
         missing.departed.into_iter().map(|broker| (annotation_of(Member::Broker(broker)), Value::Null));
@@ -115,7 +115,7 @@ async fn verify(context: &Context, unverified: &UnverifiedBroker) -> Option<(i32
 
 /// Returns the server-side apply patch that writes this operator's public key to the cluster's membership
 /// object. It leaves the brokers' keys unchanged.
-fn with_operator(cluster: &KafkaCluster, context: &Context) -> Value {
+fn operator_key_patch(cluster: &KafkaCluster, context: &Context) -> Value {
     let name = cluster.name_any();
     let labels =
         [(names::CLUSTER, name.as_str()), (names::MANAGED_BY, MANAGER), (names::COMPONENT, "members")];

@@ -7,7 +7,7 @@ use milena_crds::user::{AclPatternType, AclPermission, AclResource, AclResourceT
 use milena_crds::{KafkaClusterSpec, KafkaUserSpec};
 
 /// Maximum number of dropped ACL rules listed in a message.
-const MAX_NAMED: usize = 5;
+const MAX_LISTED_RULES: usize = 5;
 /// Maximum size of a delegate's ACL rules, in bytes. A rule that matches many topics expands to one rule per
 /// topic, and a delegate that is too large to write would keep its old ACLs.
 const MAX_BYTES: usize = 400_000;
@@ -29,7 +29,7 @@ pub fn restrict(
         // Put deny rules first, so that truncation drops allow rules.
         rules.sort_by_key(|rule| rule.kind == AclPermission::Allow);
         for rule in rules {
-            let own = own_part(&rule.resource, namespace, topics);
+            let own = restrict_to_namespace(&rule.resource, namespace, topics);
             if own.is_empty() {
                 withheld.push(describe(&rule.resource));
             }
@@ -50,8 +50,8 @@ pub fn restrict(
         );
     }
     if !withheld.is_empty() {
-        let more = if withheld.len() > MAX_NAMED { " and more" } else { "" };
-        withheld.truncate(MAX_NAMED);
+        let more = if withheld.len() > MAX_LISTED_RULES { " and more" } else { "" };
+        withheld.truncate(MAX_LISTED_RULES);
         messages.push(format!(
             "ACL rules for {}{more} are ignored: a namespace can only grant access to the topics of its own \
              KafkaTopics, and to groups and transactional ids that are named {namespace} or start with \
@@ -71,7 +71,11 @@ pub fn restrict(
 }
 
 /// Returns the parts of an ACL resource pattern that belong to the namespace.
-fn own_part(resource: &AclResource, namespace: &str, topics: &BTreeSet<&str>) -> Vec<AclResource> {
+fn restrict_to_namespace(
+    resource: &AclResource,
+    namespace: &str,
+    topics: &BTreeSet<&str>,
+) -> Vec<AclResource> {
     let name = resource.name.as_deref().unwrap_or_default();
     let beginning = match resource.pattern_type {
         AclPatternType::Prefix => Some(name),

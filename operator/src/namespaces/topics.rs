@@ -89,7 +89,7 @@ fn may_have_records(topic: &KafkaTopic) -> bool {
     has_partitions(topic) || topic.annotations().contains_key(names::TOPIC_ID)
 }
 
-fn named_id(topic: &KafkaTopic) -> Option<Uuid> {
+fn annotated_topic_id(topic: &KafkaTopic) -> Option<Uuid> {
     topic.annotations().get(names::TOPIC_ID).and_then(|text| text.parse().ok())
 }
 
@@ -108,7 +108,8 @@ pub fn dispose(
 ) -> Option<Write> {
     let keep = || plan::change(delegate, &delegate.unbound(), None, Vec::new());
     let is_there = found.is_some_and(|found| found.uid().as_ref() == Some(&delegate.record.uid));
-    let is_restored = found.and_then(named_id).is_some_and(|id| Some(id) == delegate.object.topic_id());
+    let is_restored =
+        found.and_then(annotated_topic_id).is_some_and(|id| Some(id) == delegate.object.topic_id());
     match permit {
         Permit::Unknown(_) => None,
         Permit::Denied(_) => keep(),
@@ -159,7 +160,7 @@ fn claim(
         ExistingData::Of(id) => annotations.push((names::TOPIC_ID, id.to_string())),
         ExistingData::None => {}
     }
-    let spec = for_delegate(inputs, original, original.spec.clone());
+    let spec = delegate_spec(inputs, original, original.spec.clone());
     let record = DelegateRecord { agreed: Some(spec.clone()), ..DelegateRecord::of(original) };
     Ok(Some(inputs.create(original, &spec, record, annotations)))
 }
@@ -190,7 +191,7 @@ fn existing_data(
         let is_lost = matches!(use_of(id), TopicIdUse::Missing | TopicIdUse::Unknown);
         return Ok(if is_lost { ExistingData::Of(id) } else { ExistingData::None });
     }
-    let Some(id) = named_id(original) else { return Ok(ExistingData::None) };
+    let Some(id) = annotated_topic_id(original) else { return Ok(ExistingData::None) };
     let name = name_of(original);
     match use_of(id) {
         TopicIdUse::Restorable { object, topic }
@@ -215,7 +216,7 @@ fn existing_data(
     }
 }
 
-fn for_delegate(inputs: &PlanInputs<'_>, original: &KafkaTopic, spec: KafkaTopicSpec) -> KafkaTopicSpec {
+fn delegate_spec(inputs: &PlanInputs<'_>, original: &KafkaTopic, spec: KafkaTopicSpec) -> KafkaTopicSpec {
     KafkaTopicSpec { cluster: inputs.policy.name.1.clone(), topic_name: Some(original.kafka_name()), ..spec }
 }
 
@@ -227,7 +228,7 @@ fn sync_delegate(
 ) -> Vec<Write> {
     let (topic, uid) = (&delegate.object, original.uid().unwrap_or_default());
     let is_same = delegate.record.uid == uid;
-    if !is_same && delegate.is_bound() && named_id(original) != topic.topic_id() {
+    if !is_same && delegate.is_bound() && annotated_topic_id(original) != topic.topic_id() {
         // The application's KafkaTopic was deleted and re-created, so it is a different topic.
         return vec![Write::Dispose(Arc::clone(delegate))];
     }
@@ -243,14 +244,15 @@ fn sync_delegate(
             let version = json!({ "resourceVersion": original.resource_version() });
             writes.push(Write::PatchOriginal(json!({ "metadata": version, "spec": spec })));
         }
-        let spec = for_delegate(inputs, original, merged);
+        let spec = delegate_spec(inputs, original, merged);
         let changed = plan::difference(&topic.spec, &spec);
         let record =
             DelegateRecord { delegate_uid: topic.uid(), agreed: Some(spec), ..DelegateRecord::of(original) };
         let (moved, new) = movable_requests(original, topic);
         writes.extend(plan::change(delegate, &record, changed, new));
         writes.extend(moved);
-        let id = topic.topic_id().filter(|id| has_partitions(topic) && named_id(original) != Some(*id));
+        let id =
+            topic.topic_id().filter(|id| has_partitions(topic) && annotated_topic_id(original) != Some(*id));
         writes.extend(id.map(|id| {
             let metadata =
                 json!({ "uid": original.uid(), "annotations": { names::TOPIC_ID: id.to_string() } });

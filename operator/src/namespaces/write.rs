@@ -237,8 +237,8 @@ impl Executor<'_> {
                 }
                 let namespace = &self.delegate_cache.cluster.0;
                 return Err(Error::Refused(format!(
-                    "this object needs a delegate named {name} in the cluster's namespace {namespace}, but that \
-                     name is in use: rename this object"
+                    "this object needs a delegate named {name} in the cluster's namespace {namespace}, but \
+                     that name is in use: rename this object"
                 )));
             }
             made => made?,

@@ -11,7 +11,7 @@ use crate::api::MANAGER;
 const CONTENT: [&str; 2] = ["f:spec", "f:data"];
 /// Fields of a Service's `spec` that Kubernetes and cloud controllers fill in, and that an apply must not
 /// remove.
-const FILLED_IN: [&str; 7] = [
+const SERVER_ASSIGNED_FIELDS: [&str; 7] = [
     "f:clusterIP",
     "f:clusterIPs",
     "f:healthCheckNodePort",
@@ -37,7 +37,7 @@ pub fn take_over(managers: &[ManagedFieldsEntry]) -> Option<Vec<ManagedFieldsEnt
     let mut taken: Map<String, Value> = CONTENT.iter().filter_map(|name| left.remove_entry(*name)).collect();
     if let Some(Value::Object(spec)) = taken.get_mut("f:spec") {
         let filled_in: Map<String, Value> =
-            FILLED_IN.iter().filter_map(|name| spec.remove_entry(*name)).collect();
+            SERVER_ASSIGNED_FIELDS.iter().filter_map(|name| spec.remove_entry(*name)).collect();
         left.extend((!filled_in.is_empty()).then(|| ("f:spec".to_owned(), Value::Object(filled_in))));
     }
     let operator = ManagedFieldsEntry {

@@ -42,7 +42,7 @@ pub async fn remove_handled_request(
         left: None,
     };
     let result = async {
-        pin(context, &done, placed).await?;
+        pin_partitions(context, &done, placed).await?;
         finish::<KafkaTopic>(context, &done).await
     };
     let result = result.await;
@@ -62,7 +62,11 @@ pub async fn remove_handled_request(
 /// Excludes partitions from load balancing after a user has placed them with an assignment or reassignment
 /// annotation, by adding them to the KafkaTopic's `milena.dev/pinned` annotation. Call it before the user's
 /// annotation is removed.
-async fn pin(context: &Context, done: &HandledRequest<'_>, placed: &BTreeSet<i32>) -> Result<(), Error> {
+async fn pin_partitions(
+    context: &Context,
+    done: &HandledRequest<'_>,
+    placed: &BTreeSet<i32>,
+) -> Result<(), Error> {
     if placed.is_empty() {
         return Ok(());
     }

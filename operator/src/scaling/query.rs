@@ -98,7 +98,7 @@ impl Query {
     fn of_selector(selector: &str) -> Result<Self, String> {
         let mut labels = BTreeMap::new();
         for term in selector.split(',').map(str::trim).filter(|term| !term.is_empty()) {
-            let (name, value) = equation(term).ok_or_else(|| {
+            let (name, value) = parse_equality(term).ok_or_else(|| {
                 format!("the selector only supports matchLabels, such as group=billing, not {term:.100}")
             })?;
             if !LABELS.contains(&name) {
@@ -149,7 +149,7 @@ impl Query {
 }
 
 /// Parses `a=b`, `a==b` or `a in (b)` into a name and a value.
-fn equation(term: &str) -> Option<(&str, &str)> {
+fn parse_equality(term: &str) -> Option<(&str, &str)> {
     let in_list = || term.strip_suffix(')')?.split_once(" in (");
     let (name, value) = term.split_once("==").or_else(|| term.split_once('=')).or_else(in_list)?;
     Some((name.trim(), value.trim())).filter(|(name, value)| !name.ends_with('!') && !value.is_empty())

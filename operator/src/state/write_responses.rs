@@ -40,7 +40,7 @@ impl Deletions {
 
     /// Returns whether the object was deleted after `version`. A deletion at exactly `version` does not
     /// count, because a watch also reports a deletion when a write only removes the object's cluster label.
-    fn has_since(&self, uid: &str, version: &str) -> bool {
+    fn is_deleted_after(&self, uid: &str, version: &str) -> bool {
         self.0
             .iter()
             .any(|(deleted, at)| deleted == uid && version.parse().is_ok_and(|version: u64| version < *at))
@@ -51,12 +51,12 @@ impl State {
     /// Returns whether the object in a response has been deleted since.
     pub fn is_deleted_since(&self, response: &ObjectMeta) -> bool {
         let known = response.uid.as_ref().zip(response.resource_version.as_ref());
-        known.is_some_and(|(uid, version)| self.deletions.has_since(uid, version))
+        known.is_some_and(|(uid, version)| self.deletions.is_deleted_after(uid, version))
     }
 
     /// Stores the response to a KafkaCluster write.
     pub fn apply_cluster_response(&mut self, response: KafkaCluster) {
-        if self.cluster.as_deref().is_some_and(|known| follows(&response, known)) {
+        if self.cluster.as_deref().is_some_and(|known| is_same_or_newer(&response, known)) {
             self.set_cluster(Some(Arc::new(response)));
         }
     }
@@ -65,7 +65,7 @@ impl State {
     /// come from the watch, which may still have to deliver earlier specs in order.
     pub fn apply_status_response(&mut self, response: KafkaCluster) {
         if let Some(known) = &mut self.cluster
-            && follows(&response, known)
+            && is_same_or_newer(&response, known)
             && known.metadata.generation == response.metadata.generation
         {
             *known = Arc::new(response);
@@ -74,7 +74,7 @@ impl State {
 
     /// Stores the response to a KafkaUser write.
     pub fn apply_user_response(&mut self, response: KafkaUser) {
-        if self.users.get(&response.name_any()).is_some_and(|known| follows(&response, known)) {
+        if self.users.get(&response.name_any()).is_some_and(|known| is_same_or_newer(&response, known)) {
             self.apply_user(response);
         }
     }
@@ -90,13 +90,13 @@ impl State {
     /// Stores the response for a Secret, which may be new.
     pub fn apply_secret_response(&mut self, name: String, response: SecretMetadata) {
         let is_old = self.secrets.get(&name).is_some_and(|known| known.is_newer_than(&response.version));
-        if !is_old && !self.deletions.has_since(&response.uid, &response.version) {
+        if !is_old && !self.deletions.is_deleted_after(&response.uid, &response.version) {
             self.secrets.insert(name, response);
         }
     }
 }
 
 /// Returns whether a response is for the cached object and is at least as new.
-fn follows<K: Resource>(response: &K, known: &K) -> bool {
+fn is_same_or_newer<K: Resource>(response: &K, known: &K) -> bool {
     response.meta().uid == known.meta().uid && version_of(response) >= version_of(known)
 }

@@ -18,7 +18,7 @@ use super::{config, label_selector, labels, pod_extensions, pool_label, rbac};
 use crate::brokers::CONTAINER;
 use crate::cluster::object_storage;
 use crate::cluster::pools::Pool;
-use crate::cluster::template_revisions::{OVER_NODES, TemplateInputs, WITH_REQUESTS};
+use crate::cluster::template_revisions::{NODE_SPREAD_REVISION, RESOURCE_REQUESTS_REVISION, TemplateInputs};
 use crate::cluster::validate::ResolvedCluster;
 
 /// Pod annotation that records the image the pod was created with.
@@ -75,7 +75,7 @@ pub fn template(
     pod_labels.insert(names::REACHABLE.to_owned(), true.to_string());
     let mut annotations = pool.pod.annotations.clone();
     annotations.insert(names::RESTART_SETTINGS.to_owned(), basis.restart_settings.clone());
-    if basis.revision >= WITH_REQUESTS {
+    if basis.revision >= RESOURCE_REQUESTS_REVISION {
         annotations.insert(IMAGE.to_owned(), cluster.image().to_owned());
     }
     object_storage::add_workload_identity(&cluster.spec, &mut pod_labels, &mut annotations);
@@ -93,18 +93,22 @@ pub fn template(
 
 fn pod_spec(cluster: &ResolvedCluster, pool: &Pool, revision: u8) -> PodSpec {
     let options = &pool.pod;
-    let locations: &[&str] = if revision >= OVER_NODES { &[ZONE, NODE] } else { &[ZONE] };
+    let locations: &[&str] = if revision >= NODE_SPREAD_REVISION { &[ZONE, NODE] } else { &[ZONE] };
     let spread = || locations.iter().map(|locations| spread_constraint(locations, &cluster.name)).collect();
     let mut pull_secrets = options.image_pull_secrets.clone();
-    for name in
-        cluster.defaults.pull_secrets.iter().map(|name| name.trim()).filter(|_| revision >= WITH_REQUESTS)
+    for name in cluster
+        .defaults
+        .pull_secrets
+        .iter()
+        .map(|name| name.trim())
+        .filter(|_| revision >= RESOURCE_REQUESTS_REVISION)
     {
         if !name.is_empty() && pull_secrets.iter().all(|own| own.name != name) {
             pull_secrets.push(LocalObjectReference { name: name.to_owned() });
         }
     }
     let is_user_open = pod_extensions::leaves_user_to_platform(options)
-        || cluster.assigns_users && revision >= WITH_REQUESTS;
+        || cluster.assigns_users && revision >= RESOURCE_REQUESTS_REVISION;
     let settings = Volume {
         name: CONFIG.to_owned(),
         config_map: Some(ConfigMapVolumeSource {
@@ -153,7 +157,10 @@ fn container(cluster: &ResolvedCluster, pool: &Pool, revision: u8) -> Container 
         startup_probe: Some(probe("/livez", 1, 120)),
         liveness_probe: Some(probe("/livez", 10, 6)),
         readiness_probe: Some(probe("/readyz", 1, 3)),
-        resources: pool.resources.clone().or_else(|| (revision >= WITH_REQUESTS).then(default_resources)),
+        resources: pool
+            .resources
+            .clone()
+            .or_else(|| (revision >= RESOURCE_REQUESTS_REVISION).then(default_resources)),
         security_context: Some(SecurityContext {
             allow_privilege_escalation: Some(false),
             read_only_root_filesystem: Some(true),

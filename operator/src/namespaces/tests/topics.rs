@@ -11,7 +11,7 @@ use crate::delegates::delegate_name;
 const ID: &str = "11111111-2222-3333-4444-555555555555";
 const NEW: &str = "spec: {cluster: kafka/demo}";
 
-fn naming_id() -> String {
+fn topic_with_id() -> String {
     format!("{{metadata: {{annotations: {{{}: {ID}}}}}, {NEW}}}", names::TOPIC_ID)
 }
 
@@ -53,12 +53,12 @@ fn topic_id_is_reused_only_by_its_owner() {
     };
     let had_it = format!("{{{NEW}, status: {{cluster: kafka/demo, partitions: 1, topicId: {ID}}}}}");
     for (rest, use_of, said, is_passed) in [
-        (naming_id(), deleted("shop"), &["create"][..], true),
-        (naming_id(), deleted("billing"), &["create"], false),
-        (naming_id(), TopicIdUse::Taken, &["create"], false),
-        (naming_id(), TopicIdUse::Unknown, &["create"], false),
-        (naming_id(), TopicIdUse::Missing, &["TopicIdNotGiven"], false),
-        (naming_id(), TopicIdUse::Going, &[], false),
+        (topic_with_id(), deleted("shop"), &["create"][..], true),
+        (topic_with_id(), deleted("billing"), &["create"], false),
+        (topic_with_id(), TopicIdUse::Taken, &["create"], false),
+        (topic_with_id(), TopicIdUse::Unknown, &["create"], false),
+        (topic_with_id(), TopicIdUse::Missing, &["TopicIdNotGiven"], false),
+        (topic_with_id(), TopicIdUse::Going, &[], false),
         (had_it.clone(), TopicIdUse::Missing, &["create"], true),
         (had_it.replace("kafka/demo, p", "elsewhere, p"), TopicIdUse::Missing, &["create"], false),
         (had_it.clone(), TopicIdUse::Going, &["create"], false),
@@ -90,7 +90,7 @@ fn only_bound_delegate_is_deleted_with_its_original() {
         )
     };
     assert_eq!(words(&replaced(NEW)), ["dispose"]);
-    assert_eq!(words(&replaced(&naming_id())), ["patch"]);
+    assert_eq!(words(&replaced(&topic_with_id())), ["patch"]);
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn data_is_deleted_only_on_request() {
         (None, Permit::Unknown(why()), None),
         (Some(object("shop/a", "spec: {cluster: kafka/other}")), Permit::Allowed, Some("patch")),
         (anew(NEW), Permit::Allowed, Some("delete")),
-        (anew(&naming_id()), Permit::Allowed, Some("patch")),
+        (anew(&topic_with_id()), Permit::Allowed, Some("patch")),
     ] {
         let write = dispose(&served("shop/a", "", |_| {}), found.as_ref(), &permit);
         assert_eq!(write.as_ref().map(word), said, "{found:?} {permit:?}");
@@ -121,7 +121,8 @@ fn changes_of_both_sides_are_kept() {
     let by_client = served("shop/a", "partitions: 2, config: {a: 2, b: 1, c: 2, e: 2}", |record| {
         record.agreed = serde_yaml::from_str(agreed).unwrap();
     });
-    let by_team = naming_id().replace("kafka/demo", "kafka/demo, replicas: 3, config: {a: 1, c: 3, d: 1}");
+    let by_team =
+        topic_with_id().replace("kafka/demo", "kafka/demo, replicas: 3, config: {a: 1, c: 3, d: 1}");
     let jobs = decide(vec![object("shop/a", &by_team)], vec![by_client]);
     assert_eq!(words(&jobs), ["write back", "patch"]);
     let merged = "{cluster: demo, topicName: a, partitions: 2, replicas: 3, config: {a: '2', b: null, c: '3', e: '2'}}";
@@ -133,7 +134,7 @@ fn requests_move_one_at_a_time_and_not_while_paused() {
     let asking = |annotations: &str, pending: Option<&str>| {
         let original = object(
             "shop/a",
-            &naming_id().replace("annotations: {", &format!("annotations: {{{annotations}, ")),
+            &topic_with_id().replace("annotations: {", &format!("annotations: {{{annotations}, ")),
         );
         let agreed = serde_yaml::from_str("{cluster: demo, topicName: a}").unwrap();
         let mut topic = served("shop/a", "", |record| record.agreed = agreed).object.clone();

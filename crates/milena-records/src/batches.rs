@@ -20,7 +20,8 @@ pub fn entry_len(prefix: &[u8]) -> Result<usize, RecordsError> {
     };
     let magic = match prefix.get(PREFIX_LEN - 1) {
         Some(byte) => i8::from_be_bytes([*byte]),
-        // This length is too small for every magic, so report it even though the magic is missing.
+        // The buffer ends before the magic byte, but the length field is too small for every format. Assume
+        // magic 0, so that the invalid length is reported instead of an incomplete batch.
         None if length < MIN_MESSAGE_LENGTH[0] => 0,
         None => return Err(incomplete),
     };

@@ -22,7 +22,8 @@ pub(crate) fn crc32(bytes: &[u8]) -> u32 {
     crc32fast::hash(bytes)
 }
 
-/// The checksum of a batch, with the data needed to derive the checksum of its records alone.
+/// A batch's CRC, plus the CRC of its header and the length of its records. Together they show whether two
+/// batches hold the same records even if their headers differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchChecksum {
     whole: u32,

@@ -9,7 +9,7 @@ use crate::{Compression, RefusedRecords};
 pub enum RecordsError {
     /// The buffer ends inside a batch or message, either after a torn write or because more bytes are still
     /// to come.
-    #[error("incomplete entry: {needed} bytes needed, but only {available} available")]
+    #[error("incomplete record batch or message: {needed} bytes needed, but only {available} available")]
     Incomplete {
         /// Size of the batch or message, or of its header, in bytes.
         needed: usize,
@@ -17,7 +17,7 @@ pub enum RecordsError {
         available: usize,
     },
     /// The length field is below the minimum for the format that the magic byte names.
-    #[error("entry length {length} is below the minimum of {minimum}")]
+    #[error("the length field of a record batch or message is {length}, below the minimum of {minimum}")]
     LengthTooSmall {
         /// The length field as read.
         length: i32,
@@ -25,7 +25,7 @@ pub enum RecordsError {
         minimum: i32,
     },
     /// The length field does not match the number of bytes given.
-    #[error("entry declares a size of {declared} bytes, but {available} were given")]
+    #[error("a record batch or message declares a size of {declared} bytes, but {available} were given")]
     LengthMismatch {
         /// Size of the batch or message according to its length field, in bytes.
         declared: usize,
@@ -39,7 +39,7 @@ pub enum RecordsError {
         magic: i8,
     },
     /// The format is known, but not allowed in this context.
-    #[error("unexpected record format version (magic {magic})")]
+    #[error("record format version (magic {magic}) is known, but not allowed in this context")]
     UnexpectedMagic {
         /// The magic byte as read.
         magic: i8,
@@ -108,7 +108,7 @@ pub enum RecordsError {
         reason: String,
     },
     /// The batch or message is larger than `max.message.bytes`.
-    #[error("size of {size} bytes exceeds the maximum of {limit} bytes")]
+    #[error("a record batch or message of {size} bytes exceeds the maximum of {limit} bytes")]
     TooLarge {
         /// Size in bytes.
         size: usize,
@@ -142,7 +142,9 @@ pub enum RecordsError {
     #[error("clients may not write control batches")]
     ControlBatch,
     /// The batch has a producer ID, but a negative producer epoch or sequence number.
-    #[error("invalid epoch {producer_epoch} or sequence {base_sequence} for producer ID {producer_id}")]
+    #[error(
+        "invalid producer epoch {producer_epoch} or base sequence {base_sequence} for producer ID {producer_id}"
+    )]
     ProducerState {
         /// The producer ID as read.
         producer_id: i64,
@@ -202,7 +204,7 @@ pub enum Fault {
     #[error("{0} unexpected bytes after the last field")]
     LeftOver(usize),
     /// The offset delta is not the record's index.
-    #[error("unexpected offset delta {0}")]
+    #[error("offset delta {0} does not match the record's index in the batch")]
     OffsetDelta(i32),
     /// A compressed wrapper message has no value.
     #[error("compressed message has no value")]
@@ -259,7 +261,8 @@ impl RecordsError {
             Self::UnknownCompression { .. } | Self::CompressionNotAllowed { .. } => {
                 KafkaError::UnsupportedCompressionType
             }
-            // Kafka skips a truncated entry and then rejects the request because it has no batch.
+            // Kafka skips a truncated batch and then rejects the request with INVALID_RECORD because no batch
+            // is left.
             Self::Incomplete { .. }
             | Self::LengthMismatch { .. }
             | Self::UnexpectedMagic { .. }
@@ -272,7 +275,8 @@ impl RecordsError {
             | Self::TransactionalWithoutProducer
             | Self::OffsetOrder { .. }
             | Self::RecordTooLarge { .. }
-            // The checksum is valid in these cases, so a retry would not help.
+            // The batch's CRC is valid in these cases, so the producer sent bad data. CORRUPT_MESSAGE would
+            // make it retry in vain.
             | Self::Decompress { .. }
             | Self::Malformed { .. }
             | Self::BytesAfterRecords { .. } => KafkaError::InvalidRecord,

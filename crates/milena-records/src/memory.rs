@@ -36,8 +36,9 @@ pub fn limit_batch_memory(limit: BatchMemory) {
     LIMIT.get_or_init(|| limit);
 }
 
-/// A guard for the memory that this thread holds for a batch. The thread releases its permit for large
-/// batches when its last guard is dropped.
+/// A guard for the memory that this thread holds for a batch. Only a limited number of threads may hold a
+/// large batch at a time, and each needs a permit. A thread releases its permit when its last guard is
+/// dropped.
 #[derive(Debug)]
 pub(crate) struct Claim {
     limit: Option<&'static BatchMemory>,
@@ -69,7 +70,8 @@ impl Claim {
         }
     }
 
-    /// Blocks until this thread may hold `bytes` bytes.
+    /// Blocks until this thread has a permit to hold a large batch in memory. Returns at once if `bytes` is
+    /// small or the process has no memory limit.
     pub(crate) fn wait_for(&self, bytes: usize) {
         let Some(limit) = self.limit.filter(|limit| bytes > limit.small_bytes) else { return };
         if !HAS_TURN.replace(true) {

@@ -269,7 +269,7 @@ impl<'a> Input<'a> {
     }
 
     fn byte(&mut self) -> Result<u8, RecordsError> {
-        // Load the next piece first, if the current piece is exhausted.
+        // Decompress more data if everything decompressed so far has been read.
         self.more()?;
         let byte = self.rest().first().copied();
         self.skip(1)?;

@@ -34,7 +34,8 @@ pub struct ProduceRules {
 const UNLIMITED_RECORD_BYTES: usize = 2_147_483_639;
 
 impl ProduceRules {
-    /// Returns Kafka's topic defaults. The decompression limit is the maximum size of an uncompressed batch.
+    /// Returns the rules for a topic with Kafka's default configs. Decompression is limited only by the
+    /// largest batch size that the format allows.
     #[must_use]
     pub const fn defaults(now_ms: i64) -> Self {
         Self {

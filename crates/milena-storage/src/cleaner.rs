@@ -83,14 +83,14 @@ impl Pace for () {
 #[must_use = "the old segments remain until this is passed to `Log::install`"]
 pub struct Cleaned {
     groups: Vec<Group>,
-    /// First uncompacted offset for the next cleaner run. `None` in all but the last part that
-    /// [`Cleaned::parts`] returns.
+    /// Offset at which the next cleaner run starts. If [`Cleaned::parts`] has split the result, only the last
+    /// part has this offset.
     first_dirty: Option<i64>,
     /// Shared state of the log that was cleaned.
     shared: Arc<Shared>,
     truncations: u64,
     stats: CleanStats,
-    /// Guard that suspends retention while this result exists.
+    /// A clone of `Shared::cleaning`. Retention deletes no segments of the log while this clone exists.
     retention_guard: Arc<()>,
 }
 
@@ -127,7 +127,7 @@ pub struct CleanStats {
     pub complete: bool,
 }
 
-/// Segments that one new segment replaces.
+/// Adjacent segments that compaction merges into one new segment.
 #[derive(Debug)]
 struct Group {
     sources: Vec<Arc<Segment>>,
@@ -165,7 +165,7 @@ struct IoMeter<'a> {
 }
 
 impl IoMeter<'_> {
-    /// Number of bytes of cleaner I/O that accumulate before they count against the rate limit ([`Pace`]).
+    /// Bytes of cleaner I/O between two calls to the rate limiter ([`Pace`]).
     const STEP: u64 = 64 << 10;
 
     fn read(&mut self, bytes: usize) -> Result<(), StorageError> {

@@ -15,8 +15,8 @@ use crate::{
 };
 use jumps::Jumps;
 
-/// File in each data directory that stores the last clock reading and the forward clock jumps that are not
-/// trusted yet.
+/// File in each data directory that stores the last wall-clock reading, and the recent forward clock jumps
+/// that retention still ignores.
 const FILE_NAME: &str = "last-known-time";
 
 static JUMPS: Mutex<Jumps> = Mutex::new(Jumps::NONE);
@@ -33,7 +33,9 @@ pub fn resume(dirs: &LogDirs, now_ms: i64) {
     if let Some(ms) = jumps.observe(now_ms).filter(|ms| *ms > 0) {
         info!(
             minutes = ms / 60_000,
-            "the broker was down for a while or its clock is wrong; retention ignores this interval for the next 24 hours"
+            "the clock is far ahead of the last time that this broker saved, because the broker was down or \
+             the clock is wrong; for the next 24 hours, retention does not count those minutes toward the \
+             age of records"
         );
     }
 }
@@ -44,9 +46,10 @@ pub fn observe(now_ms: i64) -> bool {
     match jumped.map(|ms| ms / 60_000) {
         Some(minutes @ 0..) => warn!(
             minutes,
-            "the clock jumped ahead or the machine was suspended; retention ignores this interval for the next 24 hours; check the system clock"
+            "the clock jumped ahead or the machine was suspended; for the next 24 hours, retention does not \
+             count the skipped minutes toward the age of records; check the system clock"
         ),
-        Some(minutes) => warn!(minutes, "the clock jumped backward"),
+        Some(minutes) => warn!(minutes, "the system clock jumped backward"),
         None => {}
     }
     jumped.is_some()
@@ -71,10 +74,10 @@ pub fn compare(own_ms: i64, other_ms: i64) {
 pub fn persist(dirs: &LogDirs) {
     let text = JUMPS.lock().text();
     for dir in dirs.in_service() {
-        // The write is synced, because a power loss is when clocks tend to go wrong.
+        // Sync the file, because it is needed most after a power loss, which often leaves the clock wrong.
         let noted = fs::write_atomic(&dir.path().join(FILE_NAME), text.as_bytes(), Durability::Machine);
         if let Err(error) = noted {
-            debug!(%error, "cannot save the current time");
+            debug!(%error, "cannot save the current time, which the next startup uses to detect clock jumps");
         }
     }
 }
@@ -90,8 +93,8 @@ pub fn lead_ms() -> i64 {
     JUMPS.lock().lead_ms()
 }
 
-/// Returns the clock reading from `age_ms` before `now_ms`. Forward clock jumps that are not trusted yet do
-/// not count toward the age.
+/// Returns what the clock showed `age_ms` before `now_ms`. Recent forward clock jumps, which may be clock
+/// errors, do not count as elapsed time.
 pub(crate) fn before(now_ms: i64, age_ms: i64) -> i64 {
     JUMPS.lock().before(now_ms, age_ms)
 }

@@ -49,8 +49,8 @@ pub struct LogConfig {
     pub message_timestamp_type: TimestampType,
     /// `producer.id.expiration.ms` (a broker config): idle time after which a producer's state is dropped.
     pub producer_id_expiration_ms: i64,
-    /// `remote.storage.enable`. If true, an uploaded batch may be deleted locally while its producer is still
-    /// waiting for a response, so producer snapshots must cover retries.
+    /// `remote.storage.enable`. If true, producer snapshots list every batch that a producer may still retry,
+    /// because an uploaded batch can be deleted locally before the retry arrives.
     pub tiered: bool,
 }
 
@@ -83,8 +83,9 @@ impl TierConfig {
 }
 
 impl LogConfig {
-    /// Returns the durability that the leader epoch checkpoint needs. After a power loss, the epochs can be
-    /// rebuilt from the batches, unless compaction has removed some.
+    /// Returns whether the leader epoch checkpoint must survive a power loss or only a process crash.
+    /// Recovery can normally rebuild the epochs from the batches, but not in a compacted log, where batches
+    /// are missing.
     pub(crate) fn epoch_durability(&self) -> Durability {
         if self.cleanup_compact { Durability::Machine } else { Durability::Process }
     }

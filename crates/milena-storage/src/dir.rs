@@ -143,7 +143,7 @@ impl LockedDir {
         let noted = self.checkpoints.checkpointed_ends();
         let short = short_logs::find(&self.path, &noted);
         if let Some((partition, noted)) = short {
-            tracing::error!(%directory, %partition, checkpointed_offset = noted, "DATA LOSS: the log ends before its checkpointed offset; check the disk");
+            tracing::error!(%directory, %partition, checkpointed_offset = noted, "DATA LOSS: the log ends before its checkpointed offset (recovery point or high watermark); check the disk");
         }
         short.is_some()
     }
@@ -157,15 +157,15 @@ impl LockedDir {
             (false, true) => OpenMode::SameBoot,
             (false, false) => OpenMode::Recover,
         };
-        // Store the log generation before removing the clean shutdown marker. Otherwise, a crash between the
-        // two steps would look like a crash in the old generation.
+        // Store the log generation before removing the clean shutdown marker. In the other order, after a
+        // crash between the two steps, the next startup would see an unclean shutdown of the previous run.
         boot.store(&path)?;
         clean_shutdown::remove_marker(&path)?;
         partitions::purge_deleted(&path)?;
         let checkpoints = Arc::new(checkpoints);
         if mode == OpenMode::Recover {
-            // The logs may have lost records below the checkpointed high watermarks, and may get different
-            // records at those offsets.
+            // The logs may have lost records below their checkpointed high watermarks. New records at those
+            // offsets must not look committed, so drop the high watermarks.
             checkpoints.forget_high_watermarks()?;
         }
         let (boot, reopened) = (Mutex::new(boot), Mutex::default());
@@ -249,9 +249,8 @@ impl LogDir {
         self.mode
     }
 
-    /// Records that all logs have been opened and recovered. After a later process crash, the next startup
-    /// then only verifies the log tails. Without this call, the next startup verifies as much as the current
-    /// one did.
+    /// Records that all logs have been opened and recovered, so that a startup after a later process crash
+    /// verifies only the end of each log. Without this call, the next startup may run a full recovery.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -270,8 +269,8 @@ impl LogDir {
     /// The sync fails, or the marker cannot be written.
     pub fn mark_clean_shutdown(&self, broker_epoch: i64) -> Result<(), StorageError> {
         self.sync_all()?;
-        // Apache Kafka may use this directory again. Its controller treats the shutdown as unclean unless the
-        // marker has the broker epoch that it assigned.
+        // Apache Kafka may use this directory again. Kafka's controller treats the shutdown as unclean unless
+        // the clean shutdown marker has the broker epoch that Kafka assigned, so prefer that epoch.
         clean_shutdown::write(&self.path, self.boot.lock().kafka_epoch().unwrap_or(broker_epoch))
     }
 

@@ -28,7 +28,7 @@ pub struct EpochEntry {
 pub struct EpochEnd {
     /// The largest known epoch that is less than or equal to the requested one.
     pub epoch: i32,
-    /// The offset after its last record.
+    /// The offset after the epoch's last record.
     pub end_offset: i64,
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct LeaderEpochs {
 #[derive(Debug)]
 pub(crate) struct Changes {
     content: Vec<u8>,
-    /// Whether the new content only adds entries.
+    /// Whether `content` only adds leader epochs after those already in the file.
     adds: bool,
 }
 
@@ -78,7 +78,7 @@ impl LeaderEpochs {
                 Ok(Some(epochs))
             }
             Err(reason) => {
-                tracing::warn!(path = %path.display(), reason, "leader epoch checkpoint is unreadable; rebuilding it");
+                tracing::warn!(path = %path.display(), reason, "leader epoch checkpoint is malformed; rebuilding it from the log's batches");
                 Ok(None)
             }
         }
@@ -119,8 +119,8 @@ impl LeaderEpochs {
         }
         let above = self.entries.partition_point(|entry| entry.epoch <= epoch);
         let higher = self.entries.get(above)?;
-        // The records of an epoch older than all known ones are deleted, so the oldest start offset is the
-        // best result.
+        // If `epoch` is older than all known epochs, its records are deleted. Return it with the start offset
+        // of the oldest known epoch.
         let floor = above.checked_sub(1).and_then(|i| self.entries.get(i)).map_or(epoch, |entry| entry.epoch);
         Some(EpochEnd { epoch: floor, end_offset: higher.start_offset })
     }

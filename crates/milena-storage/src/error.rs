@@ -74,7 +74,7 @@ pub enum StorageError {
     Poisoned {
         /// The log's directory.
         path: PathBuf,
-        /// The first failure.
+        /// Error message of the write or sync that failed first.
         reason: String,
     },
     /// The data on disk is corrupt.
@@ -95,7 +95,7 @@ pub enum StorageError {
     NewerFormat {
         /// The segment file.
         path: PathBuf,
-        /// Position of the first such record in the file.
+        /// Byte position in the file of the first batch in the unsupported format.
         position: u64,
         /// The magic byte.
         format: i8,
@@ -121,7 +121,8 @@ pub enum StorageError {
         /// Reserved bytes.
         reserved: u64,
     },
-    /// The log was closed cleanly. The next startup would not find records appended now.
+    /// The log was closed for a clean shutdown. It rejects appends, because the next startup skips recovery
+    /// and would not find them.
     #[error("log {path} is closed")]
     Closed {
         /// The log's directory.

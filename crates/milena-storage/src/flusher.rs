@@ -114,8 +114,7 @@ impl Flusher {
             std::thread::Builder::new().name("milena-flush".to_owned()).spawn(move || work(&worker));
         match spawned {
             Ok(_) => queue.running = true,
-            // Pending flushes wait until the next append retries. A system that cannot spawn threads has
-            // bigger problems.
+            // The flushes stay queued, and the next append tries again to start the thread.
             Err(error) => {
                 tracing::error!(%error, "cannot start the log flush thread; retrying at the next append")
             }
@@ -189,8 +188,8 @@ fn sync(disk: &Disk, logs: &[Arc<Shared>], costs: SyncCosts) {
         SyncMethod::WholeFileSystem => sync_file_system(disk, tasks),
     }
     disk.flusher().queue.lock().costs.note(method, files, begun.elapsed());
-    // Notify in reverse order. A request waits for its logs in the order in which it wrote them, and should
-    // find all of them done when it wakes up.
+    // Notify in reverse order. A produce request waits for its logs in the order in which it wrote them. If
+    // its first log is notified last, the request wakes up only once.
     logs.iter().rev().for_each(|log| log.flush.notify_round_ended());
 }
 
@@ -252,7 +251,8 @@ mod tests {
         ids,
     };
 
-    /// The lost write may belong to another log, and the kernel reports the error only once.
+    /// A failed `syncfs` may have lost a write to any log in the directory, and the kernel reports the error
+    /// only once. The whole directory must therefore go offline, even if the cause is a full disk.
     #[test]
     fn full_disk_during_syncfs_takes_the_directory_offline() {
         let folder = tempfile::tempdir().unwrap();

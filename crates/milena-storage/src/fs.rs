@@ -132,7 +132,7 @@ pub(crate) fn write_atomic_with_inode<B: AsRef<[u8]>>(
         if durability == Durability::Machine { os::sync_data(&file) } else { Ok(()) }
     });
     if let Err(error) = written {
-        // The torn temporary file is useless, and its space may be needed.
+        // Remove the partly written temporary file to free its space, because the disk may be full.
         let _ = os::remove_file(&tmp);
         return Err(StorageError::io("write", tmp, error));
     }

@@ -19,7 +19,8 @@ use crate::{
 /// Suffixes of the files of a segment.
 const SUFFIXES: [&str; 4] = ["log", "index", "timeindex", TXNINDEX];
 const TXNINDEX: &str = "txnindex";
-/// Bytes freed per step. Each step is followed by a pause of the same duration, to leave the disk to others.
+/// Bytes by which a large file is shrunk at a time before it is deleted. After each step, the thread sleeps
+/// as long as the step took, so that appends can use the disk.
 const STEP: u64 = 4 << 20;
 /// Maximum pause between steps.
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
@@ -166,7 +167,8 @@ mod tests {
     fn file_without_readers_is_freed_in_steps() {
         let dir = tempfile::tempdir().unwrap();
         let segment = segment(dir.path());
-        // The segment does not know about this descriptor. It shows the file's size after removal.
+        // Open the file separately, so that it does not count as a reader. The descriptor still shows the
+        // file's size after the file is deleted.
         let witness = File::open(dir.path().join(file_name(0, "log"))).unwrap();
         garbage(dir.path(), &segment).remove().unwrap();
         assert!(witness.metadata().unwrap().len() <= STEP);

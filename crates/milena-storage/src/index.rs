@@ -25,7 +25,7 @@ pub(crate) struct IndexedTimestamp {
 }
 
 impl IndexedTimestamp {
-    /// The value before any batch with a timestamp has been seen.
+    /// The largest timestamp of a segment that has no batch with a timestamp.
     pub(crate) const NONE: IndexedTimestamp = IndexedTimestamp { timestamp: -1, relative: 0 };
 }
 
@@ -72,8 +72,8 @@ impl SegmentIndex {
         }
         let has_times = match times.last() {
             Some(entry) => entry.relative >= 0 && entry.timestamp >= 0,
-            // A file emptied by a power loss looks like an index without entries. A sealed segment always has
-            // an entry, unless its records have no timestamps.
+            // A sealed segment's time index is empty only if its records have no timestamps. Otherwise, a
+            // power loss emptied the file, and it must be rebuilt.
             None => begins_without_times(dir, base_offset)?,
         };
         if !has_times {
@@ -155,7 +155,8 @@ impl SegmentIndex {
         self.truncate_stale_entries(dir, base_offset)
     }
 
-    /// Truncates the files after their last valid entries.
+    /// Truncates the offset and time index files, to remove the entries that [`SegmentIndex::forget`] dropped
+    /// in memory.
     pub(crate) fn truncate_stale_entries(
         &mut self,
         dir: &Path,

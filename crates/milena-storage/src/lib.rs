@@ -46,7 +46,8 @@ pub use cleaner::{CleanStats, CleanTask, Cleanable, Cleaned, CleanerLimits, Comp
 pub use config::{LogConfig, TierConfig};
 #[allow(deprecated)]
 pub use deprecated::{Bounds, LastLife, PutBack};
-// A re-export, because enum variants cannot be imported through a type alias.
+// The former name of `VolumeContinuity`. It is not a deprecated type alias like the other former names,
+// because enum variants cannot be imported through an alias.
 #[doc(hidden)]
 pub use dir::VolumeContinuity as Whereabouts;
 pub use dir::{

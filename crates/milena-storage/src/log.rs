@@ -61,7 +61,8 @@ pub struct Log {
     set_aside: CutFiles,
     clock: RollClock,
     preallocation: Preallocation,
-    /// Position in the active segment at which pending leader epochs must be written to the checkpoint.
+    /// Byte position in the active segment at which new leader epochs, so far kept only in memory, must be
+    /// written to `leader-epoch-checkpoint`.
     epochs_due: u64,
     /// Time of the last append, or of opening the log, in milliseconds.
     busy_at_ms: i64,

@@ -25,8 +25,8 @@ pub enum Origin {
     Client,
     /// A coordinator on this broker. Its batches may have a producer epoch, but have no sequence number.
     Coordinator,
-    /// Replication from the leader, or replay of the log. The batch was already validated, so nothing is
-    /// checked.
+    /// The batch is replicated from the leader or replayed from the log. It was validated when it was first
+    /// appended, so nothing is checked.
     Replication,
 }
 
@@ -37,11 +37,11 @@ pub enum Check {
     New,
     /// The batch is already in the log at these offsets.
     Duplicate {
-        /// Offset of its first record.
+        /// Offset of the original batch's first record.
         base_offset: i64,
-        /// Offset of its last record.
+        /// Offset of the original batch's last record.
         last_offset: i64,
-        /// Its largest timestamp.
+        /// Largest timestamp of the original batch.
         timestamp: i64,
     },
 }
@@ -59,8 +59,8 @@ pub enum ProducerError {
         /// The batch's base sequence.
         got: i32,
     },
-    /// Kafka's `UNKNOWN_PRODUCER_ID`: a transactional batch reuses the sequence numbers of other records, or
-    /// continues from records that are deleted.
+    /// Kafka's `UNKNOWN_PRODUCER_ID`: a transactional batch reuses sequence numbers that different records
+    /// already have, or continues a sequence whose earlier batches are no longer known.
     #[error(
         "sequence number {got} of producer {producer_id} was already used; the producer must bump its epoch"
     )]
@@ -110,14 +110,14 @@ pub enum ProducerError {
 pub struct EndTxnMarker {
     /// `true` for a commit, `false` for an abort.
     pub commit: bool,
-    /// Epoch of the transaction coordinator that wrote it.
+    /// Epoch of the transaction coordinator that wrote the marker.
     pub coordinator_epoch: i32,
 }
 
 /// A transaction that a marker has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EndedTransaction {
-    /// Offset of its first record.
+    /// Offset of the transaction's first record.
     pub(crate) first_offset: i64,
     /// Offset of the marker.
     pub(crate) marker: i64,
@@ -134,18 +134,19 @@ pub struct ActiveProducer {
     pub producer_epoch: i16,
     /// Last sequence number, or -1 if there is none.
     pub last_sequence: i32,
-    /// Largest timestamp of its last batch, in milliseconds.
+    /// Largest timestamp of the producer's last batch, in milliseconds.
     pub last_timestamp: i64,
     /// Epoch of the last transaction coordinator that wrote a marker, or -1 if there is none.
     pub coordinator_epoch: i32,
-    /// First offset of its open transaction.
+    /// First offset of the producer's open transaction, if it has one.
     pub current_txn_first_offset: Option<i64>,
 }
 
-/// Identifies a producer's last record: its newest data record, or otherwise a marker in this epoch.
+/// Identifies a producer's last record in the log: its newest data record, or a transaction marker with its
+/// current epoch if it has no data record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LastRecord {
-    /// Offset of its newest data record.
+    /// Offset of the producer's newest data record.
     pub(crate) last_data_offset: Option<i64>,
     /// Producer epoch.
     pub(crate) epoch: i16,
@@ -219,8 +220,8 @@ impl ProducerState {
         entry.is_some_and(|entry| entry.epoch == epoch && entry.current_txn_first_offset.is_some())
     }
 
-    /// Returns the offset of a producer's last marker, or `None` if none was seen. A change in this value
-    /// shows that a transaction has ended in the meantime.
+    /// Returns the offset of a producer's last transaction marker, or `None` if none was seen since the log
+    /// was opened. If two calls return different values, a transaction ended between them.
     pub fn last_marker(&self, producer_id: i64) -> Option<i64> {
         self.producers.get(&producer_id)?.last_marker
     }

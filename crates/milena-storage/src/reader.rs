@@ -90,7 +90,8 @@ impl LogReader {
             let mut found: Vec<AbortedTransaction> = Vec::new();
             for segment in segments.get(first..).unwrap_or_default() {
                 let entries = segment.aborted()?;
-                // While compaction merges segments, an entry can be in both the new and an old segment.
+                // Skip aborted transactions that were already found. While compaction merges segments, the
+                // same one can be in the index of both the new segment and an old one.
                 let known = found.last().map_or(-1, |last| last.last_offset);
                 let new = entries.partition_point(|entry| entry.last_offset <= known);
                 if !transactions::within(entries.get(new..).unwrap_or_default(), from, to, &mut found) {
@@ -115,7 +116,8 @@ impl LogReader {
         let segments = self.shared.segments();
         let above = segments.partition_point(|segment| segment.base_offset <= from).max(1);
         let later = segments.get(above.saturating_sub(1)..).unwrap_or_default();
-        // Fast path for the many logs without transactions. A read never spans segments.
+        // Fast path: return early if the read is empty, or if it is in the last segment and that segment has
+        // no aborted transactions.
         let Some(first) = later.first().filter(|_| len > 0) else { return Ok(Vec::new()) };
         if later.len() == 1 && first.aborted()?.is_empty() {
             return Ok(Vec::new());

@@ -127,8 +127,8 @@ impl Segment {
         self.has_index_files.store(false, Ordering::Relaxed);
     }
 
-    /// Records that index files may exist from now on. Returns the previous value of
-    /// [`Segment::has_index_files`].
+    /// Records that the segment may have index files on disk from now on. Returns whether it may have had any
+    /// before.
     pub(crate) fn expect_index_files(&self) -> bool {
         self.has_index_files.swap(true, Ordering::Relaxed)
     }
@@ -265,7 +265,7 @@ impl Segment {
         match SegmentIndex::load(&self.dir, self.base_offset, self.size())? {
             Some(index) => Ok(index),
             None => {
-                tracing::warn!(segment = %self.path().display(), "index is missing or corrupt; rebuilding it");
+                tracing::warn!(segment = %self.path().display(), "the segment's offset or time index is missing or corrupt; rebuilding it");
                 rebuild_index(self)
             }
         }
@@ -302,7 +302,8 @@ impl Segment {
         Ok(self.finish_lookup(found, holds)?.map_or(0, |entry| u64::from(entry.position)))
     }
 
-    /// Returns the closest indexed offset that is greater than those of all records before `position`.
+    /// Returns an upper bound, taken from the offset index, for the offsets of the records before file
+    /// position `position`. Returns `None` if the index has no entry at or after that position.
     pub(crate) fn offset_after(&self, position: u64) -> Result<Option<i64>, StorageError> {
         let before = |entry: &OffsetEntry| u64::from(entry.position) < position;
         let entry =
@@ -320,7 +321,8 @@ impl Segment {
         Ok(self.finish_lookup(found, holds)?.map_or(0, |entry| u64::from(entry.position)))
     }
 
-    /// Completes a lookup in the index file if necessary, without holding a lock.
+    /// Returns the index entry that the in-memory search found, or else searches the index file. The file is
+    /// read without holding the index lock.
     fn finish_lookup<E: IndexEntry>(
         &self,
         found: Lookup<E>,
@@ -342,7 +344,8 @@ impl Segment {
         let entry = self.finish_lookup(found, holds)?;
         let offset = entry.map_or(0, |entry| i64::from(entry.relative)).saturating_add(self.base_offset);
         if offset > from && self.newest_at(offset)? >= timestamp {
-            // The index entry was built from a batch header that understates its timestamp.
+            // The time index is wrong, because it was built from a batch header whose `max_timestamp` is too
+            // low. Scan from offset `from` instead.
             return self.position_before(from);
         }
         self.position_before(offset.max(from))

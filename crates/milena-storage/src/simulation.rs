@@ -24,17 +24,18 @@ const REGRESSION_SEEDS: [u64; 8] = [
     9_692_046_896_646,
     // Index entries partially written to a full disk stayed in the file after truncation.
     7_257_226_176_361,
-    // A leader epoch that a full disk kept out of the checkpoint was lost once its segment was no longer the
-    // last.
+    // A full disk prevented checkpointing a leader epoch. The segment then rolled, so recovery no longer
+    // scanned it, and the epoch was lost.
     9_576_186_945_163,
     13_530_973_142_921,
     8_408_891_638_095,
     // A power loss dropped one byte of a leader epoch, which no checksum covers.
     16_252_534_613_440,
-    // A lowered recovery point counted as written although the disk was full, so recovery missed a gap.
+    // A full disk prevented checkpointing a lowered recovery point, but the write counted as done. Recovery
+    // trusted the old value and missed a gap in the log.
     8_973_267_545_473,
-    // Segments whose deletion failed were untracked and never synced. Recovery started there and truncated
-    // the log.
+    // Segments whose deletion failed were dropped from the segment list and never synced. After a power loss,
+    // recovery found them incomplete and truncated the log there.
     650_194_025_572,
 ];
 /// Number of operations per seed.

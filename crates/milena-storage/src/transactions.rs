@@ -23,9 +23,9 @@ const ENTRY_LEN: usize = 2 + 8 + 8 + 8 + 8;
 pub struct AbortedTransaction {
     /// Producer ID.
     pub producer_id: i64,
-    /// Offset of its first record.
+    /// Offset of the transaction's first record.
     pub first_offset: i64,
-    /// Offset of the marker that ends it.
+    /// Offset of the transaction's abort marker.
     pub last_offset: i64,
     /// Last stable offset after the abort. No later entry covers records below it.
     pub last_stable_offset: i64,

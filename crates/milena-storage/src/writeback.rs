@@ -181,15 +181,16 @@ impl GrowingSegment {
         true
     }
 
-    /// Dequeues the segment if it has not grown since the last check. Returns whether to drop it from the
-    /// list.
+    /// Marks the segment as no longer queued for write-back if it has not grown since the last check. Returns
+    /// whether the write-back thread should stop tracking it.
     fn dequeue_if_idle(&mut self) -> bool {
         let size = self.segment.size();
         if size != std::mem::replace(&mut self.seen, size) {
             return false;
         }
         self.segment.write_back.clear_queued();
-        // A concurrent append may have grown the segment while it still appeared to be queued.
+        // An append just before the flag was cleared saw the segment as queued and did not queue it again. If
+        // the size has changed, keep tracking the segment, unless a later append has queued it already.
         self.segment.size() == size || self.segment.write_back.mark_queued()
     }
 }

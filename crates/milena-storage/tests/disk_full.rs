@@ -53,7 +53,8 @@ fn appends_fail_until_there_is_room() {
     assert_eq!(size, expected.len() as u64, "part of the rejected batch remained");
     assert_eq!(read_all(&log, 0, 1 << 20), expected);
 
-    // A small batch still fits and a large one does not. Neither affects the other.
+    // Alternate small batches, which still fit, with large ones, which fail. The failures must not disturb
+    // the small appends.
     let small = batch(NOW, &[b"small"]);
     for _ in 0..2 {
         let info = append(&mut log, &small).unwrap();

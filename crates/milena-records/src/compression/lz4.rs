@@ -116,13 +116,13 @@ impl Frame {
             0x50 => 256 << 10,
             0x60 => 1 << 20,
             0x70 => 4 << 20,
-            _ => return Err(io::Error::other("invalid block size in the frame header")),
+            _ => return Err(io::Error::other("invalid block size in the LZ4 frame header")),
         };
         if [m0, m1, m2, m3] != FRAME_MAGIC || flags & FORMAT_FLAGS != FORMAT {
             return Err(io::Error::other("not an LZ4 frame, or the frame needs a dictionary"));
         }
         if header == Lz4Header::Standard && descriptor.get(at) != Some(&checksum(descriptor, at, MAGIC_LEN)) {
-            return Err(io::Error::other("frame header checksum mismatch"));
+            return Err(io::Error::other("the LZ4 frame header has a wrong checksum"));
         }
         *input = blocks;
         let window = has_linked_blocks(descriptor).then(Vec::new);
@@ -173,8 +173,9 @@ impl Frame {
 
 /// Copies an uncompressed block to `out`.
 fn copy(block: &[u8], out: &mut [u8]) -> io::Result<usize> {
-    let place =
-        out.get_mut(..block.len()).ok_or_else(|| io::Error::other("block exceeds the maximum block size"))?;
+    let place = out.get_mut(..block.len()).ok_or_else(|| {
+        io::Error::other("an LZ4 block is larger than the maximum size in its frame header")
+    })?;
     place.copy_from_slice(block);
     Ok(block.len())
 }

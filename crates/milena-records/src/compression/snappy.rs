@@ -59,7 +59,10 @@ impl Blocks {
                 return Err(StreamError::TooLarge);
             }
             if len > block.len().saturating_mul(MAX_COMPRESSION_RATIO) {
-                return Err(io::Error::other("block declares an impossible decompressed size").into());
+                return Err(io::Error::other(
+                    "a Snappy block declares more decompressed bytes than it can encode",
+                )
+                .into());
             }
             if len > 0 {
                 claim(len)?;

@@ -65,7 +65,8 @@ pub(crate) enum MemoryCheck {
     Unchecked,
     /// Checks the memory that the decoder holds at one time.
     Decoder,
-    /// Checks the total decompressed size, for batches that must later be held in memory whole.
+    /// Checks the total decompressed size against the per-batch memory limit. Used for batches whose records
+    /// must later be in memory all at once.
     Whole,
 }
 

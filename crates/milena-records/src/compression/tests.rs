@@ -45,7 +45,8 @@ fn old_kafka_lz4_differs_in_the_checksum_byte_alone() {
     let old = compressed(Compression::Lz4, b"hello", Lz4Header::Kafka08);
     let differing: Vec<usize> = (0..standard.len()).filter(|at| standard[*at] != old[*at]).collect();
     assert_eq!(differing, [6]);
-    // Kafka writes 64 KiB independent blocks, for which its two checksums are known.
+    // The frame flags, block size and header checksum are those that Kafka writes for independent 64 KiB
+    // blocks.
     assert_eq!((standard[4], standard[5], standard[6]), (0x60, 0x40, 0x82));
     assert!(decompress(Compression::Lz4, &old, 100, Lz4Header::Standard).is_err());
     for frame in [standard, old] {

@@ -140,7 +140,8 @@ fn compacted_batch_keeps_offsets_and_timestamps() {
         let record = records.iter().next().unwrap().unwrap();
         assert_eq!((record.offset, record.timestamp), (8, if stamped { 9_000 } else { 1_001 }));
 
-        // A builder without records fails, and the emptied header preserves the producer state.
+        // Building a batch without records fails. Compaction uses `emptied` instead, which keeps the offsets
+        // and sequence numbers.
         let again = BatchBuilder::from_original(&batch.header).unwrap();
         assert_eq!(again.clone().build(), Err(RecordsError::Empty));
         let emptied = batch.header.emptied();

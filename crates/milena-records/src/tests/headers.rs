@@ -39,7 +39,7 @@ proptest! {
     #[test]
     fn a_header_is_read_as_it_was_written(header in any_header()) {
         prop_assert_eq!(BatchHeader::parse(&header.to_bytes()), Ok(header));
-        // None of these may overflow, whatever the field values.
+        // These accessors must not panic on overflow, whatever values the header has.
         let _ = (header.last_offset(), header.next_offset(), header.last_sequence(), header.size_in_bytes());
     }
 

@@ -105,7 +105,7 @@ fn kafkas_message_sets_are_converted_up() {
             let batch = up_convert(&vector.bytes, 5000).unwrap();
             assert_eq!(Batch::parse(&batch).unwrap().header.compression(), Ok(vector.codec));
             let mut records = records_of(&batch);
-            // Up-conversion ignores the offsets in the set and starts at 0.
+            // Up-conversion numbers the records from 0, while the expected records start at offset 100.
             records.iter_mut().for_each(|record| record.offset += 100);
             assert_eq!(records, expected(known_times, false), "{}", vector.name);
         }

@@ -19,7 +19,7 @@ use crate::transactions::AbortedTransaction;
 pub struct Compaction {
     map: OffsetMap,
     first_dirty: i64,
-    /// First offset whose key is not in the offset map. Compaction stops there.
+    /// Offset up to which record keys have been added to the offset map. Compaction stops there.
     end: i64,
     delete_retention_ms: i64,
     now_ms: i64,
@@ -89,7 +89,8 @@ impl Compaction {
         aborted: &[AbortedTransaction],
         upper_bound: i64,
     ) -> Result<Option<Vec<u8>>, RecordsError> {
-        // Producer state comes from snapshots here, so the last batch of a producer need not be retained.
+        // Local compaction keeps each producer's last batch so that producer state can be rebuilt. For
+        // batches outside the local log, that state comes from producer snapshots, so these maps stay empty.
         let (last_records, last_batches) = (HashMap::new(), HashMap::new());
         let mut filter = Filter {
             map: &self.map,

@@ -19,7 +19,7 @@ const MAX_DECOMPRESSED: usize = 256 << 20;
 pub(super) enum Retained {
     /// The batch is retained unchanged.
     All,
-    /// These bytes replace the batch.
+    /// The batch is replaced by this rewritten batch, for example because some of its records were removed.
     Some(Vec<u8>),
     /// The batch is removed.
     None,
@@ -68,10 +68,11 @@ pub(super) struct Filter<'a> {
     /// state if later batches are lost.
     pub(super) last_batches: &'a HashMap<i64, i64>,
     pub(super) seen_transactions: SeenTransactions,
-    /// Offsets of the markers of transactions whose data this pass has seen.
+    /// Offsets of the transaction markers that must be kept, because this pass has seen data batches of their
+    /// transactions.
     pub(super) needed_markers: Vec<i64>,
-    /// For each record of the current batch, whether it is retained. A field so that the allocation is
-    /// reused.
+    /// For each record of the current batch, whether it is retained. Stored here only to reuse the allocation
+    /// between batches.
     pub(super) retained: Vec<bool>,
 }
 
@@ -111,8 +112,8 @@ impl Filter<'_> {
         }
         let records = match batch.records(MAX_DECOMPRESSED) {
             Ok(records) => records,
-            // Fail the cleaner run. If the batch were retained unread, its records could outlive their
-            // tombstones.
+            // The batch is too large to decompress, so fail the cleaner run. Keeping the batch unfiltered
+            // could bring deleted values back once their tombstones are removed.
             Err(error @ RecordsError::BeyondMemory { .. }) => return Err(error),
             Err(_) => return Ok(Retained::All),
         };
@@ -171,7 +172,8 @@ impl Filter<'_> {
         self.now_ms.saturating_add(self.delete_retention_ms.unwrap_or(i64::MAX))
     }
 
-    /// Returns the same control record in a batch that has a delete horizon.
+    /// Rewrites a control batch with a delete horizon, the time after which compaction may remove its
+    /// transaction marker.
     fn with_horizon(&self, batch: &Batch<'_>) -> Result<Retained, RecordsError> {
         let mut builder = BatchBuilder::from_original(&batch.header)?.delete_horizon(self.new_horizon());
         for record in &batch.records(MAX_DECOMPRESSED)? {
@@ -180,9 +182,10 @@ impl Filter<'_> {
         Ok(Retained::Some(builder.build()?.into()))
     }
 
-    /// Handles a batch with no retained records. Its header is kept if it holds a producer's last sequence or
-    /// epoch, or if it is the last batch of its segment. The latter lets consumers advance past the gap and
-    /// shows recovery that no data is missing.
+    /// Handles a batch whose records are all removed. Its header stays as an empty batch if it holds a
+    /// producer's last sequence number or epoch, or if it is the last batch of its segment. An empty last
+    /// batch lets consumers advance past the offset gap, and keeps recovery from mistaking the gap for lost
+    /// data.
     fn filter_emptied_batch(&self, header: &BatchHeader) -> Retained {
         let holds_producer_state = header.has_producer_id()
             && self.last_records.get(&header.producer_id).is_some_and(|last| match last.last_data_offset {

@@ -26,7 +26,8 @@ impl Log {
         self.shared.check_writable()?;
         let mut garbage = Garbage::default();
         let paused = self.shared.cleaning_paused.load(Ordering::Acquire);
-        // The log that was cleaned may have been replaced by another one.
+        // The result may belong to an earlier `Log` of this partition that was replaced during the cleaner
+        // run.
         let other = !Arc::ptr_eq(&self.shared, &cleaned.shared);
         if paused || other || self.shared.truncations() != cleaned.truncations {
             return self.discard(&cleaned.groups).map(|()| garbage);
@@ -108,21 +109,23 @@ pub(crate) fn adopt_swaps(
     for &base in swaps {
         let swap = dir.join(file_name(base, "log.swap"));
         let size = std::fs::metadata(&swap).map_err(fs::failed("stat", &swap))?.len();
-        // The file was synced before it was renamed to `.swap`. If it is unreadable now, the remaining
-        // sources are kept.
+        // The file was synced before it was renamed to `.swap`, so it should be complete. If the scan fails
+        // anyway, return the error before deleting any of the segments that the file replaces.
         let mut scan = Segment::scan_file(&swap, base, size)?;
-        // Even an empty swap file replaces the old segment with the same base offset.
+        // The swap file replaces the segments with base offsets in `base..end`. Even an empty one replaces
+        // the segment at `base`.
         let mut end = base.saturating_add(1);
         while let Some(batch) = scan.next_header()? {
             end = batch.header.next_offset();
         }
         scan.finish()?;
         let covered: Vec<i64> = logs.range(base..end).map(|(&covered, _)| covered).collect();
-        // The first replaced segment's `.log` file may already be gone while its indexes remain.
+        // Always include `base`: a crash may have removed that segment's `.log` file but not its indexes.
         for source in covered.into_iter().chain([base]) {
             logs.remove(&source);
             for suffix in ["log", "index", "timeindex", "txnindex"] {
-                // The first replaced segment's transaction index already belongs to the new segment.
+                // Keep the `.txnindex` file at `base`, because it was already rewritten for the compacted
+                // segment.
                 if source != base || suffix != "txnindex" {
                     fs::remove(&dir.join(file_name(source, suffix)))?;
                 }

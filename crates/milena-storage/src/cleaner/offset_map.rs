@@ -66,7 +66,7 @@ impl OffsetMap {
         (slot[2] != 0).then(|| slot[2].wrapping_sub(1).cast_signed())
     }
 
-    /// Returns the number of keys and the capacity.
+    /// Returns the current and the maximum number of keys in the map.
     pub(super) fn usage(&self) -> (usize, usize) {
         (self.keys, self.max_keys)
     }

@@ -46,10 +46,10 @@ pub struct CleanTask {
 /// The result of the first compaction pass, which finds the newest offset of each key.
 struct FirstPass {
     map: OffsetMap,
-    /// First offset whose key is not in `map`.
+    /// Offset up to which record keys have been added to `map`.
     end: i64,
     aborted: Option<AbortedRanges>,
-    /// The last offset of each producer's newest batch up to `end`.
+    /// Last offset of each producer's newest data batch below `end`, by producer ID.
     last_batches: HashMap<i64, i64>,
 }
 
@@ -76,8 +76,8 @@ impl CleanTask {
             for source in &self.sources {
                 discard(&self.shared.dir, source.base_offset)?;
             }
-            // The log may have been closed, or deleted with its files, in the meantime. That is not a disk
-            // failure.
+            // Check first whether the log was closed or deleted during the run. An I/O error from its missing
+            // files must not be treated as a disk failure.
             self.shared.check_writable()?;
             if error.is_failed_disk() {
                 self.shared.poison(error);
@@ -127,9 +127,9 @@ impl CleanTask {
         Ok((end, meter.stats))
     }
 
-    /// Syncs the source segments. A record is removed because a newer one supersedes it, so the newer one
-    /// must be durable first. The leader epoch checkpoint is synced too, because a removed batch may be the
-    /// only other evidence of its epoch.
+    /// Syncs the segments to be compacted. Compaction removes a record because a newer one supersedes it, so
+    /// the newer record must be durable first. The leader epoch checkpoint is synced too, because an epoch
+    /// whose batches are all removed cannot be rebuilt from the log.
     fn sync_sources(&self) -> Result<(), StorageError> {
         let epochs = self.shared.epochs.write().take_unsynced();
         if let Some(content) = epochs {
@@ -145,9 +145,11 @@ impl CleanTask {
         Ok(())
     }
 
-    /// Adds to `last_batches` the producers that have a batch after the source segments but none in the
-    /// uncompacted part of those segments. Truncation or a power loss can remove the later batch. The
-    /// producer's state must then be recoverable from its newest batch in the already compacted part.
+    /// Finds more batches that compaction must keep for producer state, and adds them to `last_batches`.
+    ///
+    /// This concerns producers whose newest batch lies after the segments being compacted, and that have no
+    /// batch in the dirty part of those segments. Truncation or a power loss can remove that newest batch.
+    /// The producer's state must then be rebuilt from its last batch in the already compacted part.
     fn add_clean_last_batches(&self, last_batches: &mut HashMap<i64, i64>) -> Result<(), StorageError> {
         let behind = |last: &LastRecord| last.last_data_offset.is_some_and(|at| at >= self.sources_end);
         let mut others: HashMap<i64, i64> = self
@@ -197,7 +199,8 @@ impl CleanTask {
                 if collect_batch_keys(bytes, self.first_dirty, learned.aborted.as_ref(), &mut learned.map)
                     .is_err()
                 {
-                    // The map is full. The run compacts only the records before this batch.
+                    // The offset map is full, so this cleaner run compacts only the records before this
+                    // batch.
                     return Ok(learned);
                 }
                 learned.end = scanned.header.next_offset();
@@ -216,8 +219,9 @@ impl CleanTask {
         Ok(segment.scan(from, segment.size())?.chunk(chunk))
     }
 
-    /// Collects the aborted transactions of the whole log, because a marker can lie after the cleaned range.
-    /// Markers that are not replicated yet are ignored, because they may still be truncated.
+    /// Collects the aborted transactions of the whole log, because a transaction's marker can lie after the
+    /// segments being compacted. Ignores markers at or above the high watermark, because they may still be
+    /// truncated.
     fn aborted(&self, meter: &mut IoMeter<'_>) -> Result<AbortedRanges, StorageError> {
         let mut aborted = AbortedRanges::default();
         for segment in self.shared.segments().iter() {
@@ -236,9 +240,10 @@ impl CleanTask {
             }
         }
         match aborted.first_open() {
-            Some(first) if first < self.sources_end => {
-                Err(stopped(&self.shared, "a transaction marker is not replicated yet"))
-            }
+            Some(first) if first < self.sources_end => Err(stopped(
+                &self.shared,
+                "a transaction in the segments to compact has no marker below the high watermark yet",
+            )),
             _ => Ok(aborted),
         }
     }
@@ -331,7 +336,8 @@ impl CleanTask {
         }))
     }
 
-    /// Copies the unchanged batches before position `to`, where the segment's first change is.
+    /// Copies a segment's batches before file position `to` into the new segment. Compaction changes none of
+    /// them.
     fn copy(
         &self,
         segment: &Segment,
@@ -352,8 +358,9 @@ impl CleanTask {
     }
 }
 
-/// Returns the aborted transactions whose markers are at the offsets in `markers`. Readers that are still
-/// reading the old segments need these index entries. All other aborted transactions have no data left.
+/// Returns the transaction index entries of `sources` whose abort markers are at the offsets in `markers`.
+/// These transactions had data in the old segments, which consumers may still be reading, so their entries
+/// must stay. The other aborted transactions have no data left.
 fn aborted_at_markers(
     sources: &[Arc<Segment>],
     markers: &[i64],

@@ -29,7 +29,8 @@ impl Throttle {
         let Some(rate) = self.bytes_per_second else { return Duration::ZERO };
         let nanos = u128::from(bytes).saturating_mul(1_000_000_000) / u128::from(rate.max(1));
         let price = Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX));
-        // Unused capacity does not accumulate.
+        // Count from `now` at the earliest, so that idle time does not allow a later burst above the rate
+        // limit.
         self.paid_at = self.paid_at.max(now).saturating_add(price);
         self.paid_at.saturating_sub(now)
     }

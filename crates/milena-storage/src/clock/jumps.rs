@@ -1,6 +1,6 @@
-//! Tracks forward jumps of the clock. Time that the broker did not observe passing is untrusted, because a
-//! week of downtime looks the same as a clock that is a week ahead. Ignoring that time costs no disk space,
-//! because nothing was written during it.
+//! Tracks forward jumps of the wall clock, so that retention can ignore them for a while. Broker downtime
+//! counts as a jump too, because a week of downtime looks the same as a clock that is a week ahead. Ignoring
+//! the downtime costs no disk space, because nothing was written during it.
 
 use std::fmt::Write as _;
 
@@ -80,8 +80,9 @@ impl Jumps {
         }
     }
 
-    /// Compares the clock with another machine's and returns how far it is ahead. Agreement proves nothing,
-    /// because both may use the same time server.
+    /// Records and returns how many milliseconds the local clock is ahead of another machine's, or 0 if that
+    /// is within the tolerance. Matching clocks do not make an earlier jump trusted, because both may follow
+    /// the same faulty time server.
     pub(super) fn compare(&mut self, own_ms: i64, other_ms: i64) -> i64 {
         let lead_ms = own_ms.saturating_sub(other_ms);
         self.lead_ms = if lead_ms > TOLERANCE_MS { lead_ms } else { 0 };

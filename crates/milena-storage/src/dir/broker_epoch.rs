@@ -1,5 +1,6 @@
-//! The `broker-epoch` file: the broker epoch in which a directory was last used. A directory with an older
-//! epoch than the broker's last one was restored from a copy, and lacks the records acknowledged since.
+//! The `broker-epoch` file: the broker epoch in which a data directory was last used. If the file has an
+//! older epoch than the broker's previous run had, the directory was restored from a backup or snapshot and
+//! lacks the records acknowledged since.
 
 use std::path::Path;
 

@@ -35,8 +35,8 @@ impl Checkpoints {
         })
     }
 
-    /// Returns, for each non-empty log, the offset that it is known to have reached according to the
-    /// checkpoints.
+    /// Returns a lower bound of the log end offset of each non-empty log: the larger of its checkpointed
+    /// recovery point and high watermark.
     pub(super) fn checkpointed_ends(&self) -> Vec<(TopicPartition, i64)> {
         let mut ends = self.recovery_points.content.lock().entries.clone();
         for (tp, offset) in &self.high_watermarks.content.lock().entries {
@@ -59,7 +59,8 @@ impl Checkpoints {
         self.log_start_offsets.note(tp, log_start_offset)
     }
 
-    /// Adds the offsets of a reopened log in memory. They reach the files with the next write.
+    /// Adds the saved offsets of a soft-deleted log that is being reopened. The checkpoint files get them
+    /// with their next write.
     pub(super) fn insert_in_memory(&self, tp: &TopicPartition, bounds: &CheckpointedOffsets) {
         let CheckpointedOffsets { recovery_point, log_start_offset, high_watermark, cleaned_to } = *bounds;
         self.recovery_points.insert_in_memory(tp, recovery_point);
@@ -104,8 +105,8 @@ struct Content {
     is_malformed: bool,
     /// Whether the file may be out of date, for example because the last write failed.
     may_be_stale: bool,
-    /// Offsets that truncations have lowered since the whole file was last replaced. They are upper limits
-    /// for the next replacement, whose offsets may have been collected before the truncation.
+    /// Offsets to which logs were truncated since the file was last rewritten in full. The next full rewrite
+    /// caps its offsets at these values, because its caller may have collected them before the truncation.
     lowered: BTreeMap<TopicPartition, i64>,
 }
 
@@ -225,8 +226,9 @@ impl LogDir {
 
     /// Durably replaces the first dirty offsets of all compacted logs, if they have changed.
     ///
-    /// The offset of a log that was truncated concurrently may be too high until the next write. Records
-    /// appended below it are then only compacted when their keys appear again.
+    /// If a log is truncated during this call, the file may hold too high an offset for it until the next
+    /// write. After a restart in that window, records appended below that offset count as already compacted,
+    /// and are compacted only when their keys appear again.
     ///
     /// # Errors
     /// The file cannot be written. The old file is kept.
@@ -298,7 +300,8 @@ mod tests {
         assert_eq!(fs::read_to_string(&path).unwrap(), "0\n1\nsample 0 8\n");
     }
 
-    /// A retry after a failed write must not succeed while the file still has the old content.
+    /// After a checkpoint write fails on a full disk, repeating the same change must write the file, even
+    /// though the entries in memory are already up to date.
     #[test]
     fn write_is_retried_after_a_full_disk() {
         let tp = TopicPartition::new("sample", 0);

@@ -35,7 +35,8 @@ pub(crate) struct Disk {
     write_back: WriteBack,
     free_space: FreeSpace,
     supports_syncfs: bool,
-    /// Whether records were written since the last [`Disk::forget_written`].
+    /// Whether records were written to this directory since its `log-mark` counter was last raised
+    /// ([`Disk::forget_written`]).
     written: AtomicBool,
 }
 
@@ -196,7 +197,8 @@ impl Disk {
         }
     }
 
-    /// Returns whether records were written since the last [`Disk::forget_written`].
+    /// Returns whether records were written to this directory since its `log-mark` counter was last raised
+    /// ([`Disk::forget_written`]).
     pub(super) fn has_written(&self) -> bool {
         self.written.load(Ordering::Relaxed)
     }

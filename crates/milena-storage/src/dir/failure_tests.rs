@@ -73,7 +73,10 @@ fn full_disk_is_fatal_for_a_sync_but_not_for_a_write() {
     for errno in [Errno::NOSPC, Errno::DQUOT, Errno::IO] {
         let mut fixture = failing(Op::Sync, errno);
         fixture.log.flush().unwrap_err();
-        assert!(fixture.dir.failure().is_some(), "{errno:?}: acknowledged records may be lost");
+        assert!(
+            fixture.dir.failure().is_some(),
+            "a sync that fails with {errno:?} must take the directory offline"
+        );
     }
     for errno in [Errno::NOSPC, Errno::DQUOT] {
         let mut fixture = failing(Op::Extend, errno);
@@ -90,7 +93,11 @@ fn reported_sendfile_error_takes_the_directory_offline() {
     let file = std::fs::canonicalize(fixture.log.dir()).unwrap().join("00000000000000000000.log");
     fixture.dir.read_failed(&file, &Errno::PIPE.into());
     fixture.dir.read_failed(Path::new("/elsewhere/00000000000000000000.log"), &Errno::IO.into());
-    assert_eq!(fixture.dir.failure(), None, "a disconnected client and a file elsewhere are ignored");
+    assert_eq!(
+        fixture.dir.failure(),
+        None,
+        "a disconnected client or a file in another directory must not take the directory offline"
+    );
     fixture.dir.read_failed(&file, &Errno::IO.into());
     assert!(fixture.dir.failure().is_some_and(|why| why.contains("00000000000000000000.log")));
 }

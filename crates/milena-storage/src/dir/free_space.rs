@@ -14,7 +14,8 @@ const DEFAULT_RESERVE_DIVISOR: u64 = 20;
 const DEFAULT_MAX_RESERVE_BYTES: u64 = 1 << 30;
 /// Available bytes at or below which logs do not preallocate.
 const MIN_FREE_FOR_PREALLOCATION: u64 = 64 << 20;
-/// A log may preallocate the available space divided by this, because many logs preallocate at once.
+/// One log may preallocate at most the available space divided by this number, because many logs may
+/// preallocate at the same time.
 const PREALLOCATION_DIVISOR: u64 = 8;
 
 /// Total and free space of a file system.
@@ -77,7 +78,7 @@ impl FreeSpace {
         self.free.store(space.free, Ordering::Relaxed);
         self.reserved.store(reserved, Ordering::Relaxed);
         self.left.store(left, Ordering::Relaxed);
-        // The directory counts as full while batches are rejected, even if a smaller one would fit.
+        // Stay full until the last rejected batch would fit, even if smaller batches already do.
         let full = left <= 0 || left < self.refused.load(Ordering::Relaxed);
         if !full {
             self.refused.store(0, Ordering::Relaxed);
@@ -100,8 +101,9 @@ impl FreeSpace {
         fits
     }
 
-    /// Returns whether a follower may write `bytes`. A follower may fill a dedicated volume completely. If
-    /// the volume shares the node's file system, a follower may use half of the reserved space.
+    /// Returns whether a follower replica may write `bytes`. Replication may fill a dedicated volume
+    /// completely. On a volume that shares the node's file system, it must leave free the kubelet's eviction
+    /// threshold plus half of `log.dir.reserved.bytes`.
     pub(super) fn fits_for_follower(&self, bytes: usize) -> bool {
         let half = self.reserved.load(Ordering::Relaxed) / 2;
         let left = || u64::try_from(self.left.load(Ordering::Relaxed).saturating_add_unsigned(half));

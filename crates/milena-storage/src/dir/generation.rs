@@ -13,7 +13,8 @@ use crate::{
 
 const FILE_NAME: &str = "log-generation";
 
-/// Identifies a disk and counts the startups at which it may have lost data.
+/// The log generation: a value that changes whenever a broker's data may have lost acknowledged records. It
+/// consists of a random disk ID and a count of unclean startups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Generation {
     /// Random ID generated when the directory was created.
@@ -54,15 +55,15 @@ pub(super) struct GenerationFile {
     inode: Inode,
 }
 
-/// The inode number stored in the file, and its actual one. Both are 0 if the file has no stored number or is
-/// not written yet.
+/// The inode number that is recorded in the `log-generation` file, and the file's actual inode number. They
+/// differ if the file is a copy. Both are 0 if the file records no number or is not written yet.
 #[derive(Clone, Copy, Debug, Default)]
 struct Inode {
     stored: u64,
     found: u64,
 }
 
-/// The inode is not part of the state, so comparisons ignore it.
+/// Always equal, so that comparing the content of two `log-generation` files ignores their inode numbers.
 impl PartialEq for Inode {
     fn eq(&self, _: &Inode) -> bool {
         true
@@ -88,7 +89,8 @@ pub(super) struct DirAtStartup {
 }
 
 impl DirAtStartup {
-    /// Returns `Some` if Kafka has written the directory, with Kafka's broker epoch if that is known.
+    /// Returns `None` if Apache Kafka has never written this directory. Otherwise, the inner value is the
+    /// broker epoch that Kafka assigned, if known.
     fn kafka(&self) -> Option<Option<i64>> {
         let stored = self.stored.as_ref().filter(|boot| boot.by_kafka);
         let epoch = || self.marker_epoch.or_else(|| stored?.kafka_epoch);
@@ -106,11 +108,12 @@ pub(super) struct StartupState {
     pub(super) restored: bool,
 }
 
-/// Computes the log generation for this startup.
+/// Computes the log generation for this startup. It increases if any data directory may have lost
+/// acknowledged records.
 ///
-/// All directories of a broker share one generation, because an ISR entry names only one. It increases if any
-/// directory may have lost acknowledged records. A directory that is missing entirely does not affect the
-/// others: its partitions are recognized by having no log ([`StartupState::lost`]).
+/// All directories of a broker share one generation, because the ISR records only one per replica. A
+/// directory that is missing entirely does not raise the generation. Its partitions are known to have lost
+/// their data, because they have no log ([`StartupState::lost`]).
 pub(super) fn start(seen: Vec<DirAtStartup>, boot_id: &str) -> StartupState {
     let stored = || seen.iter().filter_map(|one| one.stored.as_ref());
     let disk_id = stored().next().map_or_else(ids::random, |boot| boot.generation.disk_id);
@@ -121,8 +124,8 @@ pub(super) fn start(seen: Vec<DirAtStartup>, boot_id: &str) -> StartupState {
     let may_have_lost_data = |one: &DirAtStartup| {
         one.stored.as_ref().is_some_and(|boot| {
             let cache_is_gone = !one.clean && (boot_id.is_empty() || boot.boot_id != boot_id);
-            // A different generation or broker epoch means that the directory was absent while the others
-            // were in use, or that it belonged to another broker.
+            // If this directory's generation or broker epoch differs from the highest one, the broker ran
+            // without this directory in the meantime, or the directory comes from another broker.
             let differs = boot.generation != before || one.broker_epoch != broker_epoch;
             cache_is_gone || failed.contains(&one.directory_id) || differs
         })
@@ -137,7 +140,8 @@ pub(super) fn start(seen: Vec<DirAtStartup>, boot_id: &str) -> StartupState {
     let lost: BTreeSet<Uuid> = known.difference(&present).copied().collect();
     let directories = if known.len() > 1 { known } else { BTreeSet::new() };
     let still_failed: BTreeSet<Uuid> = failed.difference(&present).copied().collect();
-    // Kafka accepts a shutdown as clean only if all directories have the same broker epoch.
+    // Apache Kafka accepts a shutdown as clean only if all directories have the same broker epoch, so copy
+    // Kafka's epoch to all of them.
     let by_kafka = seen.iter().any(|one| one.kafka().is_some());
     let kafka_epoch = seen.iter().filter_map(DirAtStartup::kafka).flatten().max();
     let boots = seen

@@ -14,9 +14,9 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Directory of the KRaft metadata log.
 const METADATA_DIR: &str = "__cluster_metadata-0";
 
-/// Returns whether Apache Kafka has written a data directory. That is the case if it has the KRaft metadata
-/// log, which only one of a broker's directories has, or if it has partitions although Milena has never
-/// opened it.
+/// Returns whether Apache Kafka has written to a data directory. The KRaft metadata log proves that, but only
+/// one of a broker's directories has it. In the others, the proof is that partitions exist although Milena
+/// has never opened the directory (`was_here` is false).
 pub(super) fn has_written(dir: &Path, was_here: bool) -> Result<bool, StorageError> {
     Ok(dir.join(METADATA_DIR).is_dir() || (!was_here && partitions::exist_in(dir)?))
 }
@@ -41,8 +41,8 @@ impl LogDir {
         Some(self.path.join(METADATA_DIR)).filter(|log| log.is_dir())
     }
 
-    /// Returns whether Kafka may have compacted logs in any of the broker's directories. Logs can move here
-    /// from the others.
+    /// Returns whether logs may have offset gaps between segments, as Apache Kafka's compaction leaves them.
+    /// True if Kafka has written any of the broker's directories, because logs can move between directories.
     pub(super) fn may_have_gaps(&self) -> bool {
         self.boot.lock().by_kafka()
     }

@@ -13,8 +13,9 @@ const IMAGES_PERCENT: u64 = 15;
 /// threshold. If the pod is still running after that many, the kubelet must be using another threshold.
 const MAX_MEASUREMENTS_BELOW: u32 = 300;
 
-/// Infers whether the kubelet enforces its default threshold. A pod cannot query this, and kind and others
-/// disable it. If the pod keeps running with less free space, the threshold is not enforced.
+/// Infers whether the kubelet evicts pods at its default free-space threshold. A pod cannot query the
+/// threshold, and some clusters, such as those of `kind`, disable it. If the pod keeps running with less free
+/// space, the threshold is not enforced.
 #[derive(Debug, Default)]
 pub(super) struct Eviction {
     percent: u64,
@@ -37,8 +38,9 @@ impl Eviction {
         let in_force = match self.in_force {
             None => !is_below,
             Some(true) => self.measurements_below <= MAX_MEASUREMENTS_BELOW,
-            // Assume the threshold again only once free space is well above it. Otherwise, gaining a little
-            // free space would make the broker reject writes that it accepted before.
+            // Resume reserving the kubelet's eviction threshold only once free space is well above it.
+            // Otherwise, gaining a little free space would make the broker reject writes that it accepted
+            // before.
             Some(false) => space.free >= threshold.saturating_add(reserve.saturating_mul(2)),
         };
         self.in_force = Some(in_force);

@@ -32,8 +32,8 @@ impl DirLock {
 
 impl Drop for DirLock {
     fn drop(&mut self) {
-        // Closing is not enough: a child process that another thread is spawning holds a copy of the
-        // descriptor.
+        // Closing the file may not release the lock, because a child process that another thread is spawning
+        // holds a copy of the descriptor.
         milena_system::unlock_file(&self.file);
     }
 }

@@ -19,15 +19,15 @@ pub struct LogDirs {
     restored: bool,
 }
 
-/// For data restored from a volume snapshot: what is known about the broker processes that ran after the
-/// snapshot was taken.
+/// The counters that a broker reached after the volume snapshot from which its data was restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotRestore {
     /// Broker epoch of the latest incarnation.
     pub epoch: i32,
-    /// The latest incarnation's `log-mark` counter, which increases while records are written.
+    /// Last value that the broker reached for the counter in its `log-mark` file. The counter increases while
+    /// records are written, so a restored snapshot has a lower value.
     pub mark: u64,
-    /// Upper bound of the unclean start count that any incarnation has used.
+    /// Upper bound of [`Generation::unclean_starts`] in all earlier runs of the broker.
     pub unclean_starts: u32,
 }
 
@@ -149,7 +149,8 @@ impl LogDirs {
             self.dirs.iter().for_each(|other| boot.note_failure(other.directory_id()));
             boot.note_restored(since.unclean_starts);
             boot.store(dir.path())?;
-            // Written last, so that a startup after a crash before this point detects the restore again.
+            // Write the broker epoch and the `log-mark` counter last. Their old values are what reveals the
+            // restore, so a startup after a crash before this point detects it again.
             broker_epoch::write(dir.path(), since.epoch)?;
             dir.write_mark(since.mark)?;
         }
@@ -175,7 +176,7 @@ impl LogDirs {
             let mut boot = dir.boot.lock();
             boot.note_failure(failed.directory_id());
             if let Err(error) = boot.store(dir.path()) {
-                tracing::debug!(directory = %dir.path().display(), %error, "cannot record the log directory failure in this directory");
+                tracing::debug!(directory = %dir.path().display(), %error, "cannot record in this directory's log-generation file that a log directory went offline");
             }
         }
     }

@@ -1,6 +1,8 @@
-//! The `log-mark` file: a counter that increases while records are written, plus the identity of the file and
-//! its mount. The broker publishes the counter in its Lease once it is on disk. A directory with a lower
-//! value was therefore restored from a snapshot (rule 3).
+//! The `log-mark` file, which reveals that a data directory was restored from a volume snapshot (rule 3). It
+//! holds a counter that increases while records are written, plus the file's own inode number and mount ID.
+//!
+//! The broker publishes each counter value in its Lease after writing it to disk. A directory with a lower
+//! value than the Lease was therefore restored.
 
 use std::{
     os::unix::fs::MetadataExt as _,
@@ -17,15 +19,17 @@ const FILE_NAME: &str = "log-mark";
 /// File size in bytes, without the newline. It is fixed so that the file can be overwritten on a full disk.
 const WIDTH: usize = 160;
 
-/// Whether a data directory still has the same files as when its broker last registered, or may be a restored
-/// copy. This is judged from the directory alone, without the broker's Lease.
+/// Whether a data directory still has the files that the broker's previous run used, or may be a restored
+/// copy. This is judged from the inode number, subvolume and mount that its `log-mark` file records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum VolumeContinuity {
     /// The same files on a file system that stayed mounted. Nothing was restored.
     Stayed,
-    /// Either the same volume or a block-level snapshot of it.
+    /// The directory may be the original volume or a block-level snapshot of it. The two look the same after
+    /// a remount.
     Unknown,
-    /// Different files or a different subvolume: a copy of unknown age.
+    /// The files or the subvolume are not the original ones, so the directory is a copy and may lack recent
+    /// records.
     Copied,
 }
 
@@ -46,14 +50,16 @@ pub struct LastIncarnation {
 /// One directory's `log-mark` file, whose counter reveals a restore from a volume snapshot.
 #[derive(Debug)]
 pub(super) struct LogMark {
-    /// The counter found at startup, and whether the directory still had the same files.
+    /// The counter in the `log-mark` file at startup, and whether the directory then looked like the original
+    /// or a copy.
     found: (u64, VolumeContinuity),
-    /// The counter's value on disk.
+    /// Current value of the counter in the `log-mark` file.
     number: AtomicU64,
-    /// Whether the broker has registered in its Lease. Until then, the `log-mark` file must not change,
-    /// because it may be the evidence of a restore from a snapshot.
+    /// Whether this process may update the `log-mark` file, which it may once the broker has registered in
+    /// its Lease. Until then, the file's old content may be needed to detect a restore from a snapshot.
     is_maintained: AtomicBool,
-    /// Boot ID and mount ID. Empty if either is unknown.
+    /// `<kernel boot ID>/<mount ID>`, which changes if the volume is remounted. Empty if either ID is
+    /// unknown.
     mount_key: String,
     writing: Mutex<()>,
 }
@@ -69,8 +75,8 @@ impl LogMark {
         let number = words.next().and_then(|number| number.parse().ok()).unwrap_or(0);
         let whereabouts = match (words.next(), std::fs::metadata(&path)) {
             (Some(stored), Ok(file)) => {
-                // Inode numbers are reused quickly, so also compare times: a copy that preserves the mtime
-                // has a later ctime.
+                // A copy of the file can get the same inode number, so check its times too. A copy that
+                // preserves the mtime has a later ctime.
                 let is_touched = (file.mtime(), file.mtime_nsec()) != (file.ctime(), file.ctime_nsec());
                 if is_touched || stored != identity(file.ino(), disk) {
                     VolumeContinuity::Copied
@@ -103,7 +109,7 @@ impl LogDir {
         self.mark.number.load(Ordering::Acquire)
     }
 
-    /// Allows updates of the `log-mark` file. Called when the broker registers.
+    /// Allows updates of the `log-mark` file from now on. Called when the broker registers in its Lease.
     pub(super) fn start_maintaining_mark(&self) -> Result<(), StorageError> {
         if self.mark.is_maintained.swap(true, Ordering::AcqRel) { Ok(()) } else { self.write_mark(0) }
     }
@@ -152,7 +158,7 @@ impl LogDirs {
         for dir in self.marked() {
             dir.disk.forget_written();
             if let Err(error) = dir.write_mark(next) {
-                tracing::debug!(%error, "cannot update the log-mark file");
+                tracing::debug!(%error, "cannot update the log-mark file, which is used to detect restores from volume snapshots");
                 dir.fail(&error);
             }
         }

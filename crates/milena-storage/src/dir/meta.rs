@@ -42,15 +42,18 @@ impl Meta {
         let field = |key: &str| properties::get(&text, key).ok_or_else(|| bad(format!("{key} is missing")));
         match field("version")? {
             "1" => {}
-            version => return Err(bad(format!("version is {version}, not 1"))),
+            version => {
+                return Err(bad(format!("version is {version}, but only version 1 (KRaft) is supported")));
+            }
         }
         let node_id = field("node.id")?;
         let directory_id = field("directory.id")?;
         Ok(Some(Meta {
             cluster_id: field("cluster.id")?.to_owned(),
             node_id: node_id.parse().map_err(|_| bad(format!("node.id is {node_id}, not a number")))?,
-            directory_id: ids::decode(directory_id)
-                .ok_or_else(|| bad(format!("directory.id is {directory_id}, not a Kafka id")))?,
+            directory_id: ids::decode(directory_id).ok_or_else(|| {
+                bad(format!("directory.id is {directory_id}, not a UUID in Kafka's base64 form"))
+            })?,
         }))
     }
 

@@ -1,4 +1,5 @@
-//! A log's link to the checkpoints and the `sync-failed` marker of its data directory.
+//! Gives a log access to the per-directory files that it must update: the checkpoints, the `sync-failed`
+//! marker, and the record of log end offsets in shared memory.
 
 use std::{path::PathBuf, sync::Arc};
 

@@ -166,12 +166,14 @@ impl LogDir {
     ) -> Result<(Log, RecoveryReport), StorageError> {
         let mut start = self.log_start(tp);
         if self.restore_saved_offsets(tp)? {
-            // This log may have missed the recovery that earlier startups ran on the other logs.
+            // The log was soft-deleted, so earlier startups did not open it. It may have missed a recovery
+            // after a power loss, so recover it now.
             start = LogStart { mode: OpenMode::Recover, ..self.log_start(tp) };
         }
         let (mut log, report) = Log::open(&self.partition_path(tp), config, start, now_ms)
             .inspect_err(|error| self.parent_dir(tp).note_if_sync_failed(error))?;
-        // Checkpoints past the log end would make new appends look synced to the next recovery, or committed.
+        // Lower a recovery point or high watermark that lies past the log end. Otherwise, records appended
+        // now would look synced or committed after the next restart.
         let noted = start.recovery_point.max(self.high_watermark(tp));
         if noted > log.log_end_offset() {
             self.checkpoints.lower(tp, log.log_end_offset())?;
@@ -277,7 +279,8 @@ impl LogDir {
         match opened {
             Ok((log, _)) => Ok(self.with_disk(tp, log)),
             Err(error) => {
-                // Delete the copied log, so that it is not mistaken for the partition's log later.
+                // The move has failed. Delete the copy in this directory, so that it is not mistaken for the
+                // partition's log later.
                 fs::remove(&path.join(MOVED_FROM))?;
                 self.delete_partition(tp)?.remove()?;
                 Err(error)

@@ -65,8 +65,9 @@ impl LogDir {
         write_atomic(&note, bounds.note(tp.partition()).as_bytes(), Durability::Process)
     }
 
-    /// Like [`LogDir::mark_soft_deleted`], for a log that this process has never opened. The offsets come from the
-    /// checkpoint files, which have them until they are next rewritten.
+    /// Like [`LogDir::mark_soft_deleted`], for a log that this process has never opened. Its offsets are
+    /// taken from the checkpoint files, so call this before those are next rewritten, which drops logs that
+    /// are not open.
     ///
     /// # Errors
     /// The file cannot be read or written.

@@ -76,7 +76,7 @@ fn the_marker_is_gone_while_the_broker_runs() {
     assert_eq!((second.open_mode(), second.generation()), (OpenMode::Clean, generation));
     assert!(!marker.exists());
     drop(second);
-    // Killed, on the same boot.
+    // Dropping `second` without a clean shutdown simulates a killed process, with no reboot.
     let third = open(dir.path());
     assert_eq!((third.open_mode(), third.generation()), (OpenMode::SameBoot, generation));
 }
@@ -104,7 +104,7 @@ fn partitions_are_found_again_with_their_topic_ids_and_checkpoints() {
     let path = dir.path().join("sample.v1-2-0");
     assert_eq!(found, [PartitionDir { topic_partition: tp.clone(), topic_id: Some(id), path }]);
     let start = second.log_start(&tp);
-    // The high watermark is only trusted if the logs are known to be intact.
+    // The high watermark is 0, because a startup that must recover the logs drops the checkpointed one.
     assert_eq!((start.recovery_point, start.log_start_offset, second.high_watermark(&tp)), (17, 5, 0));
     let (log, report) = second.open_log(&tp, config, 0).unwrap();
     assert_eq!((log.log_start_offset(), log.topic_id()), (5, Some(id)));
@@ -161,7 +161,7 @@ fn high_watermark_is_trusted_only_while_the_log_is_intact() {
     assert_eq!(second.high_watermark(&tp), 8, "the committed records are still there");
     log.truncate_to(5, 0).unwrap();
     fill(&mut log, 10, 1);
-    // This checkpoint uses an offset collected before the truncation.
+    // Simulate a checkpoint write whose high watermark (8) was read before the truncation to 5.
     second.write_high_watermarks([(&tp, 8)].into_iter()).unwrap();
     second.mark_recovered().unwrap();
     drop((log, second));
@@ -169,7 +169,8 @@ fn high_watermark_is_trusted_only_while_the_log_is_intact() {
     assert_eq!((third.open_mode(), third.high_watermark(&tp)), (OpenMode::SameBoot, 5));
     drop(third);
 
-    // A startup that cannot trust the logs drops the high watermark, for later startups too.
+    // After a failed sync, startup drops the checkpointed high watermark, and later startups do not get it
+    // back.
     sync_failed::note(dir.path());
     let fourth = open(dir.path());
     assert_eq!((fourth.open_mode(), fourth.high_watermark(&tp)), (OpenMode::Recover, 0));
@@ -188,7 +189,7 @@ fn recreated_topic_ignores_old_checkpoints() {
     first.write_log_start_offsets([(&tp, 1000)].into_iter()).unwrap();
     first.delete_partition(&tp).unwrap().remove().unwrap();
     first.create_log(&tp, crate::ids::random(), config.clone(), 0).unwrap();
-    // Killed before the checkpoints were rewritten.
+    // Simulate a kill while the checkpoint files have not been rewritten for the new topic.
     drop(first);
     let second = open(dir.path());
     assert_eq!(second.open_log(&tp, config, 0).unwrap().0.log_start_offset(), 0);
@@ -262,7 +263,7 @@ fn soft_deleted_log_is_restored_under_any_name() {
     let bounds =
         CheckpointedOffsets { recovery_point, log_start_offset: 4, high_watermark: 8, cleaned_to: 5 };
     first.mark_soft_deleted(&tp, bounds).unwrap();
-    // Checkpoints cover only open logs, and another topic takes over the name.
+    // Rewrite the checkpoints without the soft-deleted log, and create a new topic with the same name.
     first.write_high_watermarks([].into_iter()).unwrap();
     first.write_log_start_offsets([].into_iter()).unwrap();
     first.set_aside(&tp).unwrap();
@@ -281,7 +282,8 @@ fn soft_deleted_log_is_restored_under_any_name() {
     assert_eq!((log.topic_id(), log.log_start_offset(), log.log_end_offset()), (Some(id), 4, 10));
     assert_eq!((second.high_watermark(&other), second.was_soft_deleted(&other)), (8, true));
     assert!(!second.was_soft_deleted(&tp));
-    // From now on, the offsets come from the checkpoints again.
+    // Once the checkpoints are rewritten, they replace the offsets that were saved when the log was
+    // soft-deleted.
     second.write_log_start_offsets([(&other, 6)].into_iter()).unwrap();
     second.write_high_watermarks([(&other, 8)].into_iter()).unwrap();
     drop((log, second));

@@ -58,8 +58,9 @@ pub enum WitnessCheck {
 pub(super) struct Witness {
     dir: PathBuf,
     path: PathBuf,
-    /// The open files and their slots. Appends take the read lock, and only changes of the sequence number
-    /// take the write lock. No write here waits for a sync.
+    /// The open files, and which entries of the shared-memory file are in use. Appends take the read lock,
+    /// and only changes of the sequence number take the write lock. The files are never synced, so the lock
+    /// is held only briefly.
     state: RwLock<State>,
 }
 
@@ -81,8 +82,9 @@ struct Files {
 }
 
 impl State {
-    /// Raises the sequence number in the data directory and then in the witness file. After a kill between
-    /// the two writes, the data directory is ahead by 1.
+    /// Increments the sequence number that ties the data directory to its shared-memory witness file. The
+    /// directory's copy is written first, so it is ahead by 1 if the process is killed between the two
+    /// writes.
     fn advance(&mut self) -> io::Result<()> {
         let Some(files) = &self.files else { return Ok(()) };
         self.sequence = self.sequence.wrapping_add(1);
@@ -131,19 +133,19 @@ impl Witness {
 
     fn start(&self, continues: bool) -> io::Result<()> {
         let mut state = self.state.write();
-        // Do not start a new witness file while logs still hold slots in a removed one, because their appends
-        // would not be recorded.
+        // If the shared-memory file was removed while logs still have entries in it, do not create a new one.
+        // Those logs' appends would not be recorded in it.
         if state.files.is_some() || state.slots > to_u64(state.free.len()) {
             return Ok(());
         }
-        // Unless the logs were found complete, start at a random sequence number, so that no earlier snapshot
-        // of the volume matches it.
+        // Keep the stored sequence number only if the startup check found the logs complete. Otherwise, pick
+        // a random one, so that no earlier snapshot of the volume matches the new shared-memory file.
         state.sequence = self.stored_sequence().filter(|_| continues).unwrap_or_else(rand::random);
         let open = |path: &Path, mode| {
             OpenOptions::new().write(true).create(true).truncate(false).mode(mode).open(path)
         };
-        // Write `witness-sequence` first. If the witness file then cannot be created, the next startup knows
-        // that it is missing.
+        // Write `witness-sequence` in the data directory first. If the shared-memory file then cannot be
+        // created, the next startup reports that file as missing rather than as never used.
         let sequence = open(&self.dir.join(SEQUENCE_FILE), 0o666)?;
         sequence.write_all_at(&state.sequence.to_le_bytes(), 0)?;
         state.files = Some(Files { witness: open(&self.path, 0o600)?, sequence });
@@ -164,7 +166,8 @@ impl Witness {
             let removed = self.remove().is_ok();
             tracing::warn!(
                 path = %self.path.display(), %error, removed,
-                "cannot write the witness file; if this broker is killed, it will leave the ISR until it has caught up. \
+                "cannot record log end offsets in the shared-memory witness file; if this broker is killed, \
+                 it cannot prove that its logs are complete and will leave the ISR until it has caught up. \
                  Check that {SHARED_MEMORY} is writable and not full"
             );
         }
@@ -242,9 +245,9 @@ impl WitnessSlot {
 }
 
 impl LogDir {
-    /// Starts recording log end offsets in the shared-memory witness file, taking the current data as
-    /// complete. `continues` says that [`LogDirs::check_witnesses`] found the data complete. A second call
-    /// does nothing.
+    /// Starts recording log end offsets in the shared-memory witness file, so that the next startup can
+    /// detect a rolled-back volume. Pass `continues` as true if [`LogDirs::check_witnesses`] found the logs
+    /// complete at this startup. A second call does nothing.
     pub fn start_witness(&self, continues: bool) {
         self.witness.remove_on_error(self.witness.start(continues));
     }
@@ -277,8 +280,8 @@ mod tests {
     };
     use crate::Log;
 
-    /// Takes a snapshot of the directory, applies `change`, and returns the witness check's result for the
-    /// live data and for the snapshot.
+    /// Writes `before` batches, copies the directory like a volume snapshot, and applies `change` to the log.
+    /// Returns the result of the rollback check for the live directory and for the copy.
     fn check_after(before: usize, change: impl FnOnce(&mut Option<Log>)) -> [WitnessCheck; 2] {
         let folder = tempfile::tempdir().unwrap();
         let [live, snapshot] = ["live", "snapshot"].map(|name| folder.path().join(name));

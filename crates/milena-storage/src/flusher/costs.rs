@@ -16,7 +16,7 @@ pub(super) enum SyncMethod {
 /// Moving averages of recent sync durations.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SyncCosts {
-    /// Duration of syncing one file.
+    /// Average time that syncing one file takes.
     file: Duration,
     /// Duration of syncing the file system.
     whole: Duration,

@@ -53,7 +53,7 @@ impl Drop for Mounted {
     }
 }
 
-/// Returns an error if the disk injects a failure for `op`.
+/// Returns an error if the simulated disk is set to fail this call of `op`.
 fn ask(op: Op) -> io::Result<()> {
     match with(|disk| disk.inject_fault(op)) {
         Some(Verdict::Fail(errno)) => Err(errno.into()),

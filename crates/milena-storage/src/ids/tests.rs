@@ -2,7 +2,8 @@ use super::*;
 
 #[test]
 fn encoding_matches_kafka() {
-    // org.apache.kafka.common.Uuid of (1, 2), and of its METADATA_TOPIC_ID (0, 1).
+    // The expected strings are Kafka's for `new Uuid(1, 2)` and for `Uuid.METADATA_TOPIC_ID`, which is (0,
+    // 1).
     assert_eq!(encode(Uuid::from_u64_pair(1, 2)), "AAAAAAAAAAEAAAAAAAAAAg");
     assert_eq!(encode(Uuid::from_u64_pair(0, 1)), "AAAAAAAAAAAAAAAAAAAAAQ");
     assert_eq!(encode(Uuid::from_u128(u128::MAX)), "_____________________w");

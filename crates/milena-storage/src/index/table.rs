@@ -36,7 +36,7 @@ pub(crate) struct IndexTable<E> {
 pub(crate) enum Lookup<E> {
     /// The entry was found in memory.
     Found(E),
-    /// The entry, if any, is among this many leading entries of the file.
+    /// The entry is not in memory. The caller must search this many entries at the start of the index file.
     InFile(u32),
 }
 
@@ -117,7 +117,8 @@ impl<E: IndexEntry> IndexTable<E> {
             cut_to(&file, &path, to_u64(bytes.len()))?;
         }
         if let Err(error) = fs::write_at(&file, position, &bytes, &[]) {
-            // Remove the partial write, because these entries may be truncated before the next attempt.
+            // Remove the partly written entries from the file. If the log were truncated before the next
+            // write, they would stay there and point to removed batches.
             fs::set_len(&file, position).map_err(failed("truncate", &path))?;
             return Err(StorageError::io("write", &path, error));
         }
@@ -224,7 +225,7 @@ impl<E: IndexEntry> IndexTable<E> {
         Ok(entries)
     }
 
-    /// Returns the oldest entry that does not satisfy `holds`.
+    /// Returns the oldest index entry for which the predicate `holds` is false.
     pub(crate) fn first_where_not(
         &self,
         dir: &Path,

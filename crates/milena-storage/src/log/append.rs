@@ -19,8 +19,9 @@ const PENDING_INDEX_ENTRIES: usize = 128;
 /// Milliseconds after an append during which the log's tail is assumed to be in the page cache.
 const WARM_MS: i64 = 100;
 
-/// Bytes that can be appended before a new leader epoch must be checkpointed. Every startup scans at least
-/// this much of the tail and recovers the epochs from the batches.
+/// Bytes that may be appended after a new leader epoch starts before the epoch must be written to the
+/// checkpoint. Until then, a crash cannot lose the epoch, because recovery reads at least this much at the
+/// end of the log.
 const EPOCH_CHECKPOINT_LAG_BYTES: u64 = SUSPECT_TAIL / 4;
 
 /// The result of an append.
@@ -163,13 +164,13 @@ impl Log {
         if header.base_offset < expected || header.last_offset_delta < 0 {
             return Err(StorageError::UnexpectedOffset { expected, got: header.base_offset });
         }
-        // There is no size limit here, because the leader has already stored the batch, in its own segment if
-        // necessary.
+        // Unlike a client's batch, a replicated batch may exceed `segment.bytes`, because the leader has
+        // already stored it.
         check_length(batch)
     }
 
-    /// Appends validated batches with one write. The kernel allocates page cache in units as large as the
-    /// write, and small units cost several times more CPU.
+    /// Appends the validated batches in `run` with one write. That costs several times less CPU than one
+    /// write per batch, because the kernel allocates page cache in units as large as the write.
     ///
     /// Returns the number of bytes appended, which is less than `run.len()` if the segment must roll before
     /// one of the batches.
@@ -202,8 +203,8 @@ impl Log {
     ) -> Result<(), StorageError> {
         for (index, batch) in Batches::new(run).enumerate() {
             let batch = batch?;
-            // A leader that runs an older release may not have checked the header's timestamp against the
-            // records.
+            // Correct a `max_timestamp` that is provably too low before indexing it. A leader on an older
+            // release may have stored the producer's value unchecked.
             let (header, len) = (&batch.corrected_header(), to_u64(batch.bytes.len()));
             if index > 0 && self.needs_roll(header, len, now_ms)? {
                 return Ok(());
@@ -261,7 +262,7 @@ impl Log {
         if !full {
             self.shared.poison(&error);
         }
-        // Part of the batch may have been written.
+        // The failed write may have left part of the batch in the file, so erase it.
         self.shared.guard_all(wipe_after(&file, &self.active.path(), position))?;
         Err(error)
     }
@@ -278,7 +279,8 @@ impl Log {
                 }
                 index.flush(segment.dir(), segment.base_offset)
             });
-            // If the disk is full, the entries stay pending. The batch itself is already in the log.
+            // A full disk does not fail the append, because the batch is already in the log. The index
+            // entries stay in memory until the next write.
             if let Err(error) = self.shared.guard(flushed)
                 && !error.leaves_log_intact()
             {

@@ -23,7 +23,8 @@ const DAY_MS: i64 = 24 * 3_600_000;
 const MAX_RECOVERIES: usize = 16;
 /// Maximum total size in bytes of the files from all recoveries but the latest.
 const MAX_OLDER_BYTES: u64 = 1 << 30;
-/// Maximum size in bytes of a write that a crash can interrupt.
+/// Largest amount of invalid data at the end of a log, in bytes, that may be discarded as an interrupted
+/// write. Anything larger is saved in a `.cut` file.
 const LARGEST_WRITE: u64 = 16 << 20;
 /// Size of the copy buffer in bytes.
 const CHUNK: u64 = 1 << 20;
@@ -194,7 +195,8 @@ fn is_unfinished_write(rest: &[u8], next_offset: i64) -> bool {
         (0..=MAGIC_V2).contains(&frame.magic) && frame.offset >= next_offset && frame.size > rest.len()
     };
     let begins = Frame::parse(rest).map_or(rest.len() < PREFIX_LEN, is_cut_short);
-    // A corrupt length field looks the same, but is followed by valid batches.
+    // A batch with a corrupt length field also seems to extend past the end of the file. Rule that out by
+    // searching the remaining bytes for a valid batch.
     begins && !(1..rest.len()).any(|at| begins_with_batch(rest.get(at..).unwrap_or_default(), next_offset))
 }
 
@@ -209,7 +211,7 @@ impl Log {
     pub(super) fn drop_old_cuts(&mut self, now_ms: i64, garbage: &mut Garbage) {
         let is_full = self.shared.disk.get().is_some_and(|disk| disk.is_full());
         let kept_ms = if is_full { FULL_DISK_RETENTION_MS } else { RETENTION_MS };
-        // An administrator may have removed some files.
+        // Forget the `.cut` files that an administrator has deleted by hand.
         self.set_aside.files.retain(|file| file.path.exists());
         for CutFile { path, .. } in self.set_aside.take_due(now_ms, kept_ms) {
             tracing::info!(path = %path.display(), "deleting an old file with data that log recovery truncated");

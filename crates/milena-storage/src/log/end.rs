@@ -27,6 +27,7 @@ pub(crate) fn reaches(dir: &Path, offset: i64) -> Result<bool, StorageError> {
             return Ok(true);
         }
     }
-    // Records in a newer format cannot be parsed, so assume that they are complete.
+    // If the scan stopped at records in a newer release's format, their offsets are unknown. Assume that they
+    // reach `offset`.
     Ok(scan.check_format().is_err())
 }

@@ -42,14 +42,14 @@ impl FlushTask {
         task.is_needed().then_some(task)
     }
 
-    /// Returns a task for all segments that may be unsynced. `truncations` and `up_to` must be read before
-    /// the segment list.
+    /// Returns a task that syncs all segments that may have unsynced data. The caller passes the truncation
+    /// counter and the log end offset (`up_to`), because both must be read before the segment list.
     fn of_all(shared: &Arc<Shared>, truncations: u64, up_to: i64) -> Option<FlushTask> {
         let point = *shared.recovery_point.lock();
         let segments = shared.segments();
         let (active, sealed) = segments.split_last()?;
-        // A segment that ends exactly at the recovery point may have had its indexes written after the last
-        // sync.
+        // Include a segment that ends exactly at the recovery point. Its records are synced, but its index
+        // files may have been written later, when it was sealed.
         let first = segments.partition_point(|segment| segment.base_offset < point).saturating_sub(1);
         let sealed = sealed.get(first..).unwrap_or_default().to_vec();
         Some(FlushTask { shared: shared.clone(), sealed, active: Some(active.clone()), up_to, truncations })
@@ -114,8 +114,8 @@ impl FlushTask {
                 segment.sync_aborted()
             });
             match synced {
-                // Retention deleted the segment meanwhile. The directory must be synced, or a power loss
-                // could bring the segment back without its tail.
+                // Retention deleted the segment before it was synced. Make the deletion durable by syncing
+                // the directory, or a power loss could bring the segment back without its last records.
                 Err(StorageError::Deleted { .. }) => self.shared.dir_changed.store(true, Ordering::Release),
                 other => other?,
             }

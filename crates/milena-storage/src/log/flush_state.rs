@@ -65,8 +65,8 @@ impl FlushState {
         self.due_ms.store(u64::MAX, Ordering::Release);
     }
 
-    /// Registers a listener for the end of each group commit round, successful or not. Only the first
-    /// registration takes effect.
+    /// Registers a listener that is called each time the flush thread has tried to sync this log,
+    /// successfully or not. Only the first registration takes effect.
     pub(crate) fn listen(&self, listener: Box<dyn Fn() + Send + Sync>) {
         let _ = self.listener.set(listener);
     }

@@ -188,15 +188,16 @@ impl Log {
                 _ => start.recovery_point.clamp(0, report.log_end_offset),
             },
         };
-        // An epoch that starts at the log end offset has no records to confirm it. Trust the checkpoint only
-        // after a clean shutdown.
+        // A checkpointed leader epoch that starts at the log end offset has no records that confirm it. Keep
+        // such an epoch only after a clean shutdown.
         let keeps_last = i64::from(start.mode == OpenMode::Clean);
         epochs.truncate_from_end(offsets.log_end.saturating_add(keeps_last));
         epochs.truncate_from_start(start.log_start_offset);
         let range = Range { log_start: offsets.log_start, log_end: offsets.log_end };
         if start.mode == OpenMode::Recover {
-            // A producer snapshot can survive a power loss that dropped transaction index entries. Replay
-            // would start at that snapshot and never restore the entries.
+            // Drop the producer snapshots after the recovery point. A power loss may have kept such a
+            // snapshot but lost earlier transaction index entries, and only a replay from before those
+            // entries restores them.
             snapshots.remove_where(&dir, |offset| offset > offsets.recovery_point)?;
         }
         if (start.mode == OpenMode::Recover || report.lost_bytes())
@@ -207,7 +208,8 @@ impl Log {
         let of_lost_records = snapshots.latest().is_some_and(|at| at > offsets.log_end);
         let producers = load_producers(&dir, &segments, &mut snapshots, range, &config, now_ms)?;
         if of_lost_records {
-            // The removed snapshots must not reappear after different records have been appended.
+            // Make the removal of producer snapshots past the log end durable. Otherwise, a power loss could
+            // bring them back after different records were appended at their offsets.
             fs::sync_dir(&dir)?;
         }
         // Opening 10,000 logs must not leave 10,000 files open.
@@ -243,8 +245,8 @@ fn recover(
         OpenMode::Clean => (last, ScanDepth::Headers),
         OpenMode::SameBoot => (last, ScanDepth::Tail),
         OpenMode::Recover => {
-            // A segment that ends exactly at the recovery point has synced records, but its indexes may be
-            // unsynced.
+            // Also recover a segment that ends exactly at the recovery point. Its records are synced, but its
+            // index files may not be.
             let above = segments.partition_point(|segment| segment.base_offset < start.recovery_point);
             (above.saturating_sub(1), ScanDepth::Whole)
         }
@@ -253,7 +255,8 @@ fn recover(
     let mut epochs = known_epochs(stored, segments.get(..first).unwrap_or_default(), log_start)?;
     let stored = epochs.clone();
     if unknown && depth != ScanDepth::Whole {
-        // Recovery scans only part of the last segment, so the epochs in the rest must be collected here.
+        // The leader epoch checkpoint is missing or empty, and recovery scans only the end of the last
+        // segment. Collect the epochs from all batch headers of that segment.
         let is_partly_read = |last: &&Arc<Segment>| match depth {
             ScanDepth::Tail => last.size() > SUSPECT_TAIL,
             _ => last.size() > 0,
@@ -296,14 +299,15 @@ fn recover(
         && report.log_end_offset < start.log_start_offset
         && let Some(first) = segments.first()
     {
-        // The checkpointed log start offset must be wrong. No data is missing, so the log never reached that
-        // offset.
+        // The log ends below its checkpointed start offset although no data was lost, so the checkpoint must
+        // be wrong.
         let (wrong, end) = (start.log_start_offset, report.log_end_offset);
         tracing::error!(log = %dir.display(), log_start_offset = wrong, log_end_offset = end, "DAMAGE: the checkpointed log start offset is past the log end offset; ignoring it");
         start.log_start_offset = first.base_offset;
     }
     if !segments.is_empty() && report.log_end_offset < start.log_start_offset {
-        // Files are missing, or corruption reaches below the log start offset. No readable record is left.
+        // The log ends below its start offset, because segment files are missing or recovery truncated that
+        // far. No readable record is left, so remove all segments.
         for gone in segments.drain(..).rev() {
             let held_something = cut_writer.keep_segment(&gone)?;
             report.removed_segments = report.removed_segments.saturating_add(usize::from(held_something));
@@ -331,8 +335,8 @@ fn recover(
 /// data. Files reach the disk in any order, so a power loss can drop the tail of a segment and leave the next
 /// one intact.
 fn missing_tail_reason(end: i64, next: i64, start: LogStart) -> Option<String> {
-    // A segment starts where the previous one ends, unless the offset gap exceeds 32 bits
-    // (`Log::roll_if_needed`).
+    // A gap of more than `i32::MAX` offsets is not data loss, because `Log::roll_if_needed` leaves such gaps
+    // itself. In all other cases, it starts a segment where the previous one ends.
     let missing = next.saturating_sub(end);
     let lost = start.mode == OpenMode::Recover
         && !start.may_have_gaps
@@ -341,8 +345,9 @@ fn missing_tail_reason(end: i64, next: i64, start: LogStart) -> Option<String> {
     lost.then(|| format!("the segment ends at offset {end}, but the next one starts at {next}"))
 }
 
-/// Returns the leader epochs from the checkpoint, completed from the batches for offsets that it does not
-/// cover. `segments` excludes the last segments, which recovery scans anyway.
+/// Returns the leader epochs from the checkpoint. If the checkpoint does not reach back to `log_start`, reads
+/// the earlier epochs from the batches in `segments`. The caller omits the segments that recovery scans
+/// anyway.
 fn known_epochs(
     stored: Option<LeaderEpochs>,
     segments: &[Arc<Segment>],
@@ -353,11 +358,11 @@ fn known_epochs(
     if first <= log_start {
         return Ok(stored);
     }
-    // The checkpoint has no epochs for the start of the log. Either it is empty, or records were deleted,
-    // their epochs were dropped from it, and a crash then undid the deletion.
+    // The checkpoint has no leader epochs for the first records of the log. Either it is empty, or a crash
+    // undid a deletion of records after their epochs had been dropped from it.
     let back = segments.iter().take_while(|segment| segment.base_offset < first).cloned().collect::<Vec<_>>();
-    // The uncovered records may also be legacy messages without leader epochs. Kafka drops all epochs before
-    // such a record.
+    // Records before the first checkpointed epoch may instead be legacy messages, which have no leader epoch.
+    // Kafka drops all epochs before such a message, so do not rebuild them.
     if let Some(last) = back.last()
         && has_message_before(last, first)?
     {

@@ -13,8 +13,9 @@ use crate::fs;
 const MIN_SEGMENT_BYTES: u64 = 4 << 20;
 /// Maximum number of bytes preallocated at a time.
 const MAX_PREALLOCATION_BYTES: u64 = 256 << 20;
-/// Unused preallocated space is released only if it exceeds the segment size divided by this. With the
-/// `discard` mount option, releasing space issues an immediate discard, which stalls appends.
+/// When a segment is sealed, its unused preallocated space is released only if it exceeds the segment size
+/// divided by this number. Releasing less is not worth it: with the `discard` mount option, each release
+/// stalls appends.
 const RELEASE_DIVISOR: u64 = 64;
 
 /// Preallocation state of the active segment. The file length always ends at the last batch.

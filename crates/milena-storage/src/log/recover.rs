@@ -21,7 +21,7 @@ pub(super) enum ScanDepth {
     Headers,
     /// The checksums of the tail. Used after a process crash without a reboot.
     Tail,
-    /// The checksums of the whole segment. Its indexes are rebuilt.
+    /// Verifies the checksums of all batches in the segment, and rebuilds its indexes.
     Whole,
 }
 
@@ -36,12 +36,12 @@ pub(super) struct SegmentRecovery {
     pub(super) cut: Option<(u64, String)>,
 }
 
-/// Tracks the latest leader epoch on which a batch and the checkpoint agree.
+/// Detects corrupt leader epochs in batch headers, which no checksum covers.
 ///
-/// Epochs never decrease in a log, including compacted logs and logs written by Kafka. No checksum covers a
-/// batch's epoch, so corruption shows only as an epoch lower than the confirmed one. The batch and the
-/// checkpoint must agree, because the checkpoint may be older than the log, and the batch's epoch may be the
-/// corrupt value.
+/// Epochs never decrease in a log, including compacted logs and logs written by Kafka. A batch is therefore
+/// corrupt if its epoch is lower than an earlier, confirmed epoch. An epoch is confirmed if a batch and the
+/// checkpoint agree on it. Neither suffices alone: the checkpoint may be older than the log, and the batch's
+/// epoch may itself be corrupt.
 #[derive(Clone, Debug)]
 pub(super) struct ConfirmedEpoch<'a> {
     /// The leader epochs from the checkpoint.
@@ -82,7 +82,8 @@ pub(super) fn recover_segment(
 ) -> Result<SegmentRecovery, StorageError> {
     if segment.size() == 0 {
         if depth == ScanDepth::Whole {
-            // A power loss may have undone the truncation of the index files but not that of the segment.
+            // The segment is empty, but its index files may still have entries if a power loss undid their
+            // truncation.
             clear_index_files(segment)?;
         }
         segment.set_index(SegmentIndex::new());
@@ -101,8 +102,8 @@ pub(super) fn recover_segment(
     };
     let mut pass = Pass { segment, depth, start, interval };
     let mut result = pass.run(index, confirmed.clone())?;
-    // Never truncate based on an index alone, or without verifying every checksum before the truncation
-    // point.
+    // Before truncating, rescan the whole segment with checksums in two cases: the scan failed right at an
+    // index entry, which may itself be wrong, or it read only headers and may have missed earlier corruption.
     let doubtful = result.good == start && start > 0 || depth == ScanDepth::Headers;
     if result.bad.is_some() && doubtful {
         pass = Pass { depth: ScanDepth::Whole, start: 0, ..pass };
@@ -174,7 +175,8 @@ struct Pass<'a> {
 struct EpochStart {
     epoch: i32,
     offset: i64,
-    /// End offset of the previous batch. Compaction removed any records between it and `offset`.
+    /// Offset after the previous batch. If it is less than `offset`, compaction removed the records in
+    /// between.
     after: i64,
 }
 
@@ -246,11 +248,13 @@ impl Pass<'_> {
         epochs: &mut LeaderEpochs,
     ) -> Result<SegmentRecovery, StorageError> {
         let segment = self.segment;
-        // The checkpoint can list epochs whose records were lost in a crash. The batches are authoritative.
+        // Replace the checkpoint's leader epochs for the scanned range with those found in the batches. The
+        // checkpoint can list epochs whose records were lost in a crash.
         let mut recovered = epochs.clone();
         recovered.truncate_from_end(result.epochs.first().map_or(segment.base_offset, |first| first.offset));
         for EpochStart { epoch, offset, after } in &result.epochs {
-            // Only the checkpoint knows the epochs of records that compaction removed.
+            // Keep checkpointed epochs that start in an offset gap left by compaction, because no batch shows
+            // them anymore.
             let between = stored
                 .entries()
                 .iter()
@@ -265,7 +269,8 @@ impl Pass<'_> {
         if result.bad.is_some() {
             truncate_file(segment, result.good)?;
         }
-        // Index files that were not read may have entries for the truncated batches.
+        // If the segment was truncated after a scan from its start, replace its index files. They may have
+        // entries for the removed batches.
         self.apply_index(result.index, result.rebuilt || result.bad.is_some() && self.start == 0)?;
         let verified_bytes = match self.depth {
             ScanDepth::Headers => 0,

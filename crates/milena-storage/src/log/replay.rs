@@ -30,7 +30,8 @@ pub(super) fn load_producers(
     now_ms: i64,
 ) -> Result<ProducerState, StorageError> {
     let now_ms = crate::clock::trusted_now_ms(now_ms);
-    // A snapshot older than the first segment is useless, because the batches that follow it are deleted.
+    // Drop producer snapshots past the log end, and those from before the first segment, because the batches
+    // needed to bring them up to date are deleted.
     let first = segments.first().map_or(0, |segment| segment.base_offset);
     snapshots.remove_where(dir, |offset| offset > range.log_end || offset < first)?;
     let mut state = ProducerState::default();
@@ -74,7 +75,8 @@ fn replay(
             if !batch.header.is_control() {
                 state.update(&batch.header, batch.header.base_offset);
             } else if let Some(marker) = marker_of(&segment.read_batch(&batch)?) {
-                // A crash may have lost the marker's entry in the transaction index.
+                // For an abort marker, add the transaction index entry again, because a crash may have lost
+                // it.
                 let ended = state.end(&batch.header, marker);
                 ended
                     .and_then(|ended| ended.aborted)

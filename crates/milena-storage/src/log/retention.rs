@@ -7,11 +7,11 @@ use crate::{clock, error::StorageError, garbage::Garbage, reader::LogReader, seg
 
 impl Log {
     /// Deletes the segments that exceed `retention.ms` or `retention.bytes` or lie below the log start
-    /// offset, and expired `.cut` files.
+    /// offset. Also deletes expired `.cut` files, which hold data that recovery truncated.
     ///
-    /// Segments that the high watermark has not passed are kept. No segment is deleted during a cleaner run:
-    /// a segment whose neighbor disappeared mid-run would keep superseded records, and no later run would
-    /// look for them.
+    /// Segments that the high watermark has not passed are kept. No segment is deleted while the log is being
+    /// compacted. Compaction would then skip the segments that it had merged with the deleted one, and no
+    /// later run would remove their superseded records.
     ///
     /// # Errors
     /// Files cannot be renamed, or the log is not writable.
@@ -85,9 +85,9 @@ impl Log {
         let trusted_now_ms = clock::trusted_now_ms(now_ms);
         let mut count = count_older(&segments, trusted_now_ms, age_ms)?;
         if trusted_now_ms < now_ms {
-            // If a segment has been on disk for the full retention time, not counting untrusted clock jumps,
-            // it has expired whether or not the clock is right. Deleting it keeps the disk from filling up
-            // while the clock is untrusted.
+            // The clock recently jumped ahead and may be wrong. Still delete segments that have been on disk
+            // for the full retention time without counting the jump, so that the disk does not fill up in the
+            // meantime.
             let written_before_ms = clock::before(now_ms, age_ms);
             for segment in segments.iter().take(count_older(&segments, now_ms, age_ms)?).skip(count) {
                 if segment.modified_ms()? >= written_before_ms {
@@ -123,8 +123,8 @@ impl Log {
         gone.iter().for_each(|segment| garbage.track_readers(segment));
         let taken = self.take_below(first, &mut garbage);
         self.shared.dir_changed.store(true, Ordering::Release);
-        // Segments that could not be deleted stay in the list so that flushes sync them. Recovery may start
-        // there, and would truncate the log at any missing data.
+        // Segments that could not be deleted stay in the segment list, so that flushes still sync them. After
+        // a power loss, recovery would truncate the whole log at any data missing from them.
         let left = if taken.is_ok() { Vec::new() } else { self.on_disk_below(first)? };
         self.shared.set_segments(left.into_iter().chain(kept.iter().cloned()).collect());
         taken?;
@@ -155,8 +155,8 @@ fn count_older(segments: &[Arc<Segment>], now_ms: i64, age_ms: i64) -> Result<us
     for (count, segment) in segments.iter().enumerate() {
         let all_are = match segment.max_timestamp()?.timestamp {
             -1 => is_older(segment.modified_ms()?),
-            // The indexed timestamp may come from batch headers that understate it, so check the records too.
-            // An old file cannot contain recent records and needs no check.
+            // The time index may understate the newest timestamp, because older releases did not validate
+            // batch headers. Check the records too, unless the file's modification time has itself expired.
             newest => {
                 is_older(newest) && (is_older(segment.modified_ms()?) || is_older(segment.newest_record()?))
             }

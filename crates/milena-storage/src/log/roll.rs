@@ -11,13 +11,13 @@ use crate::{error::StorageError, segment::Segment};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RollClock {
     created_ms: i64,
-    /// Largest timestamp of the first batch, once known.
+    /// Largest timestamp in the active segment's first batch, or `None` if it has not been read yet.
     first_timestamp: Option<i64>,
     jitter: u64,
 }
 
 impl RollClock {
-    /// Starts the clock for an active segment that was just created or opened.
+    /// Starts measuring the age of an active segment that was just created or opened.
     pub(super) fn new(now_ms: i64) -> RollClock {
         RollClock { created_ms: now_ms, first_timestamp: None, jitter: rand::random() }
     }
@@ -46,8 +46,9 @@ impl Log {
         now_ms: i64,
     ) -> Result<(), StorageError> {
         if self.needs_roll(next, len, now_ms)? {
-            // The new segment starts where the previous one ends, which lets recovery verify that nothing is
-            // missing between them.
+            // Start the new segment at the log end offset, even if `next` has a higher base offset, so that
+            // recovery can treat a gap between segments as lost data. That is impossible only if `next` is
+            // too far away for the index's 32-bit relative offsets.
             let end = self.log_end_offset();
             let near = next.last_offset().saturating_sub(end) <= i64::from(i32::MAX);
             self.roll_at(if near { end } else { next.base_offset }, now_ms)?;
@@ -113,8 +114,8 @@ impl Log {
     }
 
     fn roll_at(&mut self, base_offset: i64, now_ms: i64) -> Result<(), StorageError> {
-        // Recovery after a process crash scans only the last segment, and takes earlier epochs from the
-        // checkpoint.
+        // Checkpoint the leader epochs before rolling. Recovery after a process crash scans only the last
+        // segment, so it could not find the epochs of the sealed one.
         self.shared.write_epochs_or_fail(self.config.epoch_durability())?;
         self.complete_index()?;
         self.release_space();

@@ -51,7 +51,8 @@ pub(crate) struct Shared {
     pub(crate) recovery_point: Mutex<i64>,
     /// Whether files were created or removed since the directory was last synced.
     pub(crate) dir_changed: AtomicBool,
-    /// Whether the directory's own entry in its parent is synced.
+    /// Whether the creation of the log's directory is durable, that is, whether its parent directory has been
+    /// synced.
     pub(crate) dir_synced: AtomicBool,
     /// Link to the data directory's checkpoints. Unset for a log outside any `LogDir`.
     parent_dir: OnceLock<ParentDir>,
@@ -61,7 +62,8 @@ pub(crate) struct Shared {
     set_aside_bytes: AtomicU64,
     /// Whether the log was compacted since it was opened.
     pub(crate) cleaned: AtomicBool,
-    /// Reference count held by each cleaner run until its result is fully installed or discarded.
+    /// Each cleaner run holds a clone of this `Arc` until its result is installed or discarded. Retention
+    /// deletes no segments while a clone exists.
     pub(crate) cleaning: Arc<()>,
 }
 
@@ -218,7 +220,8 @@ impl Shared {
         self.change_undecided(|undecided| undecided.set_open(producers));
     }
 
-    /// Publishes the end of a transaction.
+    /// Records for readers that a transaction has ended. The last stable offset advances once the high
+    /// watermark passes its marker.
     pub(crate) fn publish_transaction_end(&self, ended: &EndedTransaction, producers: &ProducerState) {
         self.change_undecided(|undecided| {
             undecided.end(ended.first_offset, ended.marker);
@@ -247,7 +250,7 @@ impl Shared {
     /// also takes the whole directory offline.
     pub(crate) fn poison(&self, reason: &StorageError) {
         if self.poison.set(reason.to_string()).is_ok() {
-            tracing::error!(log = %self.dir.display(), %reason, "the log failed and rejects further writes");
+            tracing::error!(log = %self.dir.display(), %reason, "a storage operation on this partition's log failed; the log rejects further writes");
         }
         if let Some(disk) = self.disk.get().filter(|_| reason.is_failed_disk()) {
             disk.fail(&reason.to_string());
@@ -285,8 +288,9 @@ impl Shared {
         }
     }
 
-    /// Handles a failed sync. This applies to a full disk too, because the kernel may have dropped the data
-    /// that it could not write.
+    /// Makes the log reject all further writes after a failed sync, and makes the next startup recover it.
+    /// Call this even if the cause is a full disk, because the kernel may have dropped the data that it could
+    /// not write.
     pub(crate) fn sync_failed(&self, error: &StorageError) {
         self.poison(error);
         if let Some(parent_dir) = self.parent_dir.get() {

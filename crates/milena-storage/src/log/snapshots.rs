@@ -42,7 +42,8 @@ impl Snapshots {
         self.offsets.contains(&offset)
     }
 
-    /// Writes a snapshot. A failure is ignored, and the snapshot is not registered.
+    /// Writes a producer snapshot file for `offset` and adds it to the set. If the write fails, the error is
+    /// ignored and the set is unchanged.
     pub(super) fn put(&mut self, dir: &Path, offset: i64, content: &[u8]) {
         if fs::write(&path(dir, offset), content).is_ok() {
             self.offsets.insert(offset);
@@ -88,8 +89,8 @@ pub(super) fn path(dir: &Path, offset: i64) -> std::path::PathBuf {
 }
 
 impl Log {
-    /// Moves all producer snapshots below the end of the segment at `base_offset` to `garbage`, for later
-    /// removal.
+    /// Finds the segment that starts at `base_offset`, and moves all producer snapshots below its end offset
+    /// to `garbage` for later removal.
     pub(crate) fn forget_snapshots_within(
         &mut self,
         base_offset: i64,
@@ -113,14 +114,14 @@ impl Log {
             true => self.producers.to_snapshot_with_recent_batches(),
             false => self.producers.to_snapshot(),
         };
-        // Write the transaction index first, because startup only recovers aborted transactions after the
-        // latest snapshot.
+        // Write the transaction index before the producer snapshot. Startup restores missing index entries
+        // only by replaying the batches after the latest snapshot.
         let written = self.active.write_aborted().and_then(|()| {
             let path = path(&dir, offset);
             fs::write(&path, &content).map_err(fs::failed("write", &path))
         });
         if let Err(error) = written {
-            tracing::warn!(log = %dir.display(), %error, "cannot write producer snapshot");
+            tracing::warn!(log = %dir.display(), %error, "cannot write producer snapshot; the next startup may have to replay more of the log");
             return;
         }
         self.snapshots.offsets.insert(offset);

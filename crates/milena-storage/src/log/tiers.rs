@@ -14,17 +14,17 @@ pub struct SealedSegment {
     pub end: i64,
     /// Size in bytes.
     pub bytes: u64,
-    /// Modification time of its file, in milliseconds.
+    /// Modification time of the segment's `.log` file, in milliseconds since the Unix epoch.
     pub written_ms: i64,
-    /// Largest record timestamp in milliseconds. Equals `written_ms` if that is earlier or the records have
-    /// no timestamps.
+    /// Largest record timestamp in milliseconds, capped at the file's modification time (`written_ms`).
+    /// Equals that time if the records have no timestamps.
     pub newest_ms: i64,
 }
 
 /// The segment that receives appends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ActiveSegment {
-    /// Lower bound of its offsets.
+    /// Base offset of the segment.
     pub base_offset: i64,
     /// Size in bytes.
     pub bytes: u64,
@@ -33,8 +33,8 @@ pub struct ActiveSegment {
 impl LogReader {
     /// Returns the sealed segments with records at or after `offset`, oldest first.
     ///
-    /// Reading a segment's times requires opening it. Times are therefore read only up to the first segment
-    /// that is not older than `timed_to_ms`. Later segments report `i64::MAX` for both times.
+    /// Filling in `written_ms` and `newest_ms` requires opening a segment, so this stops after the first
+    /// segment whose `newest_ms` is at least `timed_to_ms`. Later segments have `i64::MAX` in both fields.
     ///
     /// # Errors
     /// A file or an index cannot be read.
@@ -98,8 +98,8 @@ impl Log {
         kept.unwrap_or_else(|| self.producers.to_snapshot_with_recent_batches())
     }
 
-    /// Returns the first segment's base offset if the log may lack the state of producers that wrote before
-    /// it.
+    /// Returns the first local segment's base offset if the state of producers that wrote only below that
+    /// offset may be missing. That is the case if the offset is above 0 and has no producer snapshot.
     pub fn lacks_producers_before(&self) -> Option<i64> {
         let first = self.shared.segments().first()?.base_offset;
         (first > 0 && !self.snapshots.contains(first)).then_some(first)
@@ -113,8 +113,8 @@ impl Log {
             (crate::clock::trusted_now_ms(now_ms), self.config.producer_id_expiration_ms);
         let found = ProducerState::from_snapshot(snapshot, now_ms, expiration_ms).unwrap_or_default();
         let earlier = found.settled_before(first);
-        // Truncation can fall back to this snapshot, and it shows the next startup that no producer state is
-        // missing.
+        // Store the imported state as a producer snapshot at the first segment's base offset. Truncation can
+        // rebuild from it, and the next startup sees that no import is needed.
         self.snapshots.put(&self.shared.dir, first, &earlier.to_snapshot_with_recent_batches());
         self.producers.add_earlier(earlier);
         self.take_snapshot(self.log_end_offset());

@@ -98,11 +98,11 @@ impl Log {
     fn restart_at(&mut self, offset: i64, now_ms: i64) -> Result<(), StorageError> {
         let gone = self.shared.segments();
         self.shared.count_truncation();
-        // Remove the oldest segment first. After a crash, the log then still has its old end, and does not
-        // restart below its start offset.
+        // Segments are removed oldest first. A crash in between then leaves the newest segments, so the log
+        // keeps its end offset and deleted records do not reappear.
         gone.iter().for_each(|segment| segment.mark_removed());
-        // List the directory, because a segment whose deletion failed may no longer be in the segment list.
-        // If it remained, recovery would see a gap after it and truncate the new records.
+        // Take the segments from the directory, not from memory, to include any whose deletion failed
+        // earlier. If one remained, recovery would see an offset gap after it and truncate the new records.
         for base_offset in Listing::read(&self.shared.dir)?.logs.into_keys() {
             remove_segment(&self.shared.dir, base_offset)?;
         }
@@ -136,7 +136,8 @@ impl Log {
             epochs::content(&epochs)
         };
         match epochs::store(&self.shared.dir, &content, Durability::Machine) {
-            // The epochs can be recovered from the batches.
+            // A full disk does not fail the truncation. The checkpoint is written later, and recovery can
+            // rebuild the leader epochs from the batches.
             Err(error) if error.leaves_log_intact() => self.shared.epochs.write().mark_dirty(),
             other => other?,
         }
@@ -186,8 +187,8 @@ mod tests {
         log.append(&Batch::parse(&batch.build().unwrap()).unwrap(), Origin::Client, 0, 0).unwrap();
     }
 
-    /// Segments whose deletion failed must stay complete and leave no gap. Otherwise, recovery would truncate
-    /// flushed records.
+    /// If retention fails to delete segments, those left on disk must still be synced and have no gap between
+    /// them. Otherwise, recovery after a power loss would truncate flushed records.
     #[test]
     fn failed_segment_deletion_loses_nothing_on_power_loss() {
         let cases = ["nothing more", "another retention", "an emptied log"];

@@ -73,7 +73,8 @@ mod tests {
         log.append(&Batch::parse(&bytes).unwrap(), Origin::Client, EPOCH, 0).unwrap();
     }
 
-    /// Appends batches that fail with `errno` after a random number of bytes.
+    /// Tries a follower append that the simulated disk fails with `errno` after a random number of bytes.
+    /// Returns the error.
     fn refused(log: &mut Log, disk: &Mounted, errno: Errno, dies_after: Option<u64>) -> StorageError {
         let run = [batch(1, 0, "refused 1"), batch(2, 0, "refused 2"), batch(3, 0, "refused 3")].concat();
         let failure = Some(Failure { op: Op::Extend, after: 0, errno });
@@ -106,7 +107,8 @@ mod tests {
         found.len() <= all.len() && found == &all[..found.len()]
     }
 
-    /// Rejected batches never reappear, whichever of the pages written over them a power loss drops.
+    /// Batches whose append failed on a full disk must not reappear after a power loss, even if the power
+    /// loss drops the later writes to the same position.
     #[test]
     fn rejected_batches_do_not_reappear_after_power_loss() {
         for seed in 0..DISKS {
@@ -126,8 +128,8 @@ mod tests {
         }
     }
 
-    /// If the process crashes while a failed write is being erased, or erasing it fails, the data that the
-    /// next startup finds is stable.
+    /// If the process crashes while it erases a partly written batch, or erasing fails, a later power loss
+    /// must not bring back data that the restarted log no longer had.
     #[test]
     fn recovered_log_is_stable_after_a_crash_during_the_wipe() {
         for (seed, errno) in (0..DISKS).flat_map(|seed| [(seed, Errno::NOSPC), (seed, Errno::IO)]) {
@@ -137,7 +139,8 @@ mod tests {
             let mut log = Log::create(&root.path().join("log"), None, config.clone(), 0).unwrap();
             append(&mut log, "flushed");
             log.flush().unwrap();
-            // The largest counts exceed the number of calls, so the process survives.
+            // The process crashes after 1 to 7 system calls. With the highest counts, the append finishes
+            // first.
             refused(&mut log, &disk, errno, Some(1 + seed % 7));
             drop(log);
             disk.disk(|disk| disk.process_death());
@@ -174,8 +177,8 @@ mod tests {
         }
     }
 
-    /// If a segment rolls by age in the middle of a fetch response, it must not keep batches that the next
-    /// segment has too.
+    /// A follower writes a whole fetch response at once. If the segment must roll partway through it, the
+    /// batches that go to the new segment must not remain in the old one too.
     #[test]
     fn roll_within_a_fetch_stores_no_batch_twice() {
         for seed in 0..DISKS {

@@ -57,7 +57,8 @@ pub(super) struct ProducerEntry {
     pub(super) coordinator_epoch: i32,
     pub(super) last_timestamp: i64,
     pub(super) current_txn_first_offset: Option<i64>,
-    /// Offset of its last marker, if one was appended or replayed since the log was opened.
+    /// Offset of the producer's last transaction marker, if one was appended or replayed since the log was
+    /// opened.
     pub(super) last_marker: Option<i64>,
     /// The latest batches, oldest first. Only the first `kept` are valid.
     recent: [BatchMetadata; BATCHES_TO_RETAIN],
@@ -105,9 +106,9 @@ impl ProducerEntry {
         self.batches().iter().find(|known| known.first_sequence() == first && known.last_sequence == last)
     }
 
-    /// Returns whether `batch` is a retry of `known`. A producer that abandons a batch along with its
-    /// transaction may reuse the sequence numbers for different records in the next transaction, even though
-    /// the log has the first batch.
+    /// Returns whether `batch` is a retry of `known`, an earlier batch with the same sequence numbers. Equal
+    /// sequence numbers do not prove that in a transaction. A producer that gives up on a batch and aborts
+    /// may reuse its numbers for different records, even though the batch reached the log.
     pub(super) fn is_retry_of(&self, batch: &BatchHeader, known: &BatchMetadata) -> bool {
         let is_in_transaction = self.current_txn_first_offset.is_some_and(|first| first <= known.last_offset);
         let is_same = |known: BatchChecksum| known.is_of_same_records(BatchChecksum::of(batch));

@@ -10,7 +10,8 @@ use super::{
 };
 
 const VERSION: i16 = 1;
-/// Milena's own version number, chosen far away from any that Kafka will use.
+/// Version of Milena's extended snapshot format, which lists several recent batches per producer. The number
+/// is far above any that Kafka will use.
 const VERSION_WITH_RECENT_BATCHES: i16 = 0x4d01;
 /// Size of the version (2 bytes) and the CRC (4 bytes). The CRC covers everything after them.
 const CRC_END: usize = 6;
@@ -83,7 +84,8 @@ impl ProducerState {
                 entry.add_earlier_batches(&before);
             }
             let open = entry.current_txn_first_offset;
-            // A valid snapshot never lists a producer twice, or two transactions with the same first offset.
+            // Treat the file as corrupt if it lists a producer twice, or two open transactions with the same
+            // first offset.
             let twice = open.is_some_and(|first| state.ongoing.insert(first, producer_id).is_some());
             if twice || state.producers.insert(producer_id, entry).is_some() {
                 return None;

@@ -129,7 +129,7 @@ fn sequences_reused_after_an_abort_are_not_duplicates() {
             }
         };
         refuse_all(&state);
-        // They are rejected in the next transaction too.
+        // The reused sequence numbers are still rejected after the next transaction has started.
         assert_eq!(state.check(&sent(3, 1), Origin::Client), Ok(Check::New));
         state.update(&sent(3, 1), 104);
         refuse_all(&state);
@@ -142,7 +142,8 @@ fn sequences_reused_after_an_abort_are_not_duplicates() {
     }
 }
 
-/// An abandoned batch can arrive so late that it is appended to the next transaction.
+/// A batch that the producer gave up on can arrive so late that it is appended to the producer's next
+/// transaction. Different records with the same sequence numbers must not count as its retry.
 #[test]
 fn same_sequence_with_different_records_is_not_a_duplicate() {
     let sent = |value: &[u8], timestamp| {

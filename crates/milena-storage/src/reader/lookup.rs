@@ -27,8 +27,8 @@ impl LogReader {
     /// Returns an error unless `log start <= offset <= log end`.
     pub(super) fn check_range(&self, offset: i64) -> Result<(), StorageError> {
         self.shared.check_readable()?;
-        // Load the end before the start. A full truncation raises both, and the log must not appear empty in
-        // between.
+        // Load the log end offset first. A full truncation raises the start offset and then the end offset.
+        // In the other order, the old start and the new end could make a removed offset look valid.
         let end = self.log_end_offset();
         let start = self.log_start_offset();
         if offset < start || offset > end {
@@ -65,8 +65,8 @@ impl LogReader {
     /// Returns the batch that contains or first follows `offset`, or `None` if the log ends before it.
     pub(super) fn find(&self, offset: i64) -> Result<Option<BatchLocation>, StorageError> {
         let segments = self.shared.segments();
-        // Segments are removed only after the log start offset has moved. If the offset is still in range
-        // after taking the segment list, the search cannot skip over a deleted batch.
+        // Check the range after taking the segment list. Retention raises the log start offset before it
+        // removes segments, so an offset that is still in range has its segment in this list.
         self.check_range(offset)?;
         let first = segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1);
         let ends = segments.iter().skip(first.saturating_add(1)).map(|next| next.base_offset);
@@ -102,7 +102,7 @@ fn find_in(segment: &Segment, offset: i64) -> Result<Option<Scanned>, StorageErr
         WalkResult::Lost { .. } => {}
     }
     // Either the index or the log is corrupt. Rebuilding the index shows which.
-    tracing::warn!(segment = %segment.path().display(), "an index entry does not point to a valid batch; rebuilding it");
+    tracing::warn!(segment = %segment.path().display(), "an index entry does not point to a valid batch; rebuilding the segment's indexes");
     segment.repair_index()?;
     match walk(segment, segment.position_before(offset)?, size, offset)? {
         WalkResult::Found(batch) => Ok(Some(batch)),
@@ -122,7 +122,8 @@ fn walk(segment: &Segment, start: u64, size: u64, offset: i64) -> Result<WalkRes
     let mut first = true;
     while let Some(batch) = scan.next_header()? {
         if first && start > 0 && batch.header.base_offset > offset {
-            let reason = format!("the index entry for offset {offset} points past that offset");
+            let reason =
+                format!("looking up offset {offset} in the index led to a batch that starts after it");
             return Ok(WalkResult::Lost { position: start, reason });
         }
         first = false;

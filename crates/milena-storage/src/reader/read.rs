@@ -45,10 +45,11 @@ pub struct FileSlice {
     pub first_batch_base_offset: i64,
     /// The offset after the last batch, or the base offset of the following batch if compaction left a gap.
     pub next_offset: i64,
-    /// The log's truncation counter, incremented before and after each truncation. Deletion and compaction
-    /// never modify an open file.
+    /// The log's truncation counter, incremented before and after each truncation. Only truncation can change
+    /// the bytes of this range, because retention and compaction never modify an open file.
     pub changes: Arc<AtomicU64>,
-    /// Value of `changes` before the lookup. If it differs now, the file's content may have changed.
+    /// Value of the truncation counter (`changes`) before this range was looked up. If the counter differs
+    /// now, the bytes in the range may have been replaced.
     pub seen: u64,
 }
 
@@ -236,7 +237,8 @@ fn walk_to_end(
     Ok(end)
 }
 
-/// Verifies the checksums of data that this process did not write, on first access.
+/// Verifies the batch checksums in the byte range `from..to`. Skips the leading part of the segment that this
+/// process has written itself or already verified.
 fn verify(segment: &Segment, from: u64, to: u64) -> Result<(), StorageError> {
     if to <= segment.verified() {
         return Ok(());

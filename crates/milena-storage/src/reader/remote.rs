@@ -21,9 +21,9 @@ pub struct RemoteSegment {
 }
 
 impl RemoteSegment {
-    /// Returns a reader that searches, verifies and reads like that of a local log, except that
-    /// [`LogReader::locate`] fails because there is no file. Index files are read from `index_dir`. Missing
-    /// offset and time indexes are built there.
+    /// Returns a [`LogReader`] for this remote segment. It works as for a local log, except that
+    /// [`LogReader::locate`] fails because there is no file. Index files are read from `index_dir`, and
+    /// missing offset and time indexes are built there.
     pub fn into_reader(self, index_dir: &Path) -> LogReader {
         let (dir, Range { start, end }) = (Arc::from(index_dir), self.offsets);
         let segments = vec![Arc::new(Segment::remote(&dir, start, self.size, self.source))];

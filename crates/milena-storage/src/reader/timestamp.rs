@@ -67,8 +67,8 @@ impl LogReader {
         Ok(None)
     }
 
-    /// Returns the segment base offsets from before `time_ms`, newest first (ListOffsets version 0). The list
-    /// starts with the log end offset if `time_ms` is at least `now_ms`.
+    /// Returns the base offsets of the segments that have no record newer than `time_ms`, newest first
+    /// (ListOffsets version 0). The list starts with the log end offset if `time_ms` is at least `now_ms`.
     ///
     /// # Errors
     /// The log cannot be read.
@@ -114,8 +114,8 @@ impl LogReader {
     }
 }
 
-/// Returns the index of the segment that contains offset `start`. Earlier segments are about to be deleted.
-/// Their indexes can be invalid if a power loss undid their deletion.
+/// Returns the position in `segments` of the segment that contains offset `start`. Callers skip earlier
+/// segments, because those await deletion and can have invalid index files if a power loss undid a deletion.
 pub(crate) fn first_readable(segments: &[Arc<Segment>], start: i64) -> usize {
     segments.partition_point(|segment| segment.base_offset <= start).saturating_sub(1)
 }
@@ -151,7 +151,8 @@ fn max_timestamp_from(segment: &Segment, from: i64) -> Result<i64, StorageError>
     if find_in(segment, segment.position_before_time(newest, from)?, newest, from)?.is_some() {
         return Ok(newest);
     }
-    // The record with the largest timestamp is below the log start offset.
+    // The segment's largest timestamp belongs to a record below `from`, so scan the records from `from`
+    // onward.
     let mut newest = -1;
     let mut scan = segment.scan(segment.position_before(from)?, segment.size())?;
     while let Some(batch) = scan.next_timed()? {
@@ -199,8 +200,8 @@ fn find_record(
         ControlFlow::Break(())
     });
     if let Err(error) = read {
-        // Older releases stored compressed batches without validating them. Undecodable records are the
-        // producer's fault and must not fail the lookup, so fall back to the header's timestamp.
+        // The batch may be undecodable because older releases stored compressed batches without validating
+        // them. One bad batch from a producer must not fail the lookup, so use the timestamp in its header.
         tracing::warn!(segment = %segment.path().display(), %error, "cannot decode a batch for a timestamp lookup; using the timestamp in its header");
         let offset = batch.header.base_offset.max(from);
         let record = TimestampOffset { offset, timestamp: batch.header.max_timestamp, leader_epoch };

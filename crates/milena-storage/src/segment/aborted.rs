@@ -100,7 +100,7 @@ impl Segment {
         }
     }
 
-    /// Writes and syncs the entries. Does no I/O if nothing has changed.
+    /// Writes and syncs the segment's transaction index. Does no I/O if it has not changed.
     pub(crate) fn sync_aborted(&self) -> Result<(), StorageError> {
         let mut slot = self.aborted.lock();
         let Some(table) = slot.as_mut() else { return Ok(()) };
@@ -111,7 +111,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Drops the cached entries to free memory, provided that they are all written and synced.
+    /// Drops the cached transaction index to free memory, unless it has entries that are not written and
+    /// synced yet.
     pub(super) fn forget_aborted(&self) {
         let mut slot = self.aborted.lock();
         if slot.as_ref().is_some_and(|table| table.in_file == table.entries.len() && !table.unsynced) {

@@ -9,7 +9,8 @@ use std::{
 #[derive(Debug, Default)]
 pub(super) struct Handle {
     kept: Option<Arc<File>>,
-    /// The same file, which stays open as long as a reader holds it.
+    /// Weak reference to the file in `kept`. After `kept` is dropped, it still finds the file as long as a
+    /// reader has it open.
     shared: Weak<File>,
 }
 

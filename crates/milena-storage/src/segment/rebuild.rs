@@ -93,7 +93,7 @@ pub(super) fn rebuild_index_around_damage(
     let mut index = builder.into_index();
     clear_index_files(segment)?;
     index.complete(segment.dir(), segment.base_offset)?;
-    // Sync now, because later flushes will not cover this segment.
+    // Sync the rebuilt index files now, because flushes skip segments below the recovery point.
     IndexTable::<OffsetEntry>::sync(segment.dir(), segment.base_offset)?;
     IndexTable::<TimeEntry>::sync(segment.dir(), segment.base_offset)?;
     Ok(index)

@@ -29,8 +29,9 @@ impl Segment {
         Ok(newest)
     }
 
-    /// Returns whether the segment has records at or after `timestamp` that the indexes may not show. That is
-    /// the case if both the file's modification time and the records at its end are that recent.
+    /// Returns whether the segment has records with a timestamp of at least `timestamp` that the time index
+    /// may not show. Checks only the records after the last offset index entry, and only if the file was
+    /// modified at or after `timestamp`.
     pub(crate) fn has_unindexed_records_from(&self, timestamp: i64) -> Result<bool, StorageError> {
         if self.modified_ms()? < timestamp {
             return Ok(false);
@@ -49,7 +50,8 @@ impl Segment {
         Ok((newest, scan.position()))
     }
 
-    /// Returns the largest timestamp of the batch that contains `offset`.
+    /// Returns the largest record timestamp in the batch that contains `offset`, or -1 if the segment ends
+    /// before it.
     pub(super) fn newest_at(&self, offset: i64) -> Result<i64, StorageError> {
         let mut scan = self.scan(self.position_before(offset)?, self.size())?.chunk(0);
         while let Some(batch) = scan.next_header()? {

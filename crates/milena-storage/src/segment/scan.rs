@@ -71,7 +71,7 @@ pub(crate) struct Scan {
     name: ScanPath,
     position: u64,
     end: u64,
-    /// Minimum base offset of the next batch.
+    /// Lowest base offset that the next batch may have. A lower one means that the data is corrupt.
     next_offset: i64,
     /// End position of the last legacy message found.
     messages_to: Option<u64>,
@@ -224,8 +224,9 @@ impl Scan {
         if self.messages_to == Some(self.position) {
             header = header.beginning_at(self.next_offset);
         } else {
-            // Parse and verify the whole message. A batch with a corrupt magic byte looks like a message, and
-            // only the content of a compressed wrapper message reveals its first offset.
+            // Parse and verify the whole legacy message, for two reasons. A batch with a corrupt magic byte
+            // can look like a legacy message. And the first offset of a compressed message is known only
+            // after decompressing it.
             self.fill(len)?;
             let whole = self.bytes(self.position, len).and_then(|bytes| Batch::parse(bytes).ok());
             let Some(whole) = whole.filter(|whole| whole.verify_crc().is_ok()) else { return Ok(None) };

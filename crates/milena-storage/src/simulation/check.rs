@@ -64,9 +64,9 @@ fn offsets_rise(held: &[SentBatch]) {
     assert!(held.windows(2).all(rise), "batches overlap");
 }
 
-/// Checks a compacted log. It must contain only records that were sent, the newest record of every key, and
-/// no record deleted by a removed tombstone. Aborted records are ignored, and records of open transactions
-/// must remain.
+/// Checks a compacted log. It must contain only records that were sent, the newest value of every key, and
+/// all records of open transactions. If a tombstone is gone, the older records of its key must be gone too.
+/// Aborted records are ignored.
 fn newest_of_every_key(held: &[SentBatch], expect: &Model) {
     let written: BTreeMap<i64, &Record> = expect
         .batches
@@ -102,7 +102,10 @@ fn newest_of_every_key(held: &[SentBatch], expect: &Model) {
             assert!(held.contains_key(&record.offset), "newest record of its key is missing: {record:?}");
         } else if !held.contains_key(&record.offset) {
             let back = counting.iter().find(|older| older.key == key && held.contains_key(&older.offset));
-            assert_eq!(back, None, "a record deleted by {record:?} is still present");
+            assert_eq!(
+                back, None,
+                "compaction removed the tombstone {record:?}, but kept an older record of its key"
+            );
         }
     }
 }
@@ -173,20 +176,21 @@ fn times(log: &Log, held: &[SentBatch], expect: &Model) {
         let expected = expected.map(|record| (record.offset, record.timestamp, epoch(record)));
         let found = log.reader().offset_for_timestamp(wanted).unwrap();
         let found = found.map(|found| (found.offset, found.timestamp, found.leader_epoch));
-        assert_eq!(found, expected, "the first record at {wanted} or later");
+        assert_eq!(found, expected, "wrong result for a lookup of timestamp {wanted}");
     }
 }
 
 /// Checks producer state. A producer with records still in the log must match a replay of the log, with or
 /// without the deleted records. Any other producer must match too, or be unknown.
 fn producers(log: &Log, held: &[SentBatch], expect: &Model, compacts: bool) {
-    // Compaction can remove a marker, which is the only trace of a producer without data.
+    // Collect the producers that the log must still know. In a compacted log, a transaction marker does not
+    // count, because compaction may remove it.
     let never_deleted = held
         .iter()
         .filter(|batch| batch.end() > expect.seen_start && !(compacts && batch.header.is_control()));
     let holds: HashSet<i64> = never_deleted.map(|batch| batch.header.producer_id).collect();
-    // Compaction can remove a marker with its coordinator epoch, and the record with a batch's largest
-    // timestamp.
+    // Leave the last timestamp out of the comparison, and the coordinator epoch too in a compacted log.
+    // Compaction can remove the record or transaction marker that they come from.
     let by_id = |state: &ProducerState| -> BTreeMap<i64, ActiveProducer> {
         let lasting = |mut producer: ActiveProducer| {
             producer.last_timestamp = 0;
@@ -198,7 +202,8 @@ fn producers(log: &Log, held: &[SentBatch], expect: &Model, compacts: bool) {
         state.active().map(|producer| (producer.producer_id, lasting(producer))).collect()
     };
     let (known, all) = (by_id(log.producers()), by_id(&replay(expect.batches.iter())));
-    // If losing its marker reopened a transaction, compaction may already have removed its first records.
+    // If a power loss dropped a transaction's marker, the transaction is open again. Compaction may already
+    // have removed its first records, so its first offset can differ from the model's.
     let open_again = expect.lost_marker && compacts;
     let left = by_id(&replay(held.iter().filter(|_| open_again)));
     let without_beginning = |producer: &ActiveProducer| ActiveProducer {
@@ -256,13 +261,17 @@ fn index(segment: &Segment) {
         .unwrap();
     for entry in &offsets {
         let at = |batch: &&crate::segment::Scanned| batch.position == u64::from(entry.position);
-        let batch = batches.iter().find(at).unwrap_or_else(|| panic!("{entry:?} points at no batch"));
+        let batch =
+            batches.iter().find(at).unwrap_or_else(|| panic!("index entry {entry:?} points at no batch"));
         assert_eq!(relative(batch.header.last_offset()), entry.relative, "{entry:?}");
     }
     assert!(times.windows(2).all(|pair| pair[0].timestamp < pair[1].timestamp), "{times:?}");
     for entry in &times {
         let up_to = batches.iter().filter(|batch| relative(batch.header.last_offset()) <= entry.relative);
         let newest = up_to.map(|batch| batch.header.max_timestamp).max();
-        assert!(newest <= Some(entry.timestamp), "{entry:?} hides a batch of {newest:?}");
+        assert!(
+            newest <= Some(entry.timestamp),
+            "a batch at or before time index entry {entry:?} has the larger timestamp {newest:?}"
+        );
     }
 }

@@ -11,20 +11,20 @@ pub(super) struct Model {
     pub(super) unacknowledged: Vec<SentBatch>,
     /// Log start offset after the last full truncation.
     pub(super) origin: i64,
-    /// Offset below which records survive a process crash. Equals the log end offset unless a truncation may
-    /// have happened.
+    /// Offset below which records must survive a process crash. It is the log end offset, or lower after a
+    /// truncation whose outcome is unknown.
     pub(super) floor: i64,
     /// Offset below which records survive a power loss.
     pub(super) durable: i64,
     /// Log start offset.
     pub(super) start: i64,
-    /// Highest log start offset so far. Producer state below it may have been dropped, even if a crash has
-    /// undone the deletion.
+    /// Highest log start offset so far. The log may have forgotten producers that wrote only below it, even
+    /// if a crash has since lowered the log start offset again.
     pub(super) seen_start: i64,
     /// Checkpointed log start offset.
     pub(super) kept_start: i64,
-    /// Whether a power loss dropped a transaction marker that compaction may have acted on. The transaction
-    /// coordinator writes the marker again.
+    /// Whether a power loss has dropped a transaction marker. Compaction may already have treated that
+    /// transaction as ended. The transaction coordinator writes the marker again.
     pub(super) lost_marker: bool,
     /// Whether a full truncation failed midway, after which nothing is guaranteed.
     pub(super) given_up: bool,
@@ -54,7 +54,10 @@ impl Model {
 
     /// Records an acknowledged batch.
     pub(super) fn acknowledged(&mut self, batch: SentBatch) {
-        assert!(self.unacknowledged.is_empty(), "appended after a batch with an unknown outcome");
+        assert!(
+            self.unacknowledged.is_empty(),
+            "a batch was acknowledged while the outcome of an earlier append is unknown"
+        );
         assert_eq!(batch.header.base_offset, self.end());
         self.batches.push(batch);
         self.floor = self.end();
@@ -104,7 +107,8 @@ impl Model {
         self.lost_marker |= found.iter().any(|batch| batch.end() > opened.end && batch.header.is_control());
         found.retain(|batch| batch.end() <= opened.end);
         let end = found.last().map_or(origin, SentBatch::end);
-        // A log that ends before its start offset has no readable records, and restarts empty.
+        // If recovery finds that the log ends before its start offset, it replaces it with an empty log at
+        // that offset.
         let restarted = opened.start == opened.end && opened.end > end;
         if self.given_up && opened.start == opened.end {
             return false;
@@ -116,18 +120,19 @@ impl Model {
         );
         assert!(
             opened.end >= least || self.given_up,
-            "acknowledged up to {before}, must keep up to {least} after {crash:?}, ends at {}",
+            "records were acknowledged up to offset {before} and must survive a {crash:?} crash \
+             up to {least}, but the log ends at {}",
             opened.end
         );
         assert!(
             opened.start >= self.kept_start,
-            "start went back from {} to {}",
+            "the log start offset went back from {} to {}",
             self.kept_start,
             opened.start
         );
         assert!(
             opened.start <= self.start.max(self.kept_start) || self.given_up,
-            "start jumped from {} to {}",
+            "the log start offset jumped from {} to {}",
             self.start,
             opened.start
         );

@@ -40,7 +40,7 @@ struct Broker {
 
 pub(super) struct World {
     rng: StdRng,
-    /// Chooses between a power loss and the loss of only the volume.
+    /// Random generator that decides whether a machine crash is a power loss or only a remount of the volume.
     volumes: StdRng,
     mounted: Mounted,
     root: PathBuf,
@@ -59,8 +59,9 @@ pub(super) struct World {
     serial: u32,
     /// Epoch and next sequence number of each producer, from the producer's point of view.
     sequences: BTreeMap<i64, (i16, i32)>,
-    /// Whether each transaction was committed, by producer ID and first offset. The outcome stays the same if
-    /// the log loses the marker, because compaction may already have acted on it.
+    /// Whether each transaction was committed, by producer ID and first offset. If a crash loses the
+    /// transaction's marker, it is written again with the same outcome, because compaction may already have
+    /// relied on it.
     decided: BTreeMap<(i64, Option<i64>), bool>,
     /// Whether the log's state is no longer predictable, which ends the simulation.
     over: bool,
@@ -256,7 +257,8 @@ impl World {
         self.history.push(format!("  {crash:?} dies at {:?}", self.expect.end()));
         self.broker = None;
         self.crash(crash);
-        // Records affected by an incomplete truncation may or may not exist.
+        // End the simulation if the crash interrupted a truncation, because the model cannot know which
+        // records remain.
         self.over = self.expect.is_being_truncated();
         self.start();
     }
@@ -295,7 +297,7 @@ impl World {
                 Err(error) if !dead && !failed => panic!("cannot open the log: {error}"),
                 _ => {}
             }
-            // Crash again before the next attempt.
+            // The startup hit an injected fault. Simulate another crash and try again.
             let crash = if self.rng.random_bool(0.2) { Crash::Machine } else { Crash::Process };
             self.crash(crash);
         }
@@ -313,7 +315,7 @@ impl World {
         let known = self.generation.replace(generation);
         assert!(
             !lost || known != Some(generation),
-            "{report:?} lost acknowledged records, but the generation is still {generation}"
+            "acknowledged records were lost, but the log generation is still {generation}: {report:?}"
         );
         assert!(known.is_none_or(|known| known.disk_id == generation.disk_id));
         let is_harmless = self.ended == Crash::Process && !std::mem::take(&mut self.was_refused);
@@ -341,8 +343,8 @@ fn old_log(root: &std::path::Path) -> Model {
         for serial in 0..5_u8 {
             let value = |key: u8| (serial % 3 != key).then(|| format!("old {serial}").into_bytes());
             let records: Vec<_> = (0..3).map(|key| (format!("key {key}").into_bytes(), value(key))).collect();
-            // Varying the record count changes the offset's parity, which decides whether the next messages
-            // are compressed.
+            // Alternate between 2 and 3 records. `messages` chooses compression by whether the offset is odd,
+            // so this yields both compressed and uncompressed messages.
             let records = &records[usize::from(serial % 2)..];
             let bytes = messages(format, expect.end(), NOW - 1000 + i64::from(serial), records);
             expect.batches.extend(SentBatch::all(&bytes));

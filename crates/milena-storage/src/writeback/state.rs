@@ -10,7 +10,8 @@ pub(crate) struct WriteBackState {
 }
 
 impl WriteBackState {
-    /// Creates the state for a segment whose first `size` bytes are on disk or left to the kernel.
+    /// Creates the state for a segment that already has `size` bytes. The write-back thread handles only the
+    /// bytes after them.
     pub(crate) fn after(size: u64) -> WriteBackState {
         WriteBackState { queued: AtomicBool::new(false), up_to: AtomicU64::new(size) }
     }

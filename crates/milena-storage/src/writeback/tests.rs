@@ -72,7 +72,7 @@ fn appended_data_is_written_back_except_for_the_tail() {
                 assert_eq!(sent(segment) % PAGE, 0);
             }
         }
-        // Each segment leaves the queue on its own, and the next append queues it again.
+        // A segment that stops growing leaves the write-back queue, and the next append queues it again.
         wait_until("nothing grows", || {
             let is_left = |segment: &Arc<Segment>| !segment.write_back.is_queued();
             logs.iter().all(|log| log.shared.segments().iter().all(is_left))

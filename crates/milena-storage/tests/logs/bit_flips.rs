@@ -172,7 +172,8 @@ fn flip_all(stop: Stop) {
             opened += 1;
             let (spared, exact) = spared(&sample, path, bit / 8);
             let held: Vec<Vec<u8>> = readable(&log).iter().map(|batch| checked(batch)).collect();
-            // If the flip changed the checkpointed log start offset, the leading batches are hidden.
+            // If the flipped bit raised the checkpointed log start offset, the first batches are not
+            // readable. Count them.
             let hidden = all.iter().position(|batch| held.first() == Some(batch)).unwrap_or(all.len());
             let below = if log.log_start_offset() > 0 { hidden } else { 0 };
             assert!(below + held.len() >= spared, "{at}: {} batches, but {spared} must survive", held.len());

@@ -21,7 +21,8 @@ const ATTEMPTS: usize = 1000;
 fn is_found_cold(path: &Path, is_cold: impl Fn(&File) -> bool) -> bool {
     let file = File::open(path).unwrap();
     (0..ATTEMPTS).any(|_| {
-        // Wait for any read in progress, because its page cannot be evicted.
+        // Read the file to wait for any disk read that is still in progress, because the kernel cannot evict
+        // a page while it is loading it.
         std::fs::read(path).unwrap();
         fadvise(&file, 0, None, Advice::DontNeed).unwrap();
         is_cold(&file)

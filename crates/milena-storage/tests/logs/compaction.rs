@@ -72,7 +72,8 @@ enum Op {
     },
     Roll,
     Clean,
-    /// Crash after the new segment was renamed to `.swap` and `gone` of the old ones were removed.
+    /// Simulates a crash after the compacted segment was renamed to `.swap` and some of the old segments were
+    /// removed. `gone` is their number.
     KilledInstalling {
         gone: usize,
     },
@@ -387,7 +388,7 @@ fn paused_log_is_not_compacted() {
     log.pause_cleaning(true);
     assert!(log.cleanable(NOW, log.log_end_offset()).unwrap().is_none());
     assert!(!clean(log, NOW));
-    // A run that was already in progress leaves nothing behind.
+    // The output of a cleaner run that started before the pause is discarded, including its temporary files.
     let cleaned = task.run(&CleanerLimits::default(), &()).unwrap();
     cleaned.parts().for_each(|part| log.install(part).unwrap().remove().unwrap());
     assert_eq!((records(log), names(&model.dir, ".cleaned")), (all, vec![]));

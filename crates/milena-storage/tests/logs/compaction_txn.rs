@@ -87,7 +87,8 @@ struct Model {
     sequences: BTreeMap<i64, i32>,
     /// For each offset, the time by which it had been compacted.
     cleaned_at: BTreeMap<i64, i64>,
-    /// First offset that no cleaner run was allowed to touch.
+    /// Offset from which all records must be unchanged, because no cleaner run was allowed to compact that
+    /// far.
     touched: i64,
 }
 
@@ -166,7 +167,8 @@ impl Model {
         let limits = CleanerLimits { map_bytes: keys * SLOT, map_load_percent: 90, io_bytes: 100 };
         let cleaned = match task.run(&limits, &()) {
             Ok(cleaned) => cleaned,
-            // The marker of a transaction is above the high watermark.
+            // The cleaner stops if a transaction's marker is not below the high watermark, which requires
+            // `behind > 0`.
             Err(StorageError::CleaningStopped { reason, .. }) => {
                 assert!(behind > 0, "{reason}");
                 return;
@@ -332,14 +334,15 @@ impl Model {
         assert_eq!(seen.len(), keys.len(), "superseded records are left");
         assert!(seen.values().all(|record| record.value.is_some()), "tombstones are left");
         let aborted = self.log.reader().aborted(0, self.log.log_end_offset()).unwrap();
-        // Each producer may keep one entry, for the batch that holds its last sequence number.
+        // The transaction index may keep one aborted transaction per producer, because compaction keeps the
+        // header of the batch with the producer's last sequence number.
         assert!(
             aborted.len() <= self.sequences.len(),
             "transactions without records are in the index: {aborted:?}"
         );
         let bytes = read_all(&self.log, 0, 1 << 20);
         let headers = Batches::new(&bytes).map(|batch| batch.unwrap().header);
-        // A marker remains as long as committed records of its transaction do.
+        // Compaction must keep a transaction marker as long as committed records of its transaction remain.
         let needed = seen.values().filter(|record| record.transaction.is_some()).count();
         let markers = headers.filter(|header| header.is_control() && header.record_count > 0).count();
         assert!(markers <= needed + self.sequences.len(), "{markers} markers are left for {needed} records");

@@ -56,7 +56,8 @@ fn corrupt_record_loses_only_its_batch() {
     let positions = written(&path);
     flip(&path, positions[50] + 90);
     for mode in [OpenMode::Clean, OpenMode::SameBoot] {
-        // In a small log, the tail that recovery verifies after a process crash covers everything.
+        // After a process crash (`SameBoot`), recovery verifies the end of the log. This log is so small that
+        // the check reaches the corrupt batch.
         let (log, report) = open(&path, &config(), start(mode, BATCHES, 0));
         if mode == OpenMode::Clean {
             assert_eq!(refused(&log.reader()), [50]);

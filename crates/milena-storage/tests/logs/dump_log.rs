@@ -91,7 +91,7 @@ fn kafka_reads_every_file() {
         assert!(text.contains(wanted), "{wanted} is missing");
     }
 
-    // The tool compares each index with its segment, and must report no mismatch.
+    // `kafka-dump-log.sh` compares each index with its segment, and must report no mismatch.
     let indexes: Vec<PathBuf> = [files(&dir, "index"), files(&dir, "timeindex")].concat();
     assert_eq!(indexes.len(), logs.len() * 2);
     let text = dump(&tool, &indexes, &[]);

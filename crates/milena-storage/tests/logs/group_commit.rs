@@ -148,7 +148,8 @@ fn reserved_space_is_only_for_internal_writes() {
     let folder = tempfile::tempdir().unwrap();
     let dir = LogDir::open(folder.path(), OWNER).unwrap();
     let mut log = logs(&dir, 1, LogConfig::default()).remove(0);
-    // Reserve the whole file system, so that other programs freeing space cannot affect the test.
+    // Set `log.dir.reserved.bytes` to the size of the file system, so that the directory counts as full even
+    // if other programs free space.
     dir.measure_free_space(i64::try_from(dir.space().unwrap().total).unwrap());
     let bytes = batch(NOW, &[b"one"]);
     let error = append(&mut log, &bytes).unwrap_err();

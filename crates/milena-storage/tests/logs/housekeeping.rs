@@ -33,7 +33,8 @@ fn filled(dir: &Path, config: LogConfig, times: impl IntoIterator<Item = i64>) -
 #[test]
 fn full_index_rolls_the_segment() {
     let dir = scratch();
-    // Every batch gets an 8-byte entry, and the index must keep space for one more.
+    // Every batch gets an 8-byte offset index entry. The segment must roll while its 80-byte indexes still
+    // have space for the entry that sealing adds.
     let config = LogConfig { index_interval_bytes: 0, index_size_max_bytes: 80, ..LogConfig::default() };
     let log = filled(dir.path(), config, (0..40).map(|at| NOW + at));
     let found = bases(dir.path());

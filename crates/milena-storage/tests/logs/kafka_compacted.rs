@@ -57,7 +57,8 @@ fn gaps_are_kept_in_a_directory_without_kafkas_metadata() {
     }
 }
 
-/// Kafka accepts a shutdown as clean only if all directories have the broker epoch that it assigned.
+/// Apache Kafka accepts a shutdown as clean only if the clean shutdown marker in every directory has the
+/// broker epoch that Kafka assigned.
 #[test]
 fn kafka_finds_its_broker_epoch_in_all_directories() {
     let folder = scratch();

@@ -81,8 +81,9 @@ fn unconfirmed_epoch_causes_no_truncation() {
     }
 }
 
-/// If a header spans two sectors, a power loss can drop either half. For the first batch of an epoch, only
-/// the header itself can then reveal the corruption.
+/// If a batch header spans two sectors, a power loss can zero either part. No checksum covers the leader
+/// epoch, and the checkpoint cannot confirm it for the first batch of an epoch. Recovery must detect the loss
+/// from the other header fields.
 #[test]
 fn lost_sector_never_corrupts_only_the_leader_epoch() {
     for before in 1..HEADER {
@@ -102,7 +103,8 @@ fn lost_sector_never_corrupts_only_the_leader_epoch() {
             let zeros = fs::read(segment(&path)).unwrap()[gone.clone()].iter().all(|byte| *byte == 0);
             change(&path, gone.start, &vec![0; gone.len()]);
             let (end, reason) = reopened(&path, OpenMode::Recover);
-            // The first bytes of a small offset are zeros anyway.
+            // Losing fewer than the first 8 bytes of the header changes nothing, because they are the zero
+            // high bytes of a small base offset.
             assert_eq!(zeros, lost == 0 && before < 8);
             assert_eq!(
                 (end, reason.is_some()),

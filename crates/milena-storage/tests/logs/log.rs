@@ -67,7 +67,8 @@ fn bytes_after_an_offset_are_estimated() {
     assert_eq!((reader.bytes_from(0), reader.bytes_from(50)), (50 * length, 0));
     for (offset, left) in (0..50).zip((1..=50).rev()) {
         let (told, exact) = (reader.bytes_from(offset), left * length);
-        // The index has an entry at least every 100 bytes plus one batch.
+        // `bytes_from` uses the index, so it may overestimate by the distance between index entries (100
+        // bytes plus a batch), plus one more batch.
         assert!(told >= exact && told <= exact + 100 + 2 * length, "{offset}: {told} for {exact}");
     }
 }
@@ -105,12 +106,13 @@ fn forgotten_producer_continues_after_a_crash_undoes_deletion() {
         append(&mut log, &batch(NOW, &[b"kept"])).unwrap();
         append(&mut log, &batch(NOW, &[b"truncated"])).unwrap();
         log.delete_records(2).unwrap();
-        // Truncation rebuilds the producer state from the log start offset.
+        // Truncation rebuilds the producer state from the log start offset (2), so it forgets the producer,
+        // whose batches are below it.
         assert_eq!(log.truncate_to(3, NOW).unwrap(), 3);
         assert!(log.producers().is_empty());
         sent[2..4].iter().for_each(|bytes| assert!(!append(&mut log, bytes).unwrap().duplicate));
         drop(log);
-        // The deletion was never checkpointed.
+        // Reopen with log start offset 0, as after a crash before the DeleteRecords was checkpointed.
         let (mut log, report) = open(dir.path(), &config, start(mode, 0, 0));
         assert!(!report.lost_bytes() && log.log_start_offset() == 0);
         for (bytes, offset) in sent.iter().zip([0, 1, 3, 4]) {
@@ -130,7 +132,8 @@ fn batch_dropped_by_power_loss_is_accepted_on_retry() {
         let mut log = Log::create(dir.path(), None, config.clone(), NOW).unwrap();
         let sent: Vec<_> = (0..3).map(|sequence| idempotent(9, 1, sequence, NOW, &[b"value"])).collect();
         sent.iter().for_each(|bytes| assert!(!append(&mut log, bytes).unwrap().duplicate));
-        // The snapshot covers all 3 batches and survives.
+        // Closing writes a producer snapshot that covers all 3 batches. It survives the simulated power loss
+        // below, but the last batch does not.
         log.close_clean().unwrap();
         assert_eq!(names(dir.path(), ".snapshot"), ["00000000000000000003.snapshot"]);
         drop(log);
@@ -241,7 +244,8 @@ fn corrupt_index_is_detected_and_rebuilt() {
     let expected = read_all(&log, 0, 1 << 20);
     let point = log.close_clean().unwrap();
     for name in names(dir.path(), ".index") {
-        // These entries increase like valid ones, but point to no batch.
+        // Overwrite the offset index with entries that are in order, so they look valid, but point to no
+        // batch.
         let wrong: Vec<u8> =
             (0..3u32).flat_map(|n| [n.to_be_bytes(), (n * 7 + 1).to_be_bytes()].concat()).collect();
         fs::write(dir.path().join(name), wrong).unwrap();

@@ -200,7 +200,7 @@ impl Model {
         let offset = self.offset(permille);
         let end = self.log.truncate_to(offset, NOW).unwrap();
         self.keep_below(offset);
-        // A batch that contains the offset is removed entirely.
+        // The log may end before `offset`, because truncation removes the whole batch that contains it.
         assert!(end <= offset);
     }
 

@@ -73,7 +73,10 @@ impl Content {
     pub(super) fn assert_is(&self, file: &File) {
         let mut held = vec![0; usize::try_from(file.metadata().unwrap().len()).unwrap()];
         file.read_exact_at(&mut held, 0).unwrap();
-        assert!(self.durable == held || self.lost, "the simulated disk differs from the real file");
+        assert!(
+            self.durable == held || self.lost,
+            "the simulated disk missed a write: its content differs from the real file"
+        );
     }
 
     /// Simulates a failed sync: some pages become clean without reaching the disk.
@@ -108,7 +111,8 @@ impl Content {
                 Change::SetLen(_) => {}
                 Change::Write { at, bytes, lost } => {
                     let end = at + bytes.len();
-                    // The length can become durable before the data, which leaves zeros.
+                    // The file's new length can reach the disk without the data. The range then reads as
+                    // zeros.
                     if end > len && survives(change) {
                         len = end;
                     }

@@ -55,7 +55,7 @@ impl Op {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Failure {
     pub(crate) op: Op,
-    /// Number of `op` calls that succeed first.
+    /// Number of calls of `op` that succeed before one fails.
     pub(crate) after: u32,
     pub(crate) errno: Errno,
 }
@@ -73,7 +73,8 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Returns whether the plan includes faults that a retry of the call does not hide.
+    /// Returns whether any fault is planned that makes an operation fail. Short and interrupted I/O does not
+    /// count, because it is retried.
     pub(crate) fn is_harmful(&self) -> bool {
         self.dies_after.is_some() || self.failure.is_some() || self.full
     }

@@ -56,7 +56,8 @@ impl World {
         let own = self.sequences.get(&id).copied().unwrap_or((0, 0));
         let (epoch, next) = match known {
             None => own,
-            // If the log has only a marker, it has no sequence number and accepts only 0.
+            // The log knows this producer only from a transaction marker, so it has no last sequence number
+            // and accepts only 0.
             Some(known) if known.last_sequence < 0 => return (known.producer_epoch.max(own.0) + 1, 0),
             Some(known) => (known.producer_epoch, known.last_sequence + 1),
         };
@@ -121,7 +122,8 @@ impl World {
         // A fetch response can end in the middle of a batch.
         bytes.extend_from_within(..30);
         let outcome = self.attempt(|broker| broker.log.append_as_follower(&bytes, NOW));
-        // A fetch shows the follower's log end offset to the leader, which counts all earlier records as replicated.
+        // Batches below the follower's log end offset count as acknowledged, because its next fetch would
+        // report them to the leader as replicated.
         let shown = self.log_end();
         let (done, unacknowledged): (Vec<SentBatch>, Vec<SentBatch>) =
             sent.into_iter().partition(|batch| batch.end() <= shown);
@@ -186,8 +188,8 @@ impl World {
         match self.attempt(|broker| broker.log.truncate_to(offset, NOW)) {
             Outcome::Done(end) => {
                 self.expect.truncated(offset);
-                // A batch that spans the log start offset is removed entirely, and the log restarts at that
-                // offset.
+                // If truncation removed a batch that spans the log start offset, the log is now empty and
+                // starts at that offset.
                 if end > self.expect.end() {
                     assert_eq!(end, self.expect.start);
                     self.expect.restarted(end);

@@ -166,7 +166,7 @@ fn work(disk: &Arc<Disk>) {
             Round::Due(logs, costs) => sync(disk, &logs, costs),
             Round::Sealed(log) => {
                 log.flush.clear_sealed_queued();
-                sync_each_file(FlushTask::of_sealed(&log));
+                sync_each_file(FlushTask::for_sealed_segments(&log));
                 log.flush.notify_round_ended();
             }
         }

@@ -51,7 +51,7 @@ impl Garbage {
     }
 
     /// Adds a `.cut` file, which holds data that recovery truncated from a log.
-    pub(crate) fn add_cut(&mut self, path: PathBuf) {
+    pub(crate) fn add_cut_file(&mut self, path: PathBuf) {
         self.paths.push(path);
         self.segments = self.segments.saturating_add(1);
     }

@@ -74,7 +74,7 @@ impl SegmentIndex {
             Some(entry) => entry.relative >= 0 && entry.timestamp >= 0,
             // A sealed segment's time index is empty only if its records have no timestamps. Otherwise, a
             // power loss emptied the file, and it must be rebuilt.
-            None => begins_without_times(dir, base_offset)?,
+            None => starts_with_magic_0(dir, base_offset)?,
         };
         if !has_times {
             return Ok(None);
@@ -184,7 +184,7 @@ impl SegmentIndex {
 }
 
 /// Returns whether a segment starts with a message of magic 0, which has no timestamp.
-fn begins_without_times(dir: &Path, base_offset: i64) -> Result<bool, StorageError> {
+fn starts_with_magic_0(dir: &Path, base_offset: i64) -> Result<bool, StorageError> {
     let path = dir.join(file_name(base_offset, "log"));
     let Some(file) = fs::open_existing(&path)? else { return Ok(false) };
     let mut prefix = Vec::new();

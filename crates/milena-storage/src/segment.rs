@@ -228,7 +228,7 @@ impl Segment {
     pub(crate) fn close_if_idle(&self) {
         if !self.used.swap(false, Ordering::Relaxed) {
             self.close_file();
-            self.forget_aborted();
+            self.evict_aborted_cache();
         }
     }
 
@@ -245,13 +245,13 @@ impl Segment {
         let mut slot = self.index.lock();
         let index = match &mut *slot {
             Some(index) => index,
-            empty => empty.insert(self.load_index().map_err(|error| self.removed_or(error))?),
+            empty => empty.insert(self.load_index().map_err(|error| self.deleted_error_if_removed(error))?),
         };
-        work(index).map_err(|error| self.removed_or(error))
+        work(index).map_err(|error| self.deleted_error_if_removed(error))
     }
 
     /// Replaces `error` with [`StorageError::Deleted`] if the segment was removed on purpose.
-    fn removed_or(&self, error: StorageError) -> StorageError {
+    fn deleted_error_if_removed(&self, error: StorageError) -> StorageError {
         if self.removed.load(Ordering::Acquire) {
             return StorageError::Deleted { path: self.path() };
         }
@@ -298,7 +298,7 @@ impl Segment {
     pub(crate) fn position_before(&self, offset: i64) -> Result<u64, StorageError> {
         let target = offset.saturating_sub(self.base_offset);
         let holds = |entry: &OffsetEntry| i64::from(entry.relative) <= target;
-        let found = self.with_index(|index| Ok(index.offsets.last_pending(holds)))?;
+        let found = self.with_index(|index| Ok(index.offsets.search_in_memory(holds)))?;
         Ok(self.finish_lookup(found, holds)?.map_or(0, |entry| u64::from(entry.position)))
     }
 
@@ -317,7 +317,7 @@ impl Segment {
         let target = up_to.saturating_sub(self.base_offset);
         let holds =
             |entry: &OffsetEntry| u64::from(entry.position) < limit && i64::from(entry.relative) < target;
-        let found = self.with_index(|index| Ok(index.offsets.last_pending(holds)))?;
+        let found = self.with_index(|index| Ok(index.offsets.search_in_memory(holds)))?;
         Ok(self.finish_lookup(found, holds)?.map_or(0, |entry| u64::from(entry.position)))
     }
 
@@ -332,7 +332,7 @@ impl Segment {
             Lookup::Found(entry) => Ok(Some(entry)),
             Lookup::InFile(count) => IndexTable::last_in_file(&self.dir, self.base_offset, count, holds)
                 .map(|found| found.map(|(_, entry)| entry))
-                .map_err(|error| self.removed_or(error)),
+                .map_err(|error| self.deleted_error_if_removed(error)),
         }
     }
 
@@ -340,10 +340,10 @@ impl Segment {
     /// least `timestamp`.
     pub(crate) fn position_before_time(&self, timestamp: i64, from: i64) -> Result<u64, StorageError> {
         let holds = |entry: &TimeEntry| entry.timestamp < timestamp;
-        let found = self.with_index(|index| Ok(index.times.last_pending(holds)))?;
+        let found = self.with_index(|index| Ok(index.times.search_in_memory(holds)))?;
         let entry = self.finish_lookup(found, holds)?;
         let offset = entry.map_or(0, |entry| i64::from(entry.relative)).saturating_add(self.base_offset);
-        if offset > from && self.newest_at(offset)? >= timestamp {
+        if offset > from && self.max_timestamp_of_batch_at(offset)? >= timestamp {
             // The time index is wrong, because it was built from a batch header whose `max_timestamp` is too
             // low. Scan from offset `from` instead.
             return self.position_before(from);
@@ -358,7 +358,7 @@ impl Segment {
 
     /// Returns the largest timestamp of the first batch, or `None` if the segment is empty.
     pub(crate) fn first_timestamp(&self) -> Result<Option<i64>, StorageError> {
-        let first = self.scan(0, self.size())?.chunk(0).next_timed()?;
+        let first = self.scan(0, self.size())?.chunk(0).next_corrected_header()?;
         Ok(first.map(|batch| batch.header.max_timestamp))
     }
 
@@ -372,7 +372,7 @@ impl Segment {
                 .last_where(&self.dir, self.base_offset, |entry| i64::from(entry.relative) <= known)?;
             let start = entry.map_or(0, |entry| u64::from(entry.position));
             let mut scan = self.scan(start, self.size())?;
-            while let Some(batch) = scan.next_timed()? {
+            while let Some(batch) = scan.next_corrected_header()? {
                 let relative = i32::try_from(batch.header.last_offset().saturating_sub(self.base_offset));
                 if batch.header.max_timestamp > index.max_timestamp.timestamp {
                     let relative = relative.unwrap_or(i32::MAX);

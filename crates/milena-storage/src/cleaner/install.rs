@@ -60,7 +60,7 @@ impl Log {
                 fs::rename(&cleaned_path(dir, group.base(), "log"), &swap)?;
             }
             let shared = self.shared.clone();
-            shared.guard_all(self.replace(group, at, &mut garbage))?;
+            shared.poison_on_any_error(self.replace(group, at, &mut garbage))?;
         }
         self.first_dirty = cleaned.first_dirty.unwrap_or(self.first_dirty);
         Ok(garbage)

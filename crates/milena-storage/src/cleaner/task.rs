@@ -121,7 +121,7 @@ impl CleanTask {
             needed_markers: Vec::new(),
             retained: Vec::new(),
         };
-        for sources in self.grouped(end) {
+        for sources in self.group_segments(end) {
             groups.extend(self.clean_group(sources, &mut filter, limits, &mut meter)?);
         }
         Ok((end, meter.stats))
@@ -140,7 +140,8 @@ impl CleanTask {
         let ends = self.sources.iter().skip(1).map(|next| next.base_offset).chain([self.sources_end]);
         for (segment, _) in self.sources.iter().zip(ends).filter(|(_, end)| *end > point) {
             let file = segment.file()?;
-            self.shared.guard_all(fs::sync_data(&file).map_err(not_synced("sync", &segment.path())))?;
+            self.shared
+                .poison_on_any_error(fs::sync_data(&file).map_err(not_synced("sync", &segment.path())))?;
         }
         Ok(())
     }
@@ -249,7 +250,7 @@ impl CleanTask {
     }
 
     /// Groups adjacent segments that are small enough to be merged into one.
-    fn grouped(&self, end: i64) -> Vec<Vec<Arc<Segment>>> {
+    fn group_segments(&self, end: i64) -> Vec<Vec<Arc<Segment>>> {
         let mut groups: Vec<Vec<Arc<Segment>>> = Vec::new();
         let (mut bytes, mut indexed) = (0u64, 0u64);
         let ends = self.sources.iter().skip(1).map(|next| next.base_offset).chain([self.sources_end]);

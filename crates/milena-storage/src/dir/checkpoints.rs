@@ -198,7 +198,9 @@ fn entry(line: &str) -> Option<(TopicPartition, i64)> {
     fields.next().is_none().then(|| (TopicPartition::new(topic, partition), offset))
 }
 
-fn collected<'a>(entries: impl Iterator<Item = (&'a TopicPartition, i64)>) -> BTreeMap<TopicPartition, i64> {
+fn to_offset_map<'a>(
+    entries: impl Iterator<Item = (&'a TopicPartition, i64)>,
+) -> BTreeMap<TopicPartition, i64> {
     entries.map(|(tp, offset)| (tp.clone(), offset)).collect()
 }
 
@@ -236,7 +238,7 @@ impl LogDir {
         &self,
         entries: impl Iterator<Item = (&'a TopicPartition, i64)>,
     ) -> Result<(), StorageError> {
-        self.checkpoints.cleaner_offsets.replace(collected(entries))
+        self.checkpoints.cleaner_offsets.replace(to_offset_map(entries))
     }
 
     /// Durably replaces the recovery points of all logs, if they have changed.
@@ -247,7 +249,7 @@ impl LogDir {
         &self,
         entries: impl Iterator<Item = (&'a TopicPartition, i64)>,
     ) -> Result<(), StorageError> {
-        self.checkpoints.recovery_points.replace(collected(entries))
+        self.checkpoints.recovery_points.replace(to_offset_map(entries))
     }
 
     /// Durably replaces the log start offsets of all logs, if they have changed.
@@ -258,7 +260,7 @@ impl LogDir {
         &self,
         entries: impl Iterator<Item = (&'a TopicPartition, i64)>,
     ) -> Result<(), StorageError> {
-        self.checkpoints.log_start_offsets.replace(collected(entries))
+        self.checkpoints.log_start_offsets.replace(to_offset_map(entries))
     }
 
     /// Durably replaces the high watermarks of all logs, if they have changed.
@@ -269,7 +271,7 @@ impl LogDir {
         &self,
         entries: impl Iterator<Item = (&'a TopicPartition, i64)>,
     ) -> Result<(), StorageError> {
-        self.checkpoints.high_watermarks.replace(collected(entries))?;
+        self.checkpoints.high_watermarks.replace(to_offset_map(entries))?;
         self.remove_obsolete_offset_files()
     }
 }

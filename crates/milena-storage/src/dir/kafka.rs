@@ -18,7 +18,7 @@ const METADATA_DIR: &str = "__cluster_metadata-0";
 /// one of a broker's directories has it. In the others, the proof is that partitions exist although Milena
 /// has never opened the directory (`was_here` is false).
 pub(super) fn has_written(dir: &Path, was_here: bool) -> Result<bool, StorageError> {
-    Ok(dir.join(METADATA_DIR).is_dir() || (!was_here && partitions::exist_in(dir)?))
+    Ok(dir.join(METADATA_DIR).is_dir() || (!was_here && partitions::has_partition_dirs(dir)?))
 }
 
 /// Returns whether `topic` is the cluster metadata topic.

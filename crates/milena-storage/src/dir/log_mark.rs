@@ -148,14 +148,14 @@ impl LogDirs {
     /// Returns whether records were written since the `log-mark` counter, which reveals restores from volume
     /// snapshots, was last raised.
     pub fn is_beyond_mark(&self) -> bool {
-        self.marked().any(|dir| dir.disk.has_written())
+        self.dirs_maintaining_mark().any(|dir| dir.disk.has_written())
     }
 
     /// Raises the `log-mark` counter of all directories, so that a restore of an earlier snapshot can be
     /// detected. Does nothing until the broker has registered. Blocks until the files are synced.
     pub fn raise_mark(&self) {
-        let next = self.marked().map(|dir| dir.mark()).max().unwrap_or(0).saturating_add(1);
-        for dir in self.marked() {
+        let next = self.dirs_maintaining_mark().map(|dir| dir.mark()).max().unwrap_or(0).saturating_add(1);
+        for dir in self.dirs_maintaining_mark() {
             dir.disk.forget_written();
             if let Err(error) = dir.write_mark(next) {
                 tracing::debug!(%error, "cannot update the log-mark file, which is used to detect restores from volume snapshots");
@@ -164,7 +164,7 @@ impl LogDirs {
         }
     }
 
-    fn marked(&self) -> impl Iterator<Item = &std::sync::Arc<LogDir>> {
+    fn dirs_maintaining_mark(&self) -> impl Iterator<Item = &std::sync::Arc<LogDir>> {
         self.in_service().filter(|dir| dir.mark.is_maintained.load(Ordering::Acquire))
     }
 }

@@ -83,7 +83,7 @@ pub struct PartitionDir {
 }
 
 /// Returns whether `dir` contains any partition directory.
-pub(super) fn exist_in(dir: &Path) -> Result<bool, StorageError> {
+pub(super) fn has_partition_dirs(dir: &Path) -> Result<bool, StorageError> {
     Ok(!subdirectories(dir, TopicPartition::parse)?.is_empty())
 }
 
@@ -143,11 +143,11 @@ impl LogDir {
     ) -> Result<Log, StorageError> {
         self.checkpoints.forget(tp)?;
         let log = Log::create(&self.partition_path(tp), Some(topic_id), config, now_ms)?;
-        Ok(self.with_disk(tp, log))
+        Ok(self.attach_log(tp, log))
     }
 
     /// Attaches a log to this directory, so that it goes offline with it and takes part in its group commits.
-    fn with_disk(&self, tp: &TopicPartition, log: Log) -> Log {
+    fn attach_log(&self, tp: &TopicPartition, log: Log) -> Log {
         // This cannot fail, because a newly opened log is not attached to any directory.
         let _ = log.shared.disk.set(self.disk.clone());
         log.shared.set_parent_dir(self.parent_dir(tp));
@@ -179,7 +179,7 @@ impl LogDir {
             self.checkpoints.lower(tp, log.log_end_offset())?;
         }
         log.resume_cleaning_at(self.cleaner_offset(tp));
-        Ok((self.with_disk(tp, log), report))
+        Ok((self.attach_log(tp, log), report))
     }
 
     /// Renames a partition's directory for deletion. If the log is open, call [`Log::delete`] first. A power
@@ -215,7 +215,7 @@ impl LogDir {
         now_ms: i64,
     ) -> Result<Log, StorageError> {
         let log = Log::create(&self.unique_path(tp, FUTURE_SUFFIX), Some(topic_id), config, now_ms)?;
-        Ok(self.with_disk(tp, log))
+        Ok(self.attach_log(tp, log))
     }
 
     /// Lists the future logs that an earlier run left unfinished. Open each with [`LogDir::open_future`], or
@@ -244,7 +244,7 @@ impl LogDir {
             may_have_gaps: self.may_have_gaps(),
         };
         let (log, _) = Log::open(&future.path, config, start, now_ms)?;
-        Ok(self.with_disk(&future.topic_partition, log))
+        Ok(self.attach_log(&future.topic_partition, log))
     }
 
     /// Durably promotes a future log to be the partition's log, replacing the one in `from`. Call
@@ -277,7 +277,7 @@ impl LogDir {
         let opened =
             fs::sync_dir(&self.path).and_then(|()| Log::open(&path, future.config().clone(), start, now_ms));
         match opened {
-            Ok((log, _)) => Ok(self.with_disk(tp, log)),
+            Ok((log, _)) => Ok(self.attach_log(tp, log)),
             Err(error) => {
                 // The move has failed. Delete the copy in this directory, so that it is not mistaken for the
                 // partition's log later.

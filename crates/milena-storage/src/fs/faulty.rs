@@ -54,7 +54,7 @@ impl Drop for Mounted {
 }
 
 /// Returns an error if the simulated disk is set to fail this call of `op`.
-fn ask(op: Op) -> io::Result<()> {
+fn fail_if_injected(op: Op) -> io::Result<()> {
     match with(|disk| disk.inject_fault(op)) {
         Some(Verdict::Fail(errno)) => Err(errno.into()),
         _ => Ok(()),
@@ -64,7 +64,7 @@ fn ask(op: Op) -> io::Result<()> {
 pub(super) fn open(path: &Path, access: Access) -> io::Result<File> {
     let existed = path.exists();
     let makes = !existed && matches!(access, Access::Create | Access::Replace);
-    ask(if makes { Op::Create } else { Op::Open })?;
+    fail_if_injected(if makes { Op::Create } else { Op::Open })?;
     let file = sys::open(path, access)?;
     with(|disk| {
         if makes {
@@ -120,7 +120,7 @@ pub(super) fn pwritev(file: &File, slices: &[IoSlice<'_>], position: u64) -> Res
 }
 
 pub(super) fn set_len(file: &File, len: u64) -> io::Result<()> {
-    ask(Op::SetLen)?;
+    fail_if_injected(Op::SetLen)?;
     sys::set_len(file, len)?;
     with(|disk| disk.resized(file, len));
     Ok(())
@@ -156,7 +156,7 @@ pub(super) fn sync_fs(dir: &File, path: &Path) -> io::Result<()> {
 }
 
 pub(super) fn space(dir: &File) -> io::Result<Space> {
-    ask(Op::Open)?;
+    fail_if_injected(Op::Open)?;
     sys::space(dir)
 }
 
@@ -174,14 +174,14 @@ pub(super) fn drop_cache(file: &File) -> Result<(), Errno> {
 }
 
 pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
-    ask(Op::Rename)?;
+    fail_if_injected(Op::Rename)?;
     sys::rename(from, to)?;
     with(|disk| disk.renamed(from, to));
     Ok(())
 }
 
 pub(super) fn remove_file(path: &Path) -> io::Result<()> {
-    ask(Op::Remove)?;
+    fail_if_injected(Op::Remove)?;
     sys::remove_file(path)?;
     with(|disk| disk.removed(path));
     Ok(())
@@ -189,7 +189,7 @@ pub(super) fn remove_file(path: &Path) -> io::Result<()> {
 
 pub(super) fn create_dir_all(path: &Path) -> io::Result<()> {
     let existed = path.exists();
-    ask(if existed { Op::Open } else { Op::Create })?;
+    fail_if_injected(if existed { Op::Open } else { Op::Create })?;
     sys::create_dir_all(path)?;
     if !existed {
         with(|disk| disk.created_dir(path));
@@ -198,19 +198,19 @@ pub(super) fn create_dir_all(path: &Path) -> io::Result<()> {
 }
 
 pub(super) fn remove_dir_all(path: &Path) -> io::Result<()> {
-    ask(Op::Remove)?;
+    fail_if_injected(Op::Remove)?;
     sys::remove_dir_all(path)?;
     with(|disk| disk.removed(path));
     Ok(())
 }
 
 pub(super) fn list(path: &Path, each: impl FnMut(&DirEntry<'_>) -> io::Result<()>) -> io::Result<()> {
-    ask(Op::Open)?;
+    fail_if_injected(Op::Open)?;
     sys::list(path, each)
 }
 
 pub(super) fn read_dir(path: &Path) -> io::Result<ReadDir> {
-    ask(Op::Open)?;
+    fail_if_injected(Op::Open)?;
     sys::read_dir(path)
 }
 
@@ -223,6 +223,6 @@ pub(super) fn mount_id(dir: &File) -> String {
 }
 
 pub(super) fn set_modified(file: &File, ms: u64) -> io::Result<()> {
-    ask(Op::SetLen)?;
+    fail_if_injected(Op::SetLen)?;
     sys::set_modified(file, ms)
 }

@@ -114,7 +114,7 @@ impl<E: IndexEntry> IndexTable<E> {
         if self.in_file == 0 {
             // Existing content is stale, or left over from another segment with the same name. Do not
             // truncate to 0 first: some file systems immediately flush a file that is emptied and rewritten.
-            cut_to(&file, &path, to_u64(bytes.len()))?;
+            truncate_if_longer(&file, &path, to_u64(bytes.len()))?;
         }
         if let Err(error) = fs::write_at(&file, position, &bytes, &[]) {
             // Remove the partly written entries from the file. If the log were truncated before the next
@@ -155,12 +155,12 @@ impl<E: IndexEntry> IndexTable<E> {
         }
         let path = Self::path(dir, base_offset);
         let file = fs::open_or_create(&path).map_err(failed("create", &path))?;
-        cut_to(&file, &path, 0)
+        truncate_if_longer(&file, &path, 0)
     }
 
     /// Searches memory for the newest entry that satisfies `holds`. The predicate must be true for a prefix
     /// of the entries and false for the rest.
-    pub(crate) fn last_pending(&self, holds: impl Fn(&E) -> bool) -> Lookup<E> {
+    pub(crate) fn search_in_memory(&self, holds: impl Fn(&E) -> bool) -> Lookup<E> {
         let newest = |entries: &[E]| {
             entries.partition_point(&holds).checked_sub(1).and_then(|i| entries.get(i)).copied()
         };
@@ -176,7 +176,7 @@ impl<E: IndexEntry> IndexTable<E> {
         base_offset: i64,
         holds: impl Fn(&E) -> bool,
     ) -> Result<Option<E>, StorageError> {
-        match self.last_pending(&holds) {
+        match self.search_in_memory(&holds) {
             Lookup::Found(entry) => Ok(Some(entry)),
             Lookup::InFile(count) => {
                 Ok(Self::last_in_file(dir, base_offset, count, holds)?.map(|(_, entry)| entry))
@@ -304,7 +304,7 @@ impl<E: IndexEntry> IndexTable<E> {
 }
 
 /// Truncates a file to `len` if it is longer.
-fn cut_to(file: &File, path: &Path, len: u64) -> Result<(), StorageError> {
+fn truncate_if_longer(file: &File, path: &Path, len: u64) -> Result<(), StorageError> {
     if fs::len(file).map_err(failed("stat", path))? <= len {
         return Ok(());
     }

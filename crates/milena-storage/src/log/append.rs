@@ -187,7 +187,7 @@ impl Log {
         let end = self.active.size();
         if end < position.saturating_add(to_u64(run.len())) {
             let file = self.shared.guard(self.active.file())?;
-            self.shared.guard_all(wipe_after(&file, &self.active.path(), end))?;
+            self.shared.poison_on_any_error(wipe_after(&file, &self.active.path(), end))?;
         }
         noted.map(|()| usize::try_from(end.saturating_sub(position)).unwrap_or(usize::MAX))
     }
@@ -263,7 +263,7 @@ impl Log {
             self.shared.poison(&error);
         }
         // The failed write may have left part of the batch in the file, so erase it.
-        self.shared.guard_all(wipe_after(&file, &self.active.path(), position))?;
+        self.shared.poison_on_any_error(wipe_after(&file, &self.active.path(), position))?;
         Err(error)
     }
 

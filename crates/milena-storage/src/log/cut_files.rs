@@ -69,7 +69,7 @@ impl CutFiles {
 
     /// Removes from the list and returns the files that are older than `kept_ms` or exceed the count or size
     /// limit.
-    fn take_due(&mut self, now_ms: i64, kept_ms: i64) -> Vec<CutFile> {
+    fn take_expired(&mut self, now_ms: i64, kept_ms: i64) -> Vec<CutFile> {
         let mut starts: Vec<i64> = self.files.iter().map(|file| file.at_ms).collect();
         starts.dedup();
         let newest = starts.last().copied().unwrap_or(0);
@@ -208,15 +208,15 @@ fn begins_with_batch(bytes: &[u8], next_offset: i64) -> bool {
 
 impl Log {
     /// Moves expired `.cut` files to `garbage`.
-    pub(super) fn drop_old_cuts(&mut self, now_ms: i64, garbage: &mut Garbage) {
+    pub(super) fn remove_expired_cut_files(&mut self, now_ms: i64, garbage: &mut Garbage) {
         let is_full = self.shared.disk.get().is_some_and(|disk| disk.is_full());
         let kept_ms = if is_full { FULL_DISK_RETENTION_MS } else { RETENTION_MS };
         // Forget the `.cut` files that an administrator has deleted by hand.
         self.set_aside.files.retain(|file| file.path.exists());
-        for CutFile { path, .. } in self.set_aside.take_due(now_ms, kept_ms) {
+        for CutFile { path, .. } in self.set_aside.take_expired(now_ms, kept_ms) {
             tracing::info!(path = %path.display(), "deleting an old file with data that log recovery truncated");
-            garbage.add_cut(path);
+            garbage.add_cut_file(path);
         }
-        self.shared.note_set_aside(self.set_aside.bytes());
+        self.shared.set_cut_file_bytes(self.set_aside.bytes());
     }
 }

@@ -31,20 +31,21 @@ pub struct FlushTask {
 impl FlushTask {
     /// Returns a task that syncs a log, or `None` if everything is synced or the log is not writable.
     pub(crate) fn of(shared: &Arc<Shared>) -> Option<FlushTask> {
-        let task = FlushTask::of_all(shared, shared.truncations(), shared.log_end_offset())?;
+        let task = FlushTask::for_unsynced_segments(shared, shared.truncations(), shared.log_end_offset())?;
         task.is_needed().then_some(task)
     }
 
     /// Like [`FlushTask::of`], but omits the active segment, because syncing it would stall appends.
-    pub(crate) fn of_sealed(shared: &Arc<Shared>) -> Option<FlushTask> {
-        let mut task = FlushTask::of_all(shared, shared.truncations(), shared.log_end_offset())?;
+    pub(crate) fn for_sealed_segments(shared: &Arc<Shared>) -> Option<FlushTask> {
+        let mut task =
+            FlushTask::for_unsynced_segments(shared, shared.truncations(), shared.log_end_offset())?;
         task.up_to = task.active.take()?.base_offset;
         task.is_needed().then_some(task)
     }
 
     /// Returns a task that syncs all segments that may have unsynced data. The caller passes the truncation
     /// counter and the log end offset (`up_to`), because both must be read before the segment list.
-    fn of_all(shared: &Arc<Shared>, truncations: u64, up_to: i64) -> Option<FlushTask> {
+    fn for_unsynced_segments(shared: &Arc<Shared>, truncations: u64, up_to: i64) -> Option<FlushTask> {
         let point = *shared.recovery_point.lock();
         let segments = shared.segments();
         let (active, sealed) = segments.split_last()?;

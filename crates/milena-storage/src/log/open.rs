@@ -128,7 +128,7 @@ impl Log {
         };
         let clock = RollClock::new(now_ms);
         let first_dirty = shared.log_start_offset();
-        shared.note_set_aside(set_aside.bytes());
+        shared.set_cut_file_bytes(set_aside.bytes());
         let shared = Arc::new(shared);
         Ok(Log {
             first_dirty,

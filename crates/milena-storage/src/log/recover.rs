@@ -210,9 +210,9 @@ impl Pass<'_> {
         let (mut next_offset, mut good, mut bad) = (base, self.start, None);
         loop {
             let next = if self.depth == ScanDepth::Headers {
-                scan.next_timed()?
+                scan.next_corrected_header()?
             } else {
-                scan.next_verified()?.map(|(scanned, bytes)| scanned.timed(bytes))
+                scan.next_verified()?.map(|(scanned, bytes)| scanned.with_corrected_timestamp(bytes))
             };
             let Some(batch) = next else { break };
             bad = confirmed.check_epoch(&batch.header);

@@ -64,7 +64,7 @@ fn replay(
     for segment in segments.get(first..).unwrap_or_default() {
         let start = if segment.base_offset < from { segment.position_before(from)? } else { 0 };
         let mut scan = segment.scan(start, segment.size())?;
-        while let Some(batch) = scan.next_timed()? {
+        while let Some(batch) = scan.next_corrected_header()? {
             if batch.header.last_offset() < from {
                 continue;
             }

@@ -18,7 +18,7 @@ impl Log {
     pub fn retention(&mut self, now_ms: i64, high_watermark: i64) -> Result<Garbage, StorageError> {
         self.shared.check_writable()?;
         let mut garbage = self.delete_old_segments(now_ms, high_watermark)?;
-        self.drop_old_cuts(clock::trusted_now_ms(now_ms), &mut garbage);
+        self.remove_expired_cut_files(clock::trusted_now_ms(now_ms), &mut garbage);
         Ok(garbage)
     }
 

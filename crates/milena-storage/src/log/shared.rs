@@ -197,7 +197,7 @@ impl Shared {
         self.set_aside_bytes.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn note_set_aside(&self, bytes: u64) {
+    pub(crate) fn set_cut_file_bytes(&self, bytes: u64) {
         self.set_aside_bytes.store(bytes, Ordering::Relaxed);
     }
 
@@ -300,7 +300,7 @@ impl Shared {
 
     /// Treats any error as a failed sync, after which the log rejects all writes. For operations that must
     /// complete durably once started.
-    pub(crate) fn guard_all<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
+    pub(crate) fn poison_on_any_error<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         result.inspect_err(|error| self.sync_failed(error))
     }
 

@@ -41,7 +41,7 @@ impl Log {
         let cut = self.shared.guard(truncation_point(&active, offset))?;
         self.shared.lower_recovery_point(cut.1)?;
         let shared = self.shared.clone();
-        shared.guard_all(self.truncate_segments(offset, cut, above, now_ms))
+        shared.poison_on_any_error(self.truncate_segments(offset, cut, above, now_ms))
     }
 
     /// Keeps the first `kept` segments, and truncates the last of them at `position`, which is offset `end`.
@@ -92,7 +92,7 @@ impl Log {
         self.shared.check_writable()?;
         self.shared.lower_recovery_point(self.log_start_offset().min(offset))?;
         let shared = self.shared.clone();
-        shared.guard_all(self.restart_at(offset, now_ms))
+        shared.poison_on_any_error(self.restart_at(offset, now_ms))
     }
 
     fn restart_at(&mut self, offset: i64, now_ms: i64) -> Result<(), StorageError> {

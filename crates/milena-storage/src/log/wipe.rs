@@ -170,7 +170,7 @@ mod tests {
             disk.disk(|disk| disk.plan(Plan { failure, ..Plan::default() }));
             let wiped = super::wipe_after(&file, &log.active.path(), end);
             disk.disk(|disk| disk.plan(Plan::default()));
-            log.shared.guard_all(wiped).unwrap_err();
+            log.shared.poison_on_any_error(wiped).unwrap_err();
             let bytes = batch(0, 0, "next");
             let next = log.append(&Batch::parse(&bytes).unwrap(), Origin::Client, EPOCH, 0);
             assert!(matches!(next, Err(StorageError::Poisoned { .. })), "{op:?}: {next:?}");

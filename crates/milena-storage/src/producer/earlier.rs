@@ -6,7 +6,7 @@ use super::ProducerState;
 
 impl ProducerState {
     /// Keeps only the producers whose last batch is below `offset`, and treats their transactions as ended.
-    pub(crate) fn settled_before(mut self, offset: i64) -> ProducerState {
+    pub(crate) fn retain_producers_before(mut self, offset: i64) -> ProducerState {
         self.ongoing.clear();
         self.producers.retain(|_, entry| {
             entry.current_txn_first_offset = None;

@@ -155,7 +155,7 @@ fn max_timestamp_from(segment: &Segment, from: i64) -> Result<i64, StorageError>
     // onward.
     let mut newest = -1;
     let mut scan = segment.scan(segment.position_before(from)?, segment.size())?;
-    while let Some(batch) = scan.next_timed()? {
+    while let Some(batch) = scan.next_corrected_header()? {
         if batch.header.base_offset >= from {
             newest = newest.max(batch.header.max_timestamp);
         } else if batch.header.last_offset() >= from {

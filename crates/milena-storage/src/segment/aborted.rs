@@ -113,7 +113,7 @@ impl Segment {
 
     /// Drops the cached transaction index to free memory, unless it has entries that are not written and
     /// synced yet.
-    pub(super) fn forget_aborted(&self) {
+    pub(super) fn evict_aborted_cache(&self) {
         let mut slot = self.aborted.lock();
         if slot.as_ref().is_some_and(|table| table.in_file == table.entries.len() && !table.unsynced) {
             *slot = None;

@@ -74,7 +74,7 @@ pub(super) fn rebuild_index_around_damage(
     let (mut next, mut next_offset) = (Some(0), segment.base_offset);
     while let Some(start) = next.take() {
         let mut scan = segment.scan(start, segment.size())?;
-        while let Some(batch) = scan.next_timed()? {
+        while let Some(batch) = scan.next_corrected_header()? {
             if batch.header.base_offset < next_offset || !builder.add(&batch) {
                 break;
             }

@@ -24,7 +24,7 @@ impl Segment {
     /// once.
     pub(crate) fn newest_record(&self) -> Result<i64, StorageError> {
         let ScannedTimestamps { to, newest } = *self.scanned_timestamps.lock();
-        let (newest, to) = self.newest_from(to, newest)?;
+        let (newest, to) = self.scan_max_timestamp(to, newest)?;
         *self.scanned_timestamps.lock() = ScannedTimestamps { to, newest };
         Ok(newest)
     }
@@ -37,32 +37,32 @@ impl Segment {
             return Ok(false);
         }
         let last = self.with_index(|index| Ok(index.offsets.last()))?;
-        Ok(self.newest_from(last.map_or(0, |entry| u64::from(entry.position)), -1)?.0 >= timestamp)
+        Ok(self.scan_max_timestamp(last.map_or(0, |entry| u64::from(entry.position)), -1)?.0 >= timestamp)
     }
 
     /// Returns the maximum of `newest` and all timestamps from `position` onward, and the end position of the
     /// last complete batch.
-    fn newest_from(&self, position: u64, mut newest: i64) -> Result<(i64, u64), StorageError> {
+    fn scan_max_timestamp(&self, position: u64, mut newest: i64) -> Result<(i64, u64), StorageError> {
         let mut scan = self.scan(position, self.size())?;
         while let Some(batch) = scan.next_header()? {
-            newest = newest.max(self.newest_of(&batch)?);
+            newest = newest.max(self.max_timestamp_of_batch(&batch)?);
         }
         Ok((newest, scan.position()))
     }
 
     /// Returns the largest record timestamp in the batch that contains `offset`, or -1 if the segment ends
     /// before it.
-    pub(super) fn newest_at(&self, offset: i64) -> Result<i64, StorageError> {
+    pub(super) fn max_timestamp_of_batch_at(&self, offset: i64) -> Result<i64, StorageError> {
         let mut scan = self.scan(self.position_before(offset)?, self.size())?.chunk(0);
         while let Some(batch) = scan.next_header()? {
             if batch.header.last_offset() >= offset {
-                return self.newest_of(&batch);
+                return self.max_timestamp_of_batch(&batch);
             }
         }
         Ok(-1)
     }
 
-    fn newest_of(&self, batch: &Scanned) -> Result<i64, StorageError> {
+    fn max_timestamp_of_batch(&self, batch: &Scanned) -> Result<i64, StorageError> {
         if !batch.header.has_unverified_max_timestamp() {
             return Ok(batch.header.max_timestamp);
         }

@@ -28,7 +28,7 @@ pub(crate) struct Scanned {
 
 impl Scanned {
     /// Replaces the header's maximum timestamp with that of the records if it is evidently wrong.
-    pub(crate) fn timed(self, bytes: &[u8]) -> Scanned {
+    pub(crate) fn with_corrected_timestamp(self, bytes: &[u8]) -> Scanned {
         Scanned { header: Batch { header: self.header, bytes }.corrected_header(), ..self }
     }
 
@@ -133,13 +133,13 @@ impl Scan {
 
     /// Like [`Scan::next_header`], but takes the maximum timestamp from the records if the header's is
     /// evidently wrong.
-    pub(crate) fn next_timed(&mut self) -> Result<Option<Scanned>, StorageError> {
+    pub(crate) fn next_corrected_header(&mut self) -> Result<Option<Scanned>, StorageError> {
         let Some(mut scanned) = self.peek()? else { return Ok(None) };
         if scanned.header.has_invalid_max_timestamp() {
             let len = scanned.header.size_in_bytes();
             self.fill(len)?;
             if let Some(bytes) = self.bytes(scanned.position, len) {
-                scanned = scanned.timed(bytes);
+                scanned = scanned.with_corrected_timestamp(bytes);
             }
         }
         self.advance(&scanned);

@@ -24,7 +24,7 @@ pub(super) fn check(log: &Log, expect: &Model, config: &LogConfig) {
         false => same_bytes(&held, expect),
         true => newest_of_every_key(&held, expect),
     }
-    offsets_rise(&held);
+    assert_offsets_increase(&held);
     epochs(log, expect);
     times(log, &held, expect);
     producers(log, &held, expect, config.cleanup_compact);
@@ -59,7 +59,7 @@ fn same_bytes(held: &[SentBatch], expect: &Model) {
     }
 }
 
-fn offsets_rise(held: &[SentBatch]) {
+fn assert_offsets_increase(held: &[SentBatch]) {
     let rise = |pair: &[SentBatch]| pair[1].header.base_offset >= pair[0].end();
     assert!(held.windows(2).all(rise), "batches overlap");
 }
@@ -192,14 +192,14 @@ fn producers(log: &Log, held: &[SentBatch], expect: &Model, compacts: bool) {
     // Leave the last timestamp out of the comparison, and the coordinator epoch too in a compacted log.
     // Compaction can remove the record or transaction marker that they come from.
     let by_id = |state: &ProducerState| -> BTreeMap<i64, ActiveProducer> {
-        let lasting = |mut producer: ActiveProducer| {
+        let without_unstable_fields = |mut producer: ActiveProducer| {
             producer.last_timestamp = 0;
             if compacts {
                 producer.coordinator_epoch = -1;
             }
             producer
         };
-        state.active().map(|producer| (producer.producer_id, lasting(producer))).collect()
+        state.active().map(|producer| (producer.producer_id, without_unstable_fields(producer))).collect()
     };
     let (known, all) = (by_id(log.producers()), by_id(&replay(expect.batches.iter())));
     // If a power loss dropped a transaction's marker, the transaction is open again. Compaction may already

@@ -67,7 +67,7 @@ fn collect(root: &Path, dir: &Path, files: &mut Vec<(PathBuf, Vec<u8>)>) {
 }
 
 /// Opens the directory in the mode that its files require, then reads, appends and truncates.
-fn use_it(root: &Path) -> Result<(), StorageError> {
+fn open_and_exercise(root: &Path) -> Result<(), StorageError> {
     let dir = LogDir::open(root, OWNER)?;
     let (mut log, _) = dir.open_log(&tp(), config(), NOW)?;
     let reader = log.reader();
@@ -117,7 +117,7 @@ fn mutated_files_are_handled_safely() {
                 fs::write(root.join(path), content).unwrap();
             }
         }
-        if let Err(error) = use_it(&root) {
+        if let Err(error) = open_and_exercise(&root) {
             assert!(error.to_string().contains(root.to_str().unwrap()), "{error}");
         }
     });

@@ -70,7 +70,7 @@ impl Content {
     }
 
     /// Asserts that the model has missed no write: its durable content must equal the real file.
-    pub(super) fn assert_is(&self, file: &File) {
+    pub(super) fn assert_matches_file(&self, file: &File) {
         let mut held = vec![0; usize::try_from(file.metadata().unwrap().len()).unwrap()];
         file.read_exact_at(&mut held, 0).unwrap();
         assert!(

@@ -326,7 +326,7 @@ impl Disk {
             _ => {
                 let content = self.content(file);
                 content.sync();
-                content.assert_is(file);
+                content.assert_matches_file(file);
                 Ok(())
             }
         }

@@ -42,11 +42,11 @@ fn every_entry_is_found_in_file_and_memory() {
 fn recent_entries_are_found_in_memory() {
     let dir = tempfile::tempdir().unwrap();
     let mut table = table(dir.path(), 700, 0);
-    let found = |table: &IndexTable<OffsetEntry>, n: u32| match table.last_pending(|e| e.position <= n * 100)
-    {
-        Lookup::Found(found) => Some(found),
-        Lookup::InFile(_) => None,
-    };
+    let found =
+        |table: &IndexTable<OffsetEntry>, n: u32| match table.search_in_memory(|e| e.position <= n * 100) {
+            Lookup::Found(found) => Some(found),
+            Lookup::InFile(_) => None,
+        };
     assert_eq!(found(&table, 699), Some(entry(699)));
     assert_eq!(found(&table, 684), Some(entry(684)));
     assert_eq!(found(&table, 683), None, "older entries are not kept in memory");

@@ -16,8 +16,8 @@ pub(crate) fn take(bytes: u64) -> Vec<u8> {
     }
 }
 
-/// Returns the buffer to the pool if it has chunk size, is not shared, and the pool has fewer than `most`
-/// buffers.
+/// Puts the buffer of `bytes` back into the pool, unless it is still shared, its capacity is not
+/// [`CHUNK_BYTES`], or the pool already has `most` buffers.
 pub(crate) fn give_back(bytes: Bytes, most: usize) {
     let (buffer, mut spare) = (reclaim(bytes), SPARE.lock());
     if spare.len() < most {

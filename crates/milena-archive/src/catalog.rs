@@ -42,7 +42,7 @@ pub struct Catalog {
     pub group_settings: BTreeMap<String, Config>,
     /// Topics by name, without Kafka's internal topics.
     pub topics: BTreeMap<String, CatalogTopic>,
-    /// Whether authorization was enabled.
+    /// Whether the cluster enforced ACLs when the restore point was taken.
     pub checks_rights: bool,
     /// The ACLs and quotas of users. Each has its `user_name` set.
     pub users: Vec<KafkaUserSpec>,
@@ -50,8 +50,9 @@ pub struct Catalog {
     pub quotas: SharedQuotas,
     /// Committed offsets, by group id.
     pub groups: BTreeMap<String, GroupOffsets>,
-    /// The restore point's sequence number, under which each partition's [`History`] lists its records.
-    /// `None` if the partitions and group offsets were not captured together as one consistent state.
+    /// The restore point's sequence number. It is the key for looking up a partition's records at this
+    /// restore point in the partition's [`History`]. `None` if the partitions and group offsets were not
+    /// captured together as one consistent state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sequence: Option<u64>,
 }
@@ -71,7 +72,7 @@ pub struct CatalogTopic {
     pub replicas: Option<i32>,
     /// Topic config overrides.
     pub config: Config,
-    /// Whether tiered storage is enabled.
+    /// Whether the topic had tiered storage enabled.
     pub tiered: bool,
     /// The end offset of each partition, if the topic is tiered and the restore point is a consistent cut.
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -10,7 +10,8 @@ use crate::{
 };
 
 impl ArchivedLog {
-    /// Returns a snapshot of the producers that wrote below `offset`, which is empty if the bucket has none.
+    /// Returns a snapshot of the state of the producers that wrote below `offset`. The result is empty if the
+    /// bucket has no snapshot.
     ///
     /// # Errors
     /// The bucket does not respond.

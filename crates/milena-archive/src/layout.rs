@@ -30,17 +30,17 @@ pub struct PartitionFolder {
 }
 
 impl PartitionFolder {
-    /// Returns the name of its manifest.
+    /// Returns the object name of the partition's manifest.
     pub fn manifest(&self) -> String {
         format!("{self}/manifest.json")
     }
 
-    /// Returns the name of its [`History`](crate::catalog::History).
+    /// Returns the object name of the partition's restore point [`History`](crate::catalog::History).
     pub fn history(&self) -> String {
         format!("{self}/restore-points.json")
     }
 
-    /// Returns the name of one of its segments.
+    /// Returns the object name of the partition's segment `id`.
     pub fn segment(&self, id: ObjectId) -> String {
         format!("{self}/{id}")
     }
@@ -64,14 +64,14 @@ impl fmt::Display for PartitionFolder {
     }
 }
 
-/// The name of a segment within its partition. Each upload has a unique name, so no object is ever
-/// overwritten (rule 17).
+/// The name of a segment object within its partition's folder. Each upload has a unique name, so no object is
+/// ever overwritten (rule 17).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct ObjectId {
-    /// The first offset that was uploaded.
+    /// The first offset in the object.
     pub first_offset: i64,
-    /// Leader epoch of the broker that wrote it.
+    /// Leader epoch in which the object was uploaded.
     pub leader_epoch: i32,
     /// A random value that distinguishes uploads of the same records in one epoch.
     pub random: u64,

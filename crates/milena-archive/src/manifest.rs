@@ -29,14 +29,14 @@ pub struct Manifest {
     /// Number of times that the manifest was written. It makes the content of each write unique, because
     /// buckets derive an object's version from its content.
     pub sequence: u64,
-    /// Version of the partition's remote state when this manifest was written. The remote state is the
-    /// control plane's record of whether the partition has records in the bucket. The value is 0 if there was
-    /// no such state, or if an earlier release wrote the manifest.
+    /// Version of the control plane's record of whether the partition has records in the bucket (its *remote
+    /// state*), at the time that this manifest was written. The value is 0 if the control plane had no such
+    /// record, or if an earlier release wrote the manifest.
     #[serde(default)]
     pub remote_version: u32,
-    /// After this cluster takes the prefix over from another cluster, a leader must verify that the
-    /// manifest's records match its log (rule 22). This is the ID of the last takeover for which that was
-    /// done.
+    /// ID of the last prefix takeover after which a leader verified this manifest. When a cluster takes the
+    /// prefix over from another cluster, each leader must verify that the manifest's records match its log
+    /// (rule 22).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) takeover: Option<Uuid>,
     /// Log end offset at the first upload of a compacted partition. The segments below it are the *baseline*.
@@ -52,7 +52,8 @@ pub struct Manifest {
     pub segments: Vec<Segment>,
     /// Leader epochs, each with its first offset.
     pub epochs: Vec<(i32, i64)>,
-    /// The other clusters' topics from which segments are read in place.
+    /// The locations of other clusters' topics whose segments this partition reads directly, because it was
+    /// restored or copied from them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub origins: Vec<OriginLocation>,
     /// Objects that were removed from the manifest and wait for deletion, each with its earliest deletion
@@ -61,17 +62,17 @@ pub struct Manifest {
     pub retired: Vec<(ObjectId, i64)>,
 }
 
-/// One object with records.
+/// A manifest's entry for one segment object in the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Segment {
     /// The object's name.
     pub id: ObjectId,
-    /// The first offset that is served from it.
+    /// The first offset that is served from the object. The object may also contain earlier records.
     pub start: i64,
-    /// The offset after the last one that is served from it.
+    /// The offset after the last record that is served from the object.
     pub end: i64,
-    /// Bytes of its batches.
+    /// Total size of the object's record batches, in bytes.
     pub bytes: u64,
     /// Size in bytes of the index, which follows the batches.
     pub index_bytes: u32,
@@ -79,7 +80,7 @@ pub struct Segment {
     pub producer_bytes: u32,
     /// The largest timestamp of its records, -1 for none.
     pub newest_ms: i64,
-    /// The time at which its last record was uploaded.
+    /// The time at which the segment's last record was uploaded, in milliseconds since the Unix epoch.
     pub copied_ms: i64,
     /// For a segment that is read from another cluster's prefix, the index into the manifest's `origins`.
     /// `None` for this cluster's own segments.
@@ -98,7 +99,8 @@ pub struct OriginLocation {
 }
 
 impl Segment {
-    /// Returns the timestamp that retention is based on.
+    /// Returns the time from which `retention.ms` counts: the segment's largest record timestamp, or its
+    /// upload time if its records have no timestamps.
     pub fn retained_from_ms(&self) -> i64 {
         if self.newest_ms < 0 { self.copied_ms } else { self.newest_ms }
     }
@@ -149,7 +151,7 @@ impl Manifest {
     pub fn decode(bytes: &[u8]) -> Result<Manifest, String> {
         let manifest: Manifest = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
         if manifest.format > FORMAT {
-            return Err(format!("it has format {}, which needs a later release", manifest.format));
+            return Err(format!("its format version {} needs a later release of Milena", manifest.format));
         }
         let mut end = 0;
         for segment in &manifest.segments {
@@ -160,7 +162,7 @@ impl Manifest {
             end = segment.end;
         }
         if manifest.start < 0 {
-            return Err(format!("it starts at offset {}", manifest.start));
+            return Err(format!("its log start offset {} is negative", manifest.start));
         }
         Ok(manifest)
     }
@@ -182,8 +184,9 @@ impl Manifest {
         !self.segments.is_empty() && self.baseline_end.is_some_and(|end| self.end() < end)
     }
 
-    /// Returns the manifest's end offset as of `moment_ms`. The result is never inside a range that was
-    /// compacted later, because compaction may have removed the values that keys had at that time.
+    /// Returns the end offset of the segments that had been uploaded by the time `moment_ms`, but at least
+    /// the offset up to which the partition is compacted. A restore must not end inside the compacted range,
+    /// because a key's value may have been removed there in favor of a record that the restore omits.
     pub fn end_at(&self, moment_ms: i64) -> i64 {
         let there = self.segments.iter().take_while(|segment| segment.copied_ms <= moment_ms).last();
         there.map_or(self.start, |last| last.end).max(self.cleaned_to).min(self.end())

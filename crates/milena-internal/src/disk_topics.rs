@@ -24,15 +24,15 @@ const OVERHEAD: usize = 256;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DiskTopic {
-    /// The Kafka topic name. Empty if the topic was soft-deleted, so that no new topic adopts its logs by
-    /// name.
+    /// The Kafka topic name. It is empty if the topic was soft-deleted, so that a new topic with the same
+    /// name does not adopt these logs.
     pub name: String,
     /// Lower bound of the topic's partition count.
     pub partitions: i32,
     /// Partitions whose logs are on this broker.
     #[serde(default)]
     pub logs: BTreeSet<i32>,
-    /// The highest leader epoch in those logs.
+    /// The highest leader epoch in this broker's logs of the topic.
     #[serde(default)]
     pub leader_epoch: i32,
     /// Brokers in the last known ISR of any of the topic's partitions, with their disk ids.

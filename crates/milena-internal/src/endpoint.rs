@@ -24,7 +24,8 @@ impl Endpoint {
         format!("epoch={epoch} {self}")
     }
 
-    /// Parses the annotation. Returns `None` if it is malformed or belongs to another broker epoch.
+    /// Parses a broker's port and key from its Lease annotation. Returns `None` if the annotation is
+    /// malformed or was not written for broker epoch `epoch`.
     #[must_use]
     pub fn read(annotation: &str, epoch: i32) -> Option<Self> {
         annotation.parse().ok().filter(|_| has_epoch(annotation, epoch))

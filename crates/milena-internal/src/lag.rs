@@ -60,7 +60,7 @@ pub struct Position {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Response {
-    /// The broker does not coordinate such a group.
+    /// The group does not exist, or another broker coordinates it.
     NoGroup,
     /// The broker coordinates the group.
     Offsets {
@@ -75,7 +75,8 @@ pub enum Response {
     Behind {
         /// Total number of unread records.
         records: i64,
-        /// Age of the oldest next record among the partitions, in milliseconds.
+        /// The largest lag in time among the partitions: the age of a partition's first unread record, in
+        /// milliseconds.
         age_ms: i64,
     },
     /// The broker cannot respond at the moment. The text gives the reason.

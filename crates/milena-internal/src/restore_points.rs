@@ -17,17 +17,18 @@ pub enum Request {
     /// Checks that the broker can take part. An attempt that is bound to fail then stops before it delays any
     /// transaction.
     Prepare,
-    /// Holds back the commit markers of transactions that commit from now on, and waits until those of
-    /// earlier commits are written. Returns the coordinator partitions that the broker leads.
+    /// Delays the commit markers of transactions that commit from now on, and waits until the markers of
+    /// earlier commits are written. Returns the group and transaction coordinator partitions that the broker
+    /// leads.
     Pause(u64),
     /// Records each tiered partition's end offset for the restore point. Returns those partitions.
     Mark(u64),
-    /// Releases the commit markers that `Pause` held back. Returns the coordinator partitions, or fails if
-    /// the pause was interrupted.
+    /// Lets the broker write the commit markers that `Pause` delayed. Returns the group and transaction
+    /// coordinator partitions that it leads. Fails if commits did not stay paused since `Pause`.
     Resume(u64),
     /// Uploads the records below the end offsets from `Mark` that are not in the bucket yet.
     Save(u64),
-    /// Discards the end offsets that `Mark` recorded for an attempt that failed.
+    /// Abandons a failed attempt. The broker discards the end offsets that it recorded in the `Mark` step.
     Cancel(u64),
     /// Tells the broker the sequence numbers of the retained restore points, in ascending order.
     Retain(Vec<u64>),
@@ -41,11 +42,14 @@ pub struct LedPartition {
     pub topic_id: Uuid,
     /// The partition number.
     pub partition: i32,
-    /// The leader epoch.
+    /// The leader epoch in which the broker leads the partition.
     pub leader_epoch: i32,
-    /// The end offset in the restore point; 0 for a coordinator partition.
+    /// The offset at which the partition ends in the restore point; 0 for a group or transaction
+    /// coordinator's partition.
     pub end: i64,
-    /// Whether `end` is consistent with the other partitions.
+    /// Whether the records below `end` are transactionally consistent with the restore point's other
+    /// partitions. False if the topic is mirrored, or if `remote.log.copy.disable` kept records from being
+    /// uploaded.
     pub is_consistent: bool,
 }
 

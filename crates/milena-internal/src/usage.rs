@@ -61,7 +61,7 @@ pub struct Origin {
     pub size: u64,
     /// The producers' zone.
     pub zone: String,
-    /// Produce rate from that zone, in bytes per second.
+    /// Produce rate from the producers in `zone`, in bytes per second.
     pub from_zone: u64,
     /// Produce rate from the leader's zone, in bytes per second.
     pub from_here: u64,
@@ -81,8 +81,8 @@ impl Origin {
     }
 }
 
-/// Selects the partitions whose producer zone is reported: up to [`HEAVIEST`] that would save the most
-/// cross-zone traffic, plus those in `partitions`.
+/// Selects the entries of `origins` to report: the [`HEAVIEST`] partitions that would save the most
+/// cross-zone traffic if their leader moved to the producers' zone, plus those that `partitions` lists.
 #[must_use]
 pub fn notable(mut origins: Vec<Origin>, partitions: &[PartitionUsage]) -> Vec<Origin> {
     origins.sort_unstable_by_key(|one| Reverse(one.saving()));
@@ -111,8 +111,8 @@ pub struct PartitionUsage {
     pub partition: i32,
     /// Size of the log, in bytes.
     pub size: u64,
-    /// Traffic that would move with the partition's leadership, in bytes per second. 0 if another broker
-    /// leads.
+    /// The client traffic that would go to another broker if the partition's leadership moved there, in bytes
+    /// per second. 0 if this broker is not the leader.
     pub traffic: u64,
 }
 

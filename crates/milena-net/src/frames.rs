@@ -45,7 +45,8 @@ pub struct FrameReader {
     memory: Option<OwnedSemaphorePermit>,
     /// Number of bytes reserved in the memory budget for the current request.
     counted: usize,
-    /// The buffer length that a partial request must reach next, and the deadline for reaching it.
+    /// While a request has only partly arrived: the number of bytes that must be buffered by the next
+    /// deadline, and that deadline.
     due: Option<(usize, Instant)>,
     /// Length of the previous request, in bytes.
     last: usize,

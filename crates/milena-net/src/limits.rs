@@ -94,7 +94,7 @@ impl Responses {
         Responses { limit, waiting: AtomicUsize::new(0), room: Notify::new() }
     }
 
-    /// Returns the total size of the waiting responses, in bytes.
+    /// Returns the total size of the responses that wait to be sent, in bytes.
     pub fn bytes(&self) -> usize {
         self.waiting.load(Ordering::Acquire)
     }

@@ -52,7 +52,8 @@ impl PendingConnections {
 }
 
 impl Entries {
-    /// Evicts one connection. Returns `false` if there was none.
+    /// Evicts the oldest connection of the IP address that has the most. Returns `false` if there are no
+    /// connections.
     fn evict(&mut self) -> bool {
         let most = self.by_ip.values().max();
         let oldest = self.oldest_first.iter().find(|(_, (ip, _))| self.by_ip.get(ip) == most);

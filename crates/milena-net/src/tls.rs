@@ -252,8 +252,8 @@ impl Tls {
 }
 
 impl Stream {
-    /// Reads once and processes the data. Passes up to `room` bytes of plaintext to `put`, buffers the rest,
-    /// and returns the number of bytes passed.
+    /// Reads up to `most` bytes of ciphertext with one call of `from`, and decrypts them. Passes up to `room`
+    /// bytes of plaintext to `put`, buffers the rest, and returns the number of bytes passed.
     fn receive(
         &mut self,
         most: usize,

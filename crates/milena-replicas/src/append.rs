@@ -203,7 +203,7 @@ impl Partition {
         if expected.is_some_and(|expected| expected != (epoch, self.reader().log_end_offset())) {
             return Err(self.error(
                 ResponseError::NotLeaderOrFollower,
-                "the log has records that are not committed yet",
+                "the log has new records or a new leader epoch since the writer read it",
             ));
         }
         if !self.mirroring.admits(&batch.header, origin, open.producers()) {
@@ -211,7 +211,8 @@ impl Partition {
         }
         if !guard::admits(guard, &batch.header, open.producers(), epoch) {
             return Err(match guard {
-                // Clients retry this error, and the retry consults the coordinator again.
+                // Clients retry NOT_LEADER_OR_FOLLOWER, and the retry verifies the transaction with its
+                // coordinator again.
                 Guard::Verified { .. } => {
                     let message =
                         "the leader changed or the producer's transaction ended during verification";
@@ -294,8 +295,8 @@ impl Partition {
         }
     }
 
-    /// Returns the offset below which appends from `leader_epoch` are committed, or `None` if another broker
-    /// may have led since.
+    /// Returns the high watermark, below which this broker's appends in `leader_epoch` are committed. Returns
+    /// `None` if another broker may have led since that epoch.
     pub fn committed_end(&self, leader_epoch: i32) -> Option<i64> {
         let high_watermark = self.high_watermark();
         // Check the leadership after reading the high watermark, which is only meaningful if this broker was

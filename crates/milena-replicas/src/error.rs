@@ -40,7 +40,8 @@ impl PartitionError {
         }
     }
 
-    /// Returns the retriable error for a write that a mirror intercepts.
+    /// Returns the retriable error for a write to a partition that is being mirrored, or whose writes are
+    /// paused for a mirror's failback.
     pub fn diverted(partition: i32) -> PartitionError {
         let message = "the partition belongs to a KafkaMirror and does not accept writes at the moment";
         let error = PartitionError::new(partition, ResponseError::NotEnoughReplicas, message);

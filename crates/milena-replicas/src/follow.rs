@@ -48,8 +48,8 @@ impl Partition {
     /// Processes a follower's fetch and records its position.
     pub fn serve_follower(&self, fetch: &FollowerFetch) -> Served {
         if self.is_held() && self.leads_in(fetch.leader_epoch) {
-            // This log is empty until it learns its start offset from the bucket. The follower would wrongly
-            // conclude that the partition has no records.
+            // Reject the fetch, because this leader's log stays empty until it learns its start offset from
+            // the bucket. The follower would wrongly conclude that the partition has no records.
             return Served {
                 answer: LeaderResponse::Refused(Refusal::NotLeader),
                 moved: false,
@@ -58,7 +58,8 @@ impl Partition {
         }
         let reader = self.reader();
         let mut replica = self.replica.lock();
-        // The follower may already have records that a concurrent append has not reported yet.
+        // Update the leader state machine's log end offset first. The follower may already have fetched
+        // records of a concurrent append that has not updated it yet.
         let moved = self.note_ends(&mut replica, &reader);
         let served = replica.fetch(fetch, &DiskLogView(&reader), clock::steady_ms());
         self.publish(&replica, moved || served.moved);
@@ -154,7 +155,7 @@ impl Partition {
 
     /// Returns the leader and the next fetch to send to it, or `None` if this replica is not a follower.
     pub fn next_fetch(&self) -> Option<(i32, FollowerFetch)> {
-        // Wait for any append in progress.
+        // Take the log's lock, so that the fetch offset includes any append in progress.
         let log = self.log.lock();
         log.as_ref()?;
         let replica = self.replica.lock();
@@ -213,12 +214,12 @@ impl Partition {
         follower.appended(end, watermark);
         let watermark = follower.high_watermark();
         if self.high_watermark.swap(watermark, Ordering::AcqRel) != watermark {
-            // Consumers may fetch from followers (KIP-392).
+            // Wake waiting consumer fetches, because consumers may fetch from followers (KIP-392).
             self.watchers.mark();
         }
         match done {
-            // A new log start offset counts as a change, because DeleteRecords waits for followers to report
-            // it.
+            // Fetch again at once if the log start offset changed, even without new records, because
+            // DeleteRecords waits for followers to report their new log start offset.
             Ok(())
                 if matches!(answer, LeaderResponse::Records { .. })
                     && records.is_empty()
@@ -307,8 +308,8 @@ fn copy_from_leader(
 ) -> Result<(), StorageError> {
     if !records.is_empty() {
         match log.append_as_follower(records, now_ms) {
-            // The leader's log starts in the middle of a batch. An empty log restarts at that batch's base
-            // offset.
+            // The first batch begins below this empty log's end, because the leader's log start offset is in
+            // the middle of that batch. Restart the log at the batch's base offset.
             Err(StorageError::UnexpectedOffset { expected, got })
                 if got < expected && log.log_start_offset() == log.log_end_offset() =>
             {

@@ -10,7 +10,8 @@ use tokio::sync::Notify;
 
 /// The partition has no update for the follower.
 const IDLE: u8 = 0;
-/// The partition has an update that can wait for the next response.
+/// The partition has a non-urgent update for the follower, such as a new high watermark, which can wait for
+/// the next response.
 const QUEUED: u8 = 1;
 /// The partition has an update that must be sent now.
 const URGENT: u8 = 2;

@@ -1,4 +1,4 @@
-//! A lock-free record of how long this broker has been a partition's leader.
+//! A lock-free record of the leader epochs in which this broker has led a partition without interruption.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -17,8 +17,9 @@ impl LeadershipEpochs {
         self.0.store((since << 32) | (last + 1), Ordering::Release);
     }
 
-    /// Ends this broker's leadership unless `epoch` directly follows the last epoch in which it led. Call
-    /// this before publishing any state of the new epoch.
+    /// Marks this broker as no longer leading if `epoch` does not directly follow its last leader epoch,
+    /// because another broker may have led in between. Call this before requests can see any state of the new
+    /// epoch.
     pub fn end_before(&self, epoch: i32) {
         if self.epochs().is_some_and(|(_, last)| last.checked_add(1) != Some(epoch)) {
             self.end();

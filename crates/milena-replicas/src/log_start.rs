@@ -20,7 +20,7 @@ pub(crate) fn save(log: &Log) {
     }
 }
 
-/// Applies the saved start offset to a log that has just been opened.
+/// Raises the start offset of a newly opened log to the value in its `log-start-offset` file.
 ///
 /// # Errors
 /// The log is not writable.

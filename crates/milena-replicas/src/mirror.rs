@@ -24,8 +24,8 @@ pub enum Hold {
     Nothing = 0,
     /// Non-transactional writes are paused.
     Plain = 1,
-    /// All writes are paused, except those of transactions that are already open in the partition and must be
-    /// able to finish.
+    /// All writes are paused. Only transactions that are already open in the partition may still write, so
+    /// that they can finish.
     All = 2,
 }
 
@@ -33,7 +33,8 @@ pub enum Hold {
 pub(super) struct Mirroring {
     follows: AtomicBool,
     hold: AtomicU8,
-    /// Log end offset at the cutover, or -1 if this process did not observe the cutover.
+    /// The log end offset when mirroring stopped (the cutover), or -1 if that did not happen while this
+    /// process was running.
     cut_at: AtomicI64,
     /// The transactions that were last seen open in the mirror's source cluster.
     pub(super) placeholders: Mutex<Vec<Placeholder>>,
@@ -101,8 +102,8 @@ impl Partition {
         Some(self.mirroring.cut_at.load(Ordering::Acquire)).filter(|end| *end >= 0)
     }
 
-    /// Pauses the client writes that `hold` selects, until the next call or until the partition is mirrored
-    /// again.
+    /// Pauses client writes for a mirror's failback. `hold` selects which writes. The pause lasts until the
+    /// next call, or until the partition is mirrored again.
     pub fn hold_writes(&self, hold: Hold) {
         if self.mirroring.hold.load(Ordering::Acquire) != hold as u8 {
             let _log = self.log.lock();
@@ -111,7 +112,8 @@ impl Partition {
         }
     }
 
-    /// Returns whether a client's batch must wait because a mirror's failback has paused writes.
+    /// Returns whether a client's batch must wait because writes are paused for a failback to a mirror's
+    /// source cluster.
     pub fn holds(&self, batch: &BatchHeader) -> bool {
         self.with_log(|log| self.mirroring.holds(batch, log.producers())).unwrap_or(false)
     }
@@ -131,8 +133,8 @@ impl Partition {
             && self.with_log(|log| !log.producers().knows(batch.producer_id)) == Some(true)
     }
 
-    /// Returns whether a batch with a nonzero sequence number from an unknown producer must be retried,
-    /// because it may have overtaken the producer's first batch.
+    /// Returns whether to reject a batch with a retriable error because it may have overtaken its producer's
+    /// first batch. Call this for a batch with a nonzero sequence number from an unknown producer.
     pub fn sends_back(&self, batch: &BatchHeader) -> bool {
         self.early.sends_back(batch)
     }
@@ -184,9 +186,11 @@ impl Partition {
             let Some(open) = &mut *log else { return Err(self.not_leader()) };
             let found = (self.epoch_to_append_in(false)?, self.is_mirrored(), open.log_end_offset());
             if found != (leader_epoch, true, end) {
-                return Err(
-                    self.error(ResponseError::FencedLeaderEpoch, "the partition changed during the append")
-                );
+                return Err(self.error(
+                    ResponseError::FencedLeaderEpoch,
+                    "cannot write mirrored records: the leader epoch or log end offset changed, or \
+                     mirroring stopped",
+                ));
             }
             let changed = change(open, clock::now_ms());
             // Advance the high watermark even after an error, because the batches before the invalid one were

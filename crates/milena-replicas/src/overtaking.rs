@@ -1,6 +1,6 @@
-//! Keeps a producer's second request from overtaking its first. If both are in flight while a leader starts,
-//! the leader may reject the first. Accepting the second would then make the first one's retry out of order
-//! forever.
+//! Keeps an idempotent producer's second request from overtaking its first. If both are in flight while this
+//! broker becomes the leader, it may reject the first. If it then accepted the second, every retry of the
+//! first would fail as out of order.
 
 use std::collections::HashMap;
 
@@ -16,10 +16,10 @@ const MAX_EARLY_PRODUCERS: usize = 1000;
 pub struct EarlyBatches(Mutex<HashMap<i64, (i16, i32)>>);
 
 impl EarlyBatches {
-    /// Returns whether to reject a batch with a nonzero sequence number from an unknown producer, because it
-    /// may have overtaken the producer's first batch. The same batch is accepted when it arrives again.
-    /// Clients retry in order, so no earlier batch is outstanding then, and the log has merely lost the
-    /// producer's state.
+    /// Returns whether to reject a batch that has a nonzero sequence number although its producer is unknown.
+    /// Such a batch may have overtaken the producer's first batch, so it is rejected once and accepted when
+    /// it arrives again. Clients retry in order, so a second arrival shows that no earlier batch is
+    /// outstanding, and that the log has merely lost the producer's state.
     pub fn sends_back(&self, batch: &BatchHeader) -> bool {
         let sent = (batch.producer_epoch, batch.base_sequence);
         let mut early = self.0.lock();

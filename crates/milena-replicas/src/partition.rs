@@ -144,8 +144,8 @@ impl Partition {
         }
     }
 
-    /// Returns the offset up to which the log is compacted, or `None` if the log is closed or not a compacted
-    /// one.
+    /// Returns the offset up to which the log is compacted, or `None` if the log is closed or its
+    /// `cleanup.policy` does not include `compact`.
     pub fn cleaned_to(&self) -> Option<i64> {
         self.with_log(|log| log.config().cleanup_compact.then(|| log.first_dirty_offset())).flatten()
     }
@@ -217,7 +217,7 @@ impl Partition {
             return Err(self.not_leader());
         };
         if self.is_mirrored() {
-            let message = "the partition follows the source of a KafkaMirror; delete the records there";
+            let message = "a KafkaMirror copies this partition; delete the records in the source cluster";
             return Err(self.error(ResponseError::PolicyViolation, message));
         }
         let high_watermark = self.high_watermark();
@@ -227,8 +227,9 @@ impl Partition {
             return Err(self.error(ResponseError::OffsetOutOfRange, message));
         }
         if self.may_have_remote_records() {
-            // A tiered partition's records must be deleted from the manifest first, so that the manifest
-            // never ends before the local log starts (rule 18). A broker without a bucket cannot do that.
+            // A tiered partition's records are deleted from the manifest first and from the disks afterward,
+            // so that no gap opens between the manifest and the local log (rule 18). The request therefore
+            // fails on a broker that has no bucket configured.
             let message = "the partition has records in a bucket, and this broker has no bucket";
             let start = self.delete_in_bucket(offset);
             self.watchers.mark();
@@ -335,7 +336,8 @@ impl Partition {
     /// Reports the log's end for a recovery election in leader epoch `stored` (rule 8). Returns `None` if
     /// this replica has not seen that epoch or the partition has a leader.
     pub fn report(&self, stored: i32) -> Option<Report> {
-        // With both locks held, no append is in progress. Without a leader, no append can happen afterward.
+        // Take both locks, so that no append is in progress. The log end then stays final, because the report
+        // is made only while the partition has no leader.
         let log = self.log.lock();
         log.as_ref()?;
         self.replica.lock().report(stored, &DiskLogView(&self.reader()))
@@ -350,12 +352,16 @@ impl Partition {
             self.leadership.end()
         };
         if led {
-            warn!(partition = %self.name(), "the partition's state is no longer known; giving up leadership");
+            warn!(
+                partition = %self.name(),
+                "the control plane has no current state for this partition; giving up leadership"
+            );
         }
         self.announce_change();
     }
 
-    /// Rejects all leader epochs up to `known` from now on, and returns the highest rejected epoch (rule 13).
+    /// Fences this replica after an etcd restore: from now on it rejects all leader epochs up to `known`, and
+    /// all in which it may have acted. Returns the highest rejected epoch (rule 13).
     pub fn freeze(&self, known: i32) -> i32 {
         let refuses = {
             let _log = self.log.lock();
@@ -434,7 +440,7 @@ impl Partition {
             }
         } else if refused.code == ResponseError::KafkaStorageError && due {
             self.error_logged_at_ms.store(now_ms, Ordering::Relaxed);
-            error!(partition = %self.name(), %error, "the log cannot be used");
+            error!(partition = %self.name(), %error, "failed to read or write the partition's log");
         }
         refused
     }

@@ -15,7 +15,8 @@ use super::{Partition, PartitionError, follower_slots::FollowerSlot};
 use crate::{clock, stalls::watched};
 
 impl Partition {
-    /// Records the transactions that are open in the mirror's source cluster, for the next cutover.
+    /// Remembers the transactions that are open in the mirror's source cluster. When mirroring stops at the
+    /// cutover, a placeholder marker is appended for each of them.
     pub fn plan_placeholders(&self, placeholders: Vec<Placeholder>) {
         *self.mirroring.placeholders.lock() = placeholders;
     }
@@ -53,7 +54,11 @@ impl Partition {
             appended.map(drop).map_err(|error| self.storage_error(&error))
         });
         if let Err(error) = appended {
-            warn!(partition = %self.name(), %error, "cannot reserve offsets for open transactions; failback may be refused");
+            warn!(
+                partition = %self.name(), %error,
+                "failed to append placeholder markers for the transactions that are open in the mirror's \
+                 source cluster; a failback may be refused"
+            );
         }
         let moved = self.note_ends(replica, &self.reader());
         self.publish(replica, moved);

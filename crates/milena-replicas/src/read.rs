@@ -110,7 +110,7 @@ impl Partition {
     /// one.
     pub fn check_epoch(&self, epoch: i32) -> Result<(), PartitionError> {
         let current = self.state().leader_epoch;
-        let message = || format!("leader epoch {epoch} was given, the current one is {current}");
+        let message = || format!("the request has leader epoch {epoch}, but the current epoch is {current}");
         match epoch {
             -1 => Ok(()),
             _ if epoch < current => {
@@ -290,7 +290,8 @@ impl Partition {
         let mut near = state.isr.iter().map(|member| member.broker).filter(|id| is_near(*id)).peekable();
         // Most clients have no replica in their rack, so return before taking the replication lock.
         near.peek()?;
-        // A replica whose log starts later would make the consumer reset its offset.
+        // Skip replicas whose log starts after `offset`. They would return OFFSET_OUT_OF_RANGE, and the
+        // consumer would reset its offset.
         let has_it = |id: &i32| (0..=offset).contains(&self.followers.log_start_of(*id));
         let near = near.filter(has_it);
         let replica = self.replica.lock();
@@ -332,8 +333,8 @@ impl Partition {
     /// # Errors
     /// A transaction index cannot be read.
     pub fn aborted(&self, from: FetchFrom, found: &Fetched) -> Result<Vec<(i64, i64)>, PartitionError> {
-        // With a bucket, local records can be deleted at any time, so the fetch has already looked up the
-        // aborted transactions.
+        // If the broker has a bucket, the fetch has already looked up the aborted transactions. A later
+        // lookup could fail, because tiered storage can delete the local records at any time.
         if self.archived.is_some() { Ok(found.aborted.clone()) } else { self.aborted_on_disk(from, found) }
     }
 

@@ -34,7 +34,11 @@ impl Partition {
         match fs::File::create(log.dir().join(MARKER_FILE)) {
             Ok(_) => self.is_copy_noted.store(true, Ordering::Relaxed),
             Err(error) => {
-                debug!(partition = %self.name(), %error, "cannot create the marker file; a new leader will not throttle this replica")
+                debug!(
+                    partition = %self.name(), %error,
+                    "cannot create the file that marks this replica as rebuilding; a new leader will not \
+                     throttle it"
+                )
             }
         }
     }

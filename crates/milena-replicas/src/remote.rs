@@ -20,8 +20,8 @@ pub(super) const HOLD_FILE: &str = "begins-in-bucket";
 #[derive(Default)]
 pub(super) struct Remote {
     tracker: Mutex<RemoteTracker>,
-    /// Whether `tracker` says that the partition has, or may have, a manifest. Requests for other partitions
-    /// then need not lock `tracker`.
+    /// Whether `tracker` says that the partition has, or may have, a manifest. If false, requests need not
+    /// lock `tracker`.
     is_relevant: AtomicBool,
     /// Whether the log is empty and serves nothing until the manifest or a leader tells where it starts (rule 20).
     pub(super) is_held: AtomicBool,
@@ -105,11 +105,11 @@ impl Partition {
             );
         };
         match archived.trouble() {
-            // `Fenced` is not reported as a failure, because it only means that another broker is about to
-            // take over.
-            Some(TierError::Fenced(_)) | None => {
-                self.awaits_manifest().then(|| "the leader has not read the manifest yet".to_owned())
-            }
+            // `Fenced` means that a newer leader has written the manifest. That is part of a normal leader
+            // change, so it is not reported as a failure.
+            Some(TierError::Fenced(_)) | None => self
+                .awaits_manifest()
+                .then(|| "the leader has not read the manifest from the bucket yet".to_owned()),
             Some(error) => Some(error.to_string()),
         }
     }

@@ -62,7 +62,8 @@ impl Partition {
             Learned::Follows => debug!(partition = %self.name(), state = %state, "following"),
             Learned::Idles if state.leader == Some(self.me.broker) => error!(
                 partition = %self.name(), state = %state, mine = %self.me,
-                "not leading: the state names another generation of this log, which may have lost records"
+                "not leading: this broker was elected with another log generation, so its log may have lost \
+                 records since it joined the ISR"
             ),
             Learned::Idles if led => {
                 debug!(partition = %self.name(), state = %state, "no longer leading");
@@ -123,7 +124,8 @@ mod tests {
     #[test]
     fn restarted_leader_in_the_same_epoch_waits_for_all_replicas() {
         assert_eq!(leads(4).high_watermark(), 1);
-        // The previous incarnation may have proposed adding the other replica to the ISR.
+        // The broker led in this epoch before its restart, and may have proposed adding the other replica to
+        // the ISR. The high watermark therefore waits for that replica.
         assert_eq!(leads(5).high_watermark(), 0);
     }
 

@@ -46,7 +46,7 @@ thread_local! {
 struct Progress {
     thread: Thread,
     now: AtomicU64,
-    /// The counter's value at the last check.
+    /// The value of `now` at the watchdog's last check.
     seen: AtomicU64,
 }
 

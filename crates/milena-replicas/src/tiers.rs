@@ -20,7 +20,8 @@ use super::{Partition, follower_slots::FollowerSlot, log_start, remote::HOLD_FIL
 use crate::clock;
 
 impl Partition {
-    /// Attaches the partition's log in the bucket. `is_new` is set if the local log was just created.
+    /// Gives the replica access to the partition's records in the bucket. `is_new` is set if the local log
+    /// was just created.
     #[must_use]
     pub fn with_bucket(mut self, log: Arc<ArchivedLog>, is_new: bool) -> Partition {
         let (reader, state) = (self.reader(), self.state());
@@ -31,7 +32,11 @@ impl Partition {
             reader.log_end_offset() == 0 && (state.leader_epoch > 0 || !state.isr.contains(&self.me));
         let must_wait = is_late && is_new && self.config().tier.enabled;
         if must_wait && let Err(error) = fs::File::create(&note) {
-            warn!(partition = %self.name(), %error, "cannot create the marker file that says this log may start in the bucket");
+            warn!(
+                partition = %self.name(), %error,
+                "cannot create the begins-in-bucket marker file; after a restart, this empty replica may \
+                 not wait to learn its start offset"
+            );
         }
         if must_wait || (reader.log_end_offset() == 0 && note.exists()) {
             self.remote.is_held.store(true, Ordering::Release);
@@ -103,11 +108,12 @@ impl Partition {
         (self.leadership.covers(epoch) && !self.remote().has_discarded(&manifest)).then_some(manifest)
     }
 
-    /// Returns the partition's log start offset, given the local one. Returns `None` if that needs a manifest
-    /// which is not loaded.
+    /// Returns the partition's log start offset, including the records in the bucket. `local_start` is the
+    /// local log's start offset. Returns `None` if the result depends on the manifest and the manifest has
+    /// not been read yet.
     pub(super) fn log_start_with(&self, local_start: i64) -> Option<i64> {
-        // Read the start offset that a pending deletion requests before reading the manifest, because a new
-        // manifest replaces the request.
+        // Read the offset of a pending DeleteRecords request before reading the manifest. The request is
+        // cleared once a new manifest includes it, so the opposite order could miss it in both places.
         let wanted = self.archived().map_or(0, |archived| archived.wanted_start());
         match self.manifest() {
             Some(manifest) if manifest.segments.is_empty() => {
@@ -127,11 +133,13 @@ impl Partition {
         Some(start)
     }
 
-    /// Returns the offset below which no future leader can find records in the bucket.
+    /// Returns the log start offset that is durable in the bucket: no future leader can find earlier records
+    /// there.
     pub(super) fn start_in_manifest(&self) -> i64 {
         match self.manifest() {
             Some(manifest) if !manifest.segments.is_empty() => manifest.start,
-            // If no manifest is written yet, an earlier leader may still write one.
+            // Trust an empty manifest only once it is stored in the bucket. Until then, an earlier leader may
+            // still write a manifest with older records.
             Some(manifest) if (self.is_tiered() || self.remote().is_present()) && manifest.sequence > 0 => {
                 manifest.start
             }
@@ -183,8 +191,8 @@ impl LocalLog for Partition {
 
     fn drop_below(&self, leader_epoch: i32, offset: i64) {
         let drop = |log: &mut Log| {
-            // A mirrored partition keeps its last batch on disk, because the mirror compares it with the
-            // source's.
+            // A mirrored partition keeps its last batch on disk, because the mirror compares that batch with
+            // the source cluster's.
             let most = self.high_watermark() - i64::from(self.is_mirrored());
             Partition::leads_in(self, leader_epoch)
                 .then(|| log.delete_records(offset.min(most).max(0)).inspect(|_| log_start::save(log)))

@@ -50,12 +50,13 @@ impl Traffic {
         self.fetched.fetch_add(u64::try_from(bytes).unwrap_or(0), Ordering::Relaxed);
     }
 
-    /// Counts fetched bytes that went to a consumer which reads here because this replica is in its zone.
+    /// Counts bytes sent to a consumer that fetches from this replica because both are in the same zone
+    /// (KIP-392).
     pub fn count_fetched_nearby(&self, bytes: usize) {
         self.fetched_nearby.fetch_add(u64::try_from(bytes).unwrap_or(0), Ordering::Relaxed);
     }
 
-    /// Counts produced bytes that came from zone number `zone`.
+    /// Counts bytes received from a producer in the availability zone with index `zone`.
     pub fn count_produced_in(&self, zone: usize, bytes: u64) {
         if let Some(count) = self.produced_by_zone.get_or_init(Box::default).get(zone) {
             count.fetch_add(bytes, Ordering::Relaxed);

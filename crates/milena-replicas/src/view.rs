@@ -37,7 +37,7 @@ impl View {
             let message = format!("topic '{}' has {} partition(s)", topic.name, topic.partition_count());
             return Err(PartitionError::new(index, ResponseError::UnknownTopicOrPartition, message));
         };
-        let message = "another broker has this partition";
+        let message = "this broker has no replica of the partition";
         let mut error = PartitionError::new(index, ResponseError::NotLeaderOrFollower, message);
         error.leader = state.leader.map(|leader| (leader, state.leader_epoch));
         Err(error)

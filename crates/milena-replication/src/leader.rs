@@ -279,7 +279,8 @@ impl Leader {
         self.followers.iter().find(|(id, _)| *id == broker).map(|(_, position)| position)
     }
 
-    /// Returns a member's log end offset, or `None` if that log generation has not fetched in this epoch.
+    /// Returns a member's log end offset, or `None` if it has not fetched in this leader epoch with the log
+    /// generation that `member` names. The generation changes whenever a log may have lost records.
     fn position(&self, member: Member) -> Option<i64> {
         if member.broker == self.me {
             return Some(self.durable_end);

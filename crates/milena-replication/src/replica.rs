@@ -69,8 +69,8 @@ pub struct Conditions {
 /// The result of [`Replica::learn`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Learned {
-    /// The state was rejected because it is stale, or because a changed log generation requires an uncached
-    /// read.
+    /// The partition state was rejected. Either it is stale, or it came from a cache while this replica,
+    /// whose log may have lost records, accepts only an uncached read.
     Refused,
     /// The role did not change.
     Unchanged {
@@ -237,8 +237,8 @@ impl Replica {
         !matches!(std::mem::take(&mut self.role), Role::Idle)
     }
 
-    /// Stops leading or following while the stored state must not be acted on. Returns whether the replica
-    /// gave up a role.
+    /// Stops leading or following, because the partition state in the control plane is outdated, as after an
+    /// etcd restore. Returns whether the replica gave up a role.
     ///
     /// Unlike [`Replica::stand_down`], this keeps the leader state, so that the replica resumes where it
     /// stopped if it is still the leader.
@@ -299,13 +299,13 @@ impl Replica {
         })
     }
 
-    /// Fences the replica after it has reported its last known state to the operator, following an etcd
+    /// Fences the replica when it reports its last known partition state to the operator after an etcd
     /// restore (rule 13). From now on it rejects every leader epoch up to `stored`, and every epoch in which
     /// it may have acted. Returns the highest rejected epoch.
     ///
-    /// A repeated call, from a late request or after a restart, fences no additional epochs. The operator may
-    /// already have recovered a state from the first report, and the replica may have seen that state's epoch
-    /// ([`Replica::saw_epoch`]). Fencing that epoch would make the replica reject the recovered state.
+    /// Epochs that the replica has only seen in a message ([`Replica::saw_epoch`]) are not fenced. This
+    /// matters if the call is repeated, by a late request or after a restart. By then the operator may have
+    /// recovered the partition's state with a new epoch, and the replica must still accept that state.
     pub fn freeze(&mut self, stored: i32) -> i32 {
         if !is_enabled(Rule::ReportFreezes) {
             return self.lowest.max(stored);

@@ -27,7 +27,8 @@ pub(crate) enum Rule {
     JoinsAtStart,
     /// The high watermark waits for a leaving member until its removal has succeeded (rule 5).
     ShrinkSucceeds,
-    /// A leader that restarts within its epoch proposes nothing and waits for every replica (rule 10).
+    /// A leader that restarts and resumes in the same leader epoch proposes no ISR changes, and its high
+    /// watermark waits for every replica (rule 10).
     ResumesWaiting,
     /// A broker that reports its last known state after an etcd restore rejects the reported epochs from then
     /// on (rule 13).

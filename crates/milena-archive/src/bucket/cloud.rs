@@ -56,7 +56,7 @@ const PERMANENT_ERRORS: [(&str, &str); 17] = [
     ("AuthorizationHeaderMalformed", "the region or the access key is wrong"),
     ("RequestTimeTooSkewed", "the clock of this machine is wrong"),
     ("ExpiredToken", "the credentials have expired"),
-    ("InvalidToken", "the credentials are wrong"),
+    ("InvalidToken", "the server rejected the session token: check the credentials"),
     ("InvalidObjectState", "a lifecycle rule has moved the object to an archive class: restore it"),
     ("BlobArchived", "a lifecycle rule has moved the object to the archive tier: rehydrate it"),
     ("501 Not Implemented", NOT_IMPLEMENTED),
@@ -187,7 +187,8 @@ fn read_variables(location: &Location, options: &Options) -> Result<Variables, S
     Ok(all)
 }
 
-/// Returns the variables whose names begin with `start` and that the `object_store` builder recognizes.
+/// Returns the environment variables and credential files whose names begin with `start`, such as `aws_`, and
+/// are config keys of the `object_store` builder.
 fn known<'a, K: std::str::FromStr>(
     all: &'a Variables,
     start: &'a str,

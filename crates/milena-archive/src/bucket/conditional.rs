@@ -84,8 +84,8 @@ impl Bucket {
         match self.send_conditional(name, bytes, was, bare).await {
             Err(BucketError::LostRace) => match self.get(name).await {
                 Ok((_, version)) if was.is_some_and(|was| was.is_same_as(&version)) => Ok(None),
-                // The object already has these bytes, so the write lost to an earlier attempt of this call
-                // whose response was lost.
+                // The object already has these bytes, so an earlier attempt of this same write succeeded, and
+                // only its response was lost.
                 Ok((found, version)) if found == *bytes => Ok(Some(version)),
                 Err(BucketError::NotFound) if was.is_none() => Ok(None),
                 Ok(_) | Err(BucketError::NotFound) => Err(BucketError::LostRace),

@@ -117,7 +117,9 @@ impl Store for Emulator {
         Box::pin(async move {
             let (headers, body) = self.download(key, Some(range)).await?;
             let is_part = headers.contains_key(CONTENT_RANGE);
-            is_part.then_some(body).ok_or_else(|| unavailable("the emulator ignores ranges"))
+            is_part
+                .then_some(body)
+                .ok_or_else(|| unavailable("the emulator ignores the Range header of reads"))
         })
     }
 
@@ -153,7 +155,8 @@ impl Store for Emulator {
         })
     }
 
-    /// Uploads a part, and returns its end position as the part ID.
+    /// Uploads one part of a resumable upload. The API has no part IDs, so this returns the number of bytes
+    /// uploaded so far instead.
     fn put_part<'a>(&'a self, Part { id, index, pieces, .. }: Part<'a>) -> StoreFuture<'a, String> {
         let start = index as u64 * PART as u64;
         let end = start + size_of_pieces(pieces);
@@ -170,7 +173,8 @@ impl Store for Emulator {
             if made.size == size {
                 return Ok(());
             }
-            // fake-gcs-server appends a retried part twice.
+            // The object has the wrong size, so delete it. This happens because fake-gcs-server appends a
+            // retried part twice.
             self.delete(key).await?;
             Err(unavailable(format!("the emulator stored {} bytes instead of {size}", made.size)))
         })

@@ -97,7 +97,7 @@ impl FromStr for Location {
 /// Normalizes a path, so that two URLs can be compared.
 fn absolute(path: &str) -> Result<String, String> {
     let path = std::path::absolute(Path::new(path))
-        .map_err(|_| "the folder is missing: file:///folder".to_owned())?;
+        .map_err(|_| "the folder is missing from the URL: use file:///folder".to_owned())?;
     let mut plain = PathBuf::new();
     for part in path.components() {
         match part {

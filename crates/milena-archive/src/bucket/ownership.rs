@@ -23,9 +23,9 @@ use uuid::Uuid;
 
 use super::{Bucket, BucketError, Scheme, Version};
 
-/// Name of the object below the prefix.
+/// Name of the object that holds the prefix's current ownership token.
 pub(crate) const OWNER_OBJECT: &str = "owner.json";
-/// Highest format of the object that this release reads.
+/// Highest format version of `owner.json` that this release can read.
 const FORMAT: u32 = 1;
 /// Maximum number of ownership tokens that a broker saves. There are more than 2 only after failed writes or
 /// a change of prefix.
@@ -67,11 +67,11 @@ struct OwnerRecord {
     /// The random `incarnation` value that `cluster.json` had when this ownership token was written. The
     /// token is void once that value changes.
     incarnation: Option<Uuid>,
-    /// Whether this period of ownership began with a takeover, after which records may differ from those of
-    /// the previous owner.
+    /// Whether the owner took the prefix over from another cluster. If so, its records may differ from the
+    /// previous owner's.
     taken_over: bool,
-    /// Number of times that the owner could not replace this token, because it could not share the new token
-    /// with its other brokers. A rising count shows that the owner still runs.
+    /// Heartbeat counter. The owner increments it whenever it cannot replace the ownership token because it
+    /// cannot share a new token with its other brokers. A rising count shows that the owner is still running.
     #[serde(default)]
     heartbeats: u64,
 }
@@ -107,8 +107,8 @@ pub trait TokenStore: Send + Sync {
     /// Makes ownership tokens known to the cluster's other brokers, and waits until they can see them.
     fn share<'a>(&'a self, tokens: &'a [Token]) -> BoxFuture<'a, Result<(), String>>;
 
-    /// Decides whether the ownership token `token` is this cluster's. `is_saved` says whether this broker has
-    /// saved it.
+    /// Decides whether `token`, which was read from `owner.json`, belongs to this cluster. `is_saved` says
+    /// whether it is among the ownership tokens that this broker has saved.
     fn standing(&self, token: Token, is_saved: bool) -> BoxFuture<'_, Standing>;
 }
 
@@ -117,8 +117,8 @@ pub trait TokenStore: Send + Sync {
 pub struct Fenced {
     /// The cause and the remedy.
     pub reason: String,
-    /// Whether the prefix's current owner started from this cluster's records, so that the two agree on the
-    /// records from before they separated.
+    /// Whether the cluster that now owns the prefix started with this cluster's records, as a clone or
+    /// restored backup does. Both clusters then have the same records up to the point where they diverged.
     pub shares_history: bool,
 }
 
@@ -126,11 +126,11 @@ pub struct Fenced {
 /// always replace it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewal {
-    /// The ownership token is replaced before every write. This fences any clone or restored backup of the
-    /// cluster that lacks an uploaded record.
+    /// The ownership token is replaced before every write to the bucket. A clone or backup of the cluster
+    /// that was made before an upload then has an outdated token, and is fenced.
     BeforeWrites,
-    /// Writes only verify the ownership token. Replacing the token needs the control plane, to share the new
-    /// token with the other brokers, and writes must not depend on the control plane.
+    /// Writes to the bucket only verify the ownership token. Replacing the token would make them depend on
+    /// the control plane, through which a new token is shared with the other brokers.
     Explicit,
 }
 
@@ -168,7 +168,8 @@ pub struct Ownership {
     /// which must run one at a time.
     state: tokio::sync::Mutex<State>,
     fenced: Mutex<Option<Fenced>>,
-    /// ID of the last period of ownership ([`Token::series`]), if it began with a takeover.
+    /// If this cluster took the prefix over from another cluster, the ID of the period of ownership
+    /// ([`Token::series`]) that began with the takeover.
     takeover: Mutex<Option<Uuid>>,
 }
 
@@ -189,9 +190,11 @@ impl Ownership {
         self.fenced.lock().clone()
     }
 
-    /// Takes ownership of the prefix, which fences every copy of this cluster. Call this before the first
-    /// write, with the `incarnation` from a `cluster.json` that was just found to be this cluster's. A token
-    /// that was written under another incarnation is void.
+    /// Takes ownership of the prefix, which fences every clone or restored backup of this cluster. Call this
+    /// before the first write, right after checking that `cluster.json` names this cluster.
+    ///
+    /// `incarnation` is the random value of that name in `cluster.json`. An ownership token that was written
+    /// while `cluster.json` had another value cannot fence this cluster.
     ///
     /// # Errors
     /// [`BucketError::Denied`] if the cluster is fenced, or any error of the bucket.
@@ -210,8 +213,8 @@ impl Ownership {
             }
             match self.replace(state, found, is_own, incarnation).await {
                 Ok(()) if is_own => return Ok(()),
-                // The first token of a new owner is replaced once more, to verify that the server accepts a
-                // matching If-Match.
+                // A new owner loops once more and replaces the token that it has just written. This verifies
+                // that the server accepts a write whose If-Match header matches.
                 Ok(()) | Err(BucketError::LostRace) => {}
                 Err(error) => return Err(error),
             }
@@ -219,8 +222,9 @@ impl Ownership {
         Err(self.contended())
     }
 
-    /// Checks that the heartbeat count in `owner.json` does not change during `wait`. A change shows that an
-    /// owner is running but cannot replace its token, because it cannot reach its API server.
+    /// Checks that the heartbeat count in `owner.json` does not change during `wait`. The prefix's owner
+    /// increments the count instead of replacing its ownership token while it cannot reach its API server, so
+    /// a change shows that the owner is still running.
     ///
     /// # Errors
     /// [`BucketError::Denied`] if such an owner is running, or any error of the bucket.
@@ -230,8 +234,8 @@ impl Ownership {
         match self.read().await? {
             Some((after, _)) if after.token == before.token && after.heartbeats != before.heartbeats => {
                 Err(BucketError::Denied(format!(
-                    "a broker that cannot reach its API server still uses {}, and it may belong to a cluster that this one \
-                     was restored from. Restore its access to the API server, or stop it",
+                    "a broker that cannot reach its API server still uses {}, and it may belong to the cluster that this \
+                     cluster was restored from. Restore that broker's access to the API server, or stop that broker",
                     self.bucket.location()
                 )))
             }
@@ -289,7 +293,7 @@ impl Ownership {
         };
         let problem = match serde_json::from_slice::<OwnerRecord>(&bytes) {
             Ok(record) if record.format <= FORMAT => return Ok(Some((record, version))),
-            Ok(record) => format!("has format {}: upgrade this broker", record.format),
+            Ok(record) => format!("has the newer format version {}: upgrade this broker", record.format),
             Err(error) => {
                 format!("is damaged ({error}): stop all copies of this cluster, then delete the object")
             }
@@ -318,7 +322,11 @@ impl Ownership {
             Standing::Fenced(reason) => return Err(self.fence(state, &record, reason)),
         }
         if !is_saved && let Err(error) = self.save(state, Some(record.token), None) {
-            warn!(%error, "this broker depends on the other brokers to prove its ownership of the prefix");
+            warn!(
+                %error,
+                "failed to save the bucket's ownership token; this broker relies on the tokens that other \
+                 brokers have saved"
+            );
         }
         self.hold(state, record, version);
         Ok(())
@@ -365,8 +373,9 @@ impl Ownership {
             state.saved.iter().filter(|one| one.series == token.series).copied().collect();
         if let Err(reason) = self.store.share(&series).await {
             if let Some(own) = own {
-                // The token cannot be replaced, so write a heartbeat. A restored backup with this token would
-                // otherwise conclude that this cluster has stopped.
+                // The ownership token cannot be replaced, so increment the heartbeat count instead. If
+                // `owner.json` stayed unchanged, a restored backup that has the same token would conclude
+                // that this cluster has stopped.
                 let heartbeat = OwnerRecord { heartbeats: own.heartbeats.wrapping_add(1), ..own };
                 self.bucket.put_if(OWNER_OBJECT, heartbeat.encode()?, version.as_ref()).await?;
             }
@@ -440,10 +449,12 @@ impl State {
     }
 }
 
-/// Returns the ownership tokens that a broker must save to recognize its prefix later, given that the bucket
-/// holds `current` and `next` is about to be written. Tokens of earlier write attempts are kept, because
-/// those writes may still arrive. Tokens from other periods of ownership are kept, because the bucket URL may
-/// be changed back.
+/// Returns the ownership tokens that a broker must save in order to recognize `owner.json` as its own later.
+/// `current` is the token in the bucket, and `next` is about to replace it.
+///
+/// Tokens of earlier write attempts are kept, because those writes may still reach the bucket. Tokens of
+/// another [`Token::series`] are kept, because they may belong to a previous bucket URL that the cluster
+/// returns to.
 fn tokens_to_save(saved: &[Token], current: Option<Token>, next: Option<Token>) -> Vec<Token> {
     let is_superseded = |token: &Token| {
         current.is_some_and(|current| token.series == current.series && token.sequence <= current.sequence)

@@ -13,7 +13,7 @@ use super::{BucketError, Counters, Request, health::Health, store::StoreFuture};
 
 /// Base timeout of an attempt. The time to transfer its bytes at [`MIN_BYTES_PER_SECOND`] is added.
 const BASE_TIMEOUT: Duration = Duration::from_secs(15);
-/// The lowest acceptable transfer rate, in bytes per second.
+/// The slowest transfer rate that request timeouts allow for, in bytes per second.
 const MIN_BYTES_PER_SECOND: u64 = 256 * 1024;
 /// The delays before retries. Each is randomly shortened by up to half.
 const RETRY_DELAYS: [Duration; 3] =

@@ -10,7 +10,7 @@ use super::{BucketError, Entry, Version};
 /// The outcome of one request.
 pub(super) type StoreFuture<'a, T> = BoxFuture<'a, Result<T, BucketError>>;
 
-/// The precondition of a write.
+/// The precondition for writing an object: none, that it does not exist, or that it has a given version.
 #[derive(Clone, Copy)]
 pub(super) enum Condition<'a> {
     Always,

@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 
 use super::Token;
 
-/// Content of the file.
+/// The content of the file in which a data directory keeps its ownership tokens for a bucket prefix.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenFile {
     /// URL of the prefix.
     pub url: String,
-    /// The data directory in which the file was written.
+    /// The data directory that held this file when it was written.
     pub directory: DataDirectory,
     /// The ownership tokens that the prefix's `owner.json` may hold.
     pub tokens: Vec<Token>,

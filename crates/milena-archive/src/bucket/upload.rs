@@ -73,10 +73,11 @@ impl Upload {
         }
         let (bucket, key) = (&self.bucket, self.bucket.location.key(&self.name));
         let finish = || bucket.store.finish_upload(&key, &id, &self.parts);
-        // On some servers, assembling the parts takes as long as copying them.
+        // Scale the timeout with the object's size, because some servers copy all parts to assemble them.
         if let Err(error) = bucket.requests.send(Request::Put, self.sent / 64, &finish).await {
-            // An attempt whose response was lost may have completed the upload, so that the retry did not
-            // find it.
+            // An earlier attempt may have completed the upload and lost its response. The retry then fails
+            // because the upload ID no longer exists, so check whether the object exists with the expected
+            // size.
             let end = bucket.get_range(&self.name, self.sent - 1..self.sent + 1).await;
             if !end.is_ok_and(|end| end.len() == 1) {
                 return Err(map_missing_upload(error));

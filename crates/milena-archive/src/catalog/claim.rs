@@ -26,15 +26,16 @@ pub struct Claim {
     /// copied KafkaCluster resource has the same ID. Empty in standalone mode.
     #[serde(default)]
     pub name: String,
-    /// The UID of the KafkaCluster, followed by those of its other custom resources. A restored backup has
-    /// the same cluster ID and possibly the same name, but none of these UIDs. Empty in standalone mode.
+    /// The UIDs of the cluster's custom resources, starting with the KafkaCluster. They distinguish the
+    /// cluster from one restored from a Kubernetes backup, which has the same cluster ID and possibly the
+    /// same name, but new UIDs. Empty in standalone mode.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub uids: Vec<String>,
-    /// A random value that changes when the claim is re-created or taken over. The change voids the previous
-    /// owner's token in `owner.json`.
+    /// A random value that changes when a cluster takes the prefix over, for example after an administrator
+    /// has deleted `cluster.json`. The change invalidates the previous ownership token in `owner.json`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incarnation: Option<Uuid>,
-    /// The restore that initialized the cluster; `None` if it started empty.
+    /// The plan by which the cluster was restored or copied from another cluster; `None` if it started empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub beginning: Option<RestorePlan>,
 }
@@ -46,7 +47,8 @@ pub struct Claim {
 pub struct RestorePlan {
     /// The bucket URL of the origin: the cluster that this one is restored or copied from.
     pub url: String,
-    /// Whether this cluster is a disposable copy, whose objects are deleted with it.
+    /// Whether this cluster is a disposable copy of another cluster (`--copy-of`). Deleting a copy also
+    /// deletes its objects in the bucket.
     pub is_copy: bool,
     /// The time of the restore point that provides topics, configs, ACLs and offsets, in milliseconds since
     /// the Unix epoch.
@@ -71,7 +73,7 @@ pub struct RestorePlan {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoredTopic {
-    /// The topic ID in the origin.
+    /// The topic's ID in the cluster that it is restored or copied from.
     pub origin_id: Uuid,
     /// The partition count in the origin.
     pub partitions: i32,
@@ -101,15 +103,15 @@ impl Claim {
         };
         let claim = serde_json::from_slice(&bytes).map_err(|error| {
             BucketError::Denied(format!(
-                "{}/{NAME} is not a valid Milena claim ({error}): use another prefix",
+                "{}/{NAME} is damaged or was not written by Milena ({error}): use another prefix",
                 bucket.location()
             ))
         })?;
         Ok(Some((claim, version)))
     }
 
-    /// Writes this claim to `cluster.json` if that object has version `was`. If `was` is `None`, writes it
-    /// only if the object does not exist.
+    /// Writes `cluster.json`, provided that the existing object has version `was`. If `was` is `None`, the
+    /// object must not exist yet.
     ///
     /// # Errors
     /// See [`BucketError`].
@@ -175,8 +177,8 @@ impl Claim {
 /// Deletes the objects that a disposable copy of a cluster (`--copy-of`) wrote below its prefix, and returns
 /// their number.
 ///
-/// `own` is the claim as a broker of the copy knows it. Another broker may already have deleted the claim in
-/// the bucket.
+/// `own` is the content of the copy's `cluster.json` as the calling broker remembers it. It is needed because
+/// another broker may already have deleted that object.
 ///
 /// # Errors
 /// See [`BucketError`]. [`BucketError::Denied`] if the prefix does not belong to that copy.
@@ -195,7 +197,8 @@ pub async fn delete_copy(bucket: &Bucket, own: Option<&Claim>) -> Result<usize, 
         let names: Vec<String> = bucket.list(folder).await?.into_iter().map(|entry| entry.name).collect();
         if let Some(name) = names.iter().find(|name| name.ends_with(NAME)) {
             return Err(BucketError::Denied(format!(
-                "another cluster's prefix is nested inside the copy's, at {url}/{name}"
+                "cannot delete the disposable copy's objects: another cluster's prefix is nested inside its \
+                 prefix, at {url}/{name}"
             )));
         }
         count += names.len();

@@ -45,7 +45,8 @@ pub struct ClusterMetadata {
 /// The reason why no restore point was written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CutError {
-    /// Another attempt to take a restore point has used this sequence number.
+    /// Another attempt to take a restore point has used the same or a higher sequence number. The value is
+    /// the highest number known to be used.
     #[error("another broker is taking a restore point")]
     Superseded(u64),
     /// A broker or the bucket failed, or the cluster changed.
@@ -91,7 +92,9 @@ async fn mark_and_save(
 
     let covers = |wanted: &BTreeSet<(Uuid, i32)>| paused.iter().map(key).eq(wanted.iter().copied());
     if paused != resumed || !covers(&before.coordinators) || !covers(&after.coordinators) {
-        return Err(CutError::Failed("a group or transaction coordinator is moving".to_owned()));
+        return Err(CutError::Failed(
+            "a group or transaction coordinator is moving to another broker".to_owned(),
+        ));
     }
     let mut catalog = Catalog { groups, sequence: Some(sequence), ..after.catalog };
     set_ends(&mut catalog, &marked, &after.unplaced).map_err(CutError::Failed)?;
@@ -112,7 +115,7 @@ fn set_ends(
 ) -> Result<(), String> {
     let mut remaining: BTreeMap<_, _> = marked.iter().map(|led| (key(led), led)).collect();
     if remaining.len() < marked.len() {
-        return Err("a partition is changing its leader".to_owned());
+        return Err("two brokers claim to lead a partition: its leader is changing".to_owned());
     }
     for (name, topic) in &mut catalog.topics {
         for partition in 0..topic.partitions {
@@ -127,8 +130,8 @@ fn set_ends(
             }
         }
     }
-    // A broker reported a partition that the restore point's metadata lacks, and a transaction may have
-    // written to it.
+    // Fail if a broker reported a partition that the restore point's metadata lacks. A transaction may have
+    // written to that partition, and would be restored only in part.
     if remaining.is_empty() { Ok(()) } else { Err("a topic is being created or deleted".to_owned()) }
 }
 

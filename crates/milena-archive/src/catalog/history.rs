@@ -27,10 +27,11 @@ pub struct History {
     /// Number of writes. It makes the content of each write unique, because buckets derive an object's
     /// version from its content.
     pub(crate) revision: u64,
-    /// Sequence number of the restore point that last changed the partition's contents.
+    /// Sequence number of the latest restore point at which the partition's contents differed from the
+    /// previous restore point.
     changed_at: u64,
-    /// The partition's state after each change. For every restore point that one of these states covers, the
-    /// `segments` field lists all of the partition's segments.
+    /// The partition's log start offset and compacted offset, with one entry per change. If an entry applies
+    /// to a restore point, `segments` has all of the partition's segments for that restore point.
     states: Vec<Entry<State>>,
     segments: Vec<Entry<Segment>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -99,7 +100,7 @@ impl History {
     pub fn decode(bytes: &[u8]) -> Result<History, String> {
         let history: History = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
         if history.format > FORMAT {
-            return Err(format!("it has format {}, which needs a later release", history.format));
+            return Err(format!("its format version {} needs a later release of Milena", history.format));
         }
         Ok(history)
     }

@@ -46,7 +46,7 @@ pub struct Filter<'a> {
 pub struct Target<'a> {
     /// The desired number of brokers.
     pub brokers: i32,
-    /// Its own broker config.
+    /// The broker configs that the new cluster sets itself.
     pub settings: &'a Config,
     /// Whether to restore configs that require a broker restart.
     pub restarts: bool,
@@ -64,7 +64,7 @@ impl Catalog {
             let some: Vec<&str> = self.topics.keys().take(10).map(String::as_str).collect();
             let all = self.topics.len();
             return Err(format!(
-                "no topic is named {idle} in that restore point; its {all} topics include: {}",
+                "no topic is named {idle} in the chosen restore point; its {all} topics include: {}",
                 some.join(", ")
             ));
         }

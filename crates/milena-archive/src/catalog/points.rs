@@ -33,7 +33,8 @@ pub struct RestorePoints {
 struct Point {
     /// The restore point's sequence number, or `None` if it is not a consistent cut of the cluster.
     sequence: Option<u64>,
-    /// Ids of its tiered topics, loaded when a topic is deleted.
+    /// IDs of the restore point's tiered topics. They are loaded only when needed to decide whether a deleted
+    /// topic's objects can be removed.
     topics: Option<Arc<BTreeSet<Uuid>>>,
 }
 
@@ -85,9 +86,9 @@ impl RestorePoints {
     /// The reason why there is no new restore point. Earlier ones are not affected.
     pub async fn take(&mut self, cluster: &impl Cluster) -> Result<Catalog, CutError> {
         self.refresh().await?;
-        // Another broker may have used sequence numbers without writing a restore point. Starting at the
-        // current time skips them, which only saves one rejected attempt: correctness does not depend on the
-        // clock.
+        // Another broker may have used higher sequence numbers in attempts that wrote no restore point. Using
+        // the current time as a lower bound skips those numbers. A wrong clock only costs one rejected
+        // attempt.
         let sequence = self.last_sequence.saturating_add(1).max(u64::try_from(cluster.now_ms()).unwrap_or(0));
         self.last_sequence = sequence;
         let taken = cut::take(cluster, sequence).await;
@@ -98,8 +99,8 @@ impl RestorePoints {
         catalog.write(&self.bucket, time_ms).await?;
         self.points.insert(time_ms, Point { sequence: Some(sequence), topics: None });
         self.refresh().await?;
-        // If a later restore point appeared meanwhile, delete the restore point that was just written.
-        // Partition leaders may have considered it abandoned and released its objects for deletion.
+        // If another broker wrote a restore point with a higher sequence number meanwhile, delete ours.
+        // Partition leaders may have concluded that our attempt failed, and may be deleting its objects.
         if self.last_sequence > sequence {
             self.bucket.delete(&store::name_of(time_ms)).await?;
             return Err(CutError::Superseded(self.last_sequence));
@@ -147,7 +148,8 @@ impl RestorePoints {
                     let topics = Catalog::read(&self.bucket, *time_ms).await?.topics.into_values();
                     let ids: BTreeSet<Uuid> =
                         topics.filter(|topic| topic.tiered).map(|topic| topic.id).collect();
-                    // Most restore points have the same topics as the previous one.
+                    // Share the previous restore point's set of topic IDs if it is equal, as it usually is,
+                    // to save memory.
                     point.topics.insert(if ids == *previous { previous } else { Arc::new(ids) }).clone()
                 }
             };

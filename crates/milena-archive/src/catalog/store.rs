@@ -93,7 +93,7 @@ impl Catalog {
         let (bytes, _) = bucket.get(&name_of(time_ms)).await?;
         if parse_line::<Summary>(&bytes, 0, time_ms)?.format > FORMAT {
             return Err(BucketError::Denied(format!(
-                "a later release wrote {}: restore with that release",
+                "restore point {} was written by a later release of Milena: restore with that release",
                 name_of(time_ms)
             )));
         }
@@ -111,7 +111,8 @@ pub async fn read_summary(bucket: &Bucket, time_ms: i64) -> Result<Summary, Buck
 
 /// Reads the sequence number of a restore point. Returns None if it has none, or is too damaged to be restored.
 pub(super) async fn read_sequence(bucket: &Bucket, time_ms: i64) -> Result<Option<u64>, BucketError> {
-    // Read the whole object, because a bucket rejects a range read of an empty object.
+    // Read the whole object, not only the summary line. A damaged object may be empty, and a bucket rejects a
+    // range read of an empty object.
     let (bytes, _) = bucket.get(&name_of(time_ms)).await?;
     Ok(parse_line::<Summary>(&bytes, 0, time_ms).ok().and_then(|summary| summary.sequence))
 }
@@ -133,7 +134,11 @@ pub async fn find_restore_point(bucket: &Bucket, until_ms: Option<i64>) -> Resul
     let found = all.iter().rfind(|time_ms| until_ms.is_none_or(|until_ms| **time_ms <= until_ms));
     found.copied().ok_or_else(|| {
         BucketError::Denied(match all.first() {
-            Some(first) => format!("the first restore point in {url} is {}: choose a later one", show_time(*first)),
+            Some(first) => format!(
+                "the first restore point in {url} is {}, which is after the requested time: choose a later \
+                 time",
+                show_time(*first)
+            ),
             None => format!(
                 "no cluster has written a restore point to {url}: use the source cluster's object storage URL, including its prefix"
             ),

@@ -52,7 +52,7 @@ impl Shortfall {
         }
     }
 
-    /// Returns whether records that the bucket once had are known to be unavailable.
+    /// Returns whether this shortfall means that the bucket has lost records which it once had.
     fn is_damage(self) -> bool {
         matches!(self, Self::NoHistory | Self::MissingObjects | Self::CompactedSince)
     }
@@ -150,8 +150,8 @@ async fn check_cut(
     Ok((!has_all_objects(origin, folder, &contents, end).await?).then_some(Shortfall::MissingObjects))
 }
 
-/// Checks a partition of a restore point that is not a consistent cut. Such a restore reads the partition's
-/// current manifest.
+/// Checks whether a partition can be restored in full from its current manifest. The manifest is used if the
+/// restore point did not capture all partitions as one consistent state.
 async fn check_manifest(
     origin: &Bucket,
     folder: PartitionFolder,

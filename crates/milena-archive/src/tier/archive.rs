@@ -55,7 +55,7 @@ pub struct Limits {
 pub struct Transfers {
     /// Number of segment uploads, deletions or range reads.
     pub requests: AtomicU64,
-    /// Number of failed operations.
+    /// Number of segment uploads, deletions or range reads that failed.
     pub errors: AtomicU64,
     /// Bytes transferred by successful operations.
     pub bytes: AtomicU64,
@@ -108,8 +108,8 @@ pub struct Archive {
     /// Whether a leader must find `cluster.json` in the prefix before it concludes that a partition has no
     /// manifest.
     requires_claim: AtomicBool,
-    /// Signaled when a leader proposes a change to whether its partition is recorded as having records in the
-    /// bucket.
+    /// Signaled when a leader wants the control plane to update its record of whether a partition has records
+    /// in the bucket.
     pub(super) proposals: Notify,
     /// Sorted sequence numbers of the retained restore points; empty until they are known.
     pub(super) retained: Mutex<Arc<[u64]>>,
@@ -117,7 +117,7 @@ pub struct Archive {
     pub counters: Counters,
 }
 
-/// A segment and its location.
+/// A segment, with the bucket and object name from which it is read.
 #[derive(Clone)]
 pub(super) struct Object {
     bucket: Bucket,
@@ -161,8 +161,9 @@ impl Archive {
         self.bucket.pass_gate().await?;
         if self.requires_claim.load(Ordering::Relaxed) && Claim::read(&self.bucket).await?.is_none() {
             let url = self.bucket.location();
-            let reason =
-                format!("{url} has no cluster.json; check the endpoint, and that its volume is mounted");
+            let reason = format!(
+                "{url} has no cluster.json; check the endpoint, or for a file:// URL that the volume is mounted"
+            );
             return Err(BucketError::Unavailable(reason).into());
         }
         Ok(())

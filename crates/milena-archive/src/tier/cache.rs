@@ -30,7 +30,8 @@ const IDLE: Duration = Duration::from_secs(600);
 /// Most old records are read only once. If they are evicted quickly, the kernel never writes them to disk,
 /// and they displace neither recent records from the page cache nor other entries from this cache.
 const PASSED_BYTES: u64 = 64 << 20;
-/// Approximate interval between the batch positions that a chunk indexes, in bytes.
+/// Maximum size in bytes of a group of small batches that share one entry in a cached chunk's in-memory
+/// index.
 const MARK_BYTES: usize = 16 << 10;
 
 /// An LRU cache of values that are loaded asynchronously.
@@ -51,7 +52,7 @@ struct State<K, V> {
     evicted_early: VecDeque<K>,
 }
 
-/// How far readers have read a cache entry.
+/// Whether a cache entry is still unread, partly read, or has been read to its end.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Progress {
     Unread,
@@ -67,7 +68,7 @@ enum Slot<V> {
 
 /// The result of a cache lookup.
 pub(super) enum Lookup<V> {
-    /// The value, and whether this is its first lookup.
+    /// The value is cached. The flag is true if no reader has looked it up before.
     Here(Arc<V>, bool),
     /// The caller must load the value, and then call [`Slots::put`] or [`Slots::remove`].
     ToLoad,
@@ -113,7 +114,7 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
         }
     }
 
-    /// Records that a reader has reached the end of this value.
+    /// Records that a reader has read the cached value of `key` to its end, so that it may be evicted early.
     pub(super) fn note_passed(&self, key: K) {
         if let Some(Slot::Loaded { progress, .. }) = self.state.lock().slots.get_mut(&key) {
             *progress = Progress::Passed;
@@ -232,7 +233,7 @@ pub(super) struct CachedChunk {
     runs: Vec<Run>,
 }
 
-/// One batch, or several small adjacent batches.
+/// An entry in a cached chunk's in-memory index. It covers one batch, or several small adjacent batches.
 #[derive(Clone, Copy)]
 struct Run {
     position: usize,
@@ -252,7 +253,7 @@ pub(super) struct Span {
 impl CachedChunk {
     /// Writes whole batches to the first directory that accepts them.
     pub(super) fn write(dirs: &[PathBuf], batches: &[u8]) -> io::Result<CachedChunk> {
-        let mut written = Err(io::Error::other("there is no data directory"));
+        let mut written = Err(io::Error::other("no directory is configured for cache files"));
         for dir in dirs {
             written = write_unnamed(dir.join(format!("cache-{:016x}.tmp", rand::random::<u64>())), batches);
             if written.is_ok() {

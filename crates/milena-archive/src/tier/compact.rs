@@ -133,8 +133,8 @@ impl Keeper {
         let (mut writer, mut aborted) = ((group.len() > 1 || compaction.is_none()).then(begin), Vec::new());
         for segment in group {
             let (object, index) = log.open(manifest, segment).await?;
-            // Compaction removes all aborted records, so the aborted transactions are carried over only
-            // without it.
+            // Keep the list of aborted transactions when segments are only merged or copied. Compaction does
+            // not need to keep it, because it removes all aborted records.
             if compaction.is_none() {
                 aborted.extend_from_slice(&index.aborted);
             }

@@ -24,7 +24,7 @@ pub enum TierError {
     /// The partition has, or may have, records in the bucket, but its manifest is not there.
     #[error("manifest {0} is missing; check the bucket's URL and endpoint, and that its volume is mounted")]
     ManifestMissing(String),
-    /// The manifest lacks records that have left the disks.
+    /// The manifest ends before the local log starts, so the records in between are in neither place.
     #[error(
         "manifest {name} ends at offset {end}, but the local log starts at {local_start}; check whether the URL names an \
          outdated copy of the bucket"
@@ -32,7 +32,7 @@ pub enum TierError {
     ManifestOutdated {
         /// URL of the manifest.
         name: String,
-        /// Offset after its last record.
+        /// The offset after the last record that the manifest lists.
         end: i64,
         /// First offset on disk.
         local_start: i64,
@@ -45,7 +45,7 @@ pub enum TierError {
         /// A description of the damage.
         reason: String,
     },
-    /// A local operation failed.
+    /// A failure other than a bucket request, such as a disk error. The string describes it.
     #[error("{0}")]
     Local(String),
 }

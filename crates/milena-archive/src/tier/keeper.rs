@@ -1,10 +1,10 @@
-//! The keeper: a partition leader's task that uploads, expires and compacts segments in the bucket. It works
-//! in rounds, each of which does what is due. It is the only writer of the manifest.
+//! The keeper: a partition leader's task that uploads, expires and compacts segments in the bucket. Each call
+//! of [`Keeper::run_round`] does the work that is due. The keeper is the only writer of the manifest.
 //!
-//! Every change is a compare-and-swap on the manifest version that the keeper holds. After any failed change,
-//! the keeper rereads the manifest and forgets its uploads. So an object that the manifest lists neither
-//! before nor after a change can never be listed later, and the change can safely schedule it for deletion
-//! (rule 19).
+//! Every manifest change is a compare-and-swap on the version that the keeper last read or wrote. After a
+//! failed change, the keeper rereads the manifest and never lists an object that it uploaded before the
+//! failure. An object that the manifest lists neither before nor after a successful change therefore can
+//! never be listed later, and that change can safely schedule the object for deletion (rule 19).
 
 use std::{
     pin::pin,
@@ -37,22 +37,24 @@ const MAX_LOST_RACES: u32 = 5;
 
 /// The local replica that a [`Keeper`] works on.
 pub trait LocalLog: Send + Sync {
-    /// Returns a reader for its log.
+    /// Returns a reader for the replica's local log.
     fn reader(&self) -> Arc<LogReader>;
     /// Returns whether the replica leads in `leader_epoch`.
     fn leads_in(&self, leader_epoch: i32) -> bool;
     /// Returns the last stable offset: all records below it are committed and outside open transactions.
     fn stable_end(&self) -> i64;
-    /// Returns the producer state at that offset, in the format of a `.snapshot` file.
+    /// Returns the producer state as of `offset`, in the format of a `.snapshot` file.
     fn producers_at(&self, offset: i64) -> Vec<u8>;
-    /// Deletes the records below `offset` from the disks of all replicas, if it leads in that epoch.
+    /// Deletes the records below `offset` from the disks of all replicas, provided that this replica leads in
+    /// `leader_epoch`.
     fn drop_below(&self, leader_epoch: i32, offset: i64);
-    /// Restarts the log at `offset` if it leads in that epoch and still ends at `log_end`. Returns whether it
-    /// did.
+    /// Empties the local log and restarts it at `offset`, provided that this replica leads in `leader_epoch`
+    /// and the log still ends at `log_end`. Returns whether the log was restarted.
     fn go_on_from(&self, leader_epoch: i32, log_end: i64, offset: i64) -> bool;
-    /// Signals that the log continues from the bucket's records, so that it may accept appends.
+    /// Tells the replica that its log has been reconciled with the manifest. An empty log that waited to
+    /// learn its start offset may then accept appends.
     fn note_start_known(&self, leader_epoch: i32);
-    /// Returns whether the log is empty and waits to learn where it starts.
+    /// Returns whether the local log is empty and waits to learn its start offset from the manifest.
     fn is_held(&self) -> bool {
         false
     }
@@ -66,7 +68,7 @@ pub trait LocalLog: Send + Sync {
     fn remote(&self) -> RemoteTracker {
         RemoteTracker::without_control_plane()
     }
-    /// Proposes a new remote state, which says whether the partition has records in the bucket. It takes
+    /// Asks the control plane to record whether the partition has records in the bucket. The change takes
     /// effect once the control plane has recorded it.
     fn propose_remote(&self, _leader_epoch: i32, _data: RemoteData) {}
 }
@@ -95,7 +97,7 @@ struct Held {
     manifest: Arc<Manifest>,
     /// The object version; `None` if the bucket has no manifest.
     version: Option<Version>,
-    /// The log's truncation count when it was compared with the manifest.
+    /// The number of times that the local log had been truncated when it was compared with the manifest.
     truncations: u64,
 }
 
@@ -182,8 +184,9 @@ impl Keeper {
         if takeover.is_some() && takeover != found.takeover {
             lineage = self.compare_records(&next, log.clone(), lineage, policy).await?;
         }
-        // A log that is shorter than the manifest does not count as verified yet. Until it restarts at the
-        // manifest's end, it can still accept records that collide with the manifest's.
+        // Record that the manifest was verified after a prefix takeover, unless the local log is shorter than
+        // the manifest. Until such a log restarts at the manifest's end, it can still accept new records at
+        // offsets that the manifest already has.
         if lineage != Lineage::Shorter {
             next.takeover = takeover.or(next.takeover);
         }
@@ -192,7 +195,8 @@ impl Keeper {
             if next.segments != found.segments {
                 error!(
                     partition = %self.log.folder, offset, bucket_end = found.end(),
-                    "LOSS: the leader's log diverges from the bucket; the bucket's records are set aside for a week"
+                    "LOSS: the leader's log diverges from the bucket; the bucket's diverging records are no \
+                     longer served, and their objects are set aside for a week"
                 );
             }
         }
@@ -206,8 +210,9 @@ impl Keeper {
         }
         let is_new = version.is_none();
         if is_new {
-            // Search for unlisted objects now. Only while the manifest is new can the objects of a lost
-            // manifest be distinguished from those of failed uploads.
+            // Search for objects that no manifest lists right away. They may belong to a previous manifest
+            // that was lost, and once the new manifest has been in use they look like leftovers of failed
+            // uploads.
             self.sweep_at_ms = 0;
         }
         let must_write = next != found
@@ -218,7 +223,8 @@ impl Keeper {
             };
         let manifest = Arc::new(found);
         if lineage == Lineage::Same && next == *manifest {
-            // Serve reads even if the bucket rejects writes.
+            // Publish the manifest to readers before writing it, so that reads work even if the bucket
+            // rejects writes.
             self.log.publish_to_readers(self.leader_epoch, manifest.clone());
         }
         self.held = Some(Held { manifest, version, truncations });
@@ -226,7 +232,8 @@ impl Keeper {
             self.publish(next).await?;
         } else if !is_new {
             // Wait until this cluster's ownership of the prefix is confirmed. If this data directory is a
-            // copy of the owner's, the manifest may describe other records.
+            // clone of the owner's, the manifest may list records that the owner wrote and that differ from
+            // this log's.
             self.log.archive.bucket.pass_gate().await?;
         }
         if lineage == Lineage::Shorter {
@@ -251,8 +258,9 @@ impl Keeper {
     fn serve_shared_history(&self, theirs: &Manifest) {
         let local_start = self.local.reader().log_start_offset();
         let is_shared = self.log.archive.bucket.fenced().is_some_and(|fenced| fenced.shares_history);
-        // If the new owner has compacted beyond the shared records, it may have removed values that are
-        // superseded only by records that this cluster does not have.
+        // The new owner's segments are unusable if it has compacted past the records that both clusters
+        // share. It may then have removed a key's value in favor of a newer record that this cluster does not
+        // have.
         if is_shared && theirs.cleaned_to <= local_start && theirs.end() >= local_start {
             let mut shared = theirs.clone();
             shared.cut(local_start, i64::MAX);
@@ -267,7 +275,8 @@ impl Keeper {
         else {
             return Ok(());
         };
-        // Earlier releases and mirrors delete local records without updating the manifest first.
+        // A gap between the manifest and the local log is expected if an earlier release wrote the manifest
+        // or the partition is mirrored. Both delete local records without updating the manifest first.
         let may_have_gap = manifest.remote_version == 0 || self.local.is_mirrored();
         let end = manifest.end();
         if may_have_gap || manifest.segments.is_empty() || local_start <= end.max(since) {
@@ -357,7 +366,8 @@ impl Keeper {
             Err(BucketError::LostRace | BucketError::NotFound) => {
                 self.lost_races = self.lost_races.saturating_add(1);
                 let contended = format!(
-                    "{name} changes between every read and write: look for another writer or a cache"
+                    "conditional writes of {name} keep failing because it has changed: look for another \
+                     writer, or for a cache in front of the bucket"
                 );
                 return Err(match self.lost_races < MAX_LOST_RACES {
                     true => TierError::Changed,
@@ -401,11 +411,11 @@ impl Keeper {
         }
         let wanted = self.log.wanted_start();
         let deleted_to = wanted.min(reader.log_end_offset());
-        // Do not expire past the local log start offset, because a new leader may not know yet that all
-        // expired records are committed.
+        // Let retention raise the manifest's start only up to the local log start offset. The local deletion
+        // stops at the high watermark, which on a new leader may still be below some expired records.
         let start = start.min(reader.log_start_offset()).max(deleted_to);
         if !policy.tier.enabled && manifest.segments.is_empty() && !self.local.remote().is_present() {
-            // The bucket has no records, and none will be uploaded.
+            // Nothing to do: the partition has no records in the bucket, and tiering is disabled.
         } else if start > manifest.start {
             let last_epoch = reader.epoch_at(start - 1);
             self.change(|next| {
@@ -418,7 +428,8 @@ impl Keeper {
             })
             .await?;
         } else if wanted > 0 && self.held.as_ref().is_some_and(|held| held.version.is_none()) {
-            // Fence an earlier leader that may be about to write the first manifest with the deleted records.
+            // Write an empty manifest to fence earlier leaders. One of them may be about to write the
+            // partition's first manifest, which would bring back the records that were just deleted.
             self.publish(Manifest::clone(&manifest)).await?;
             self.log.publish_to_readers(self.leader_epoch, self.manifest()?);
         }
@@ -492,7 +503,11 @@ impl Keeper {
             return Err(TierError::Changed);
         }
         if segment.start > before.end() && !before.segments.is_empty() && self.log.wanted_start() == 0 {
-            warn!(partition = %log.folder, from = before.end(), to = segment.start, "records were deleted before they were copied");
+            warn!(
+                partition = %log.folder, from = before.end(), to = segment.start,
+                "records were deleted from the local log before they were uploaded; the bucket lacks these \
+                 offsets"
+            );
         }
         self.change(|next| {
             if next.segments.is_empty() {
@@ -501,7 +516,7 @@ impl Keeper {
             next.push(segment, &epochs);
         })
         .await?;
-        debug!(partition = %log.folder, segment = %segment.id, bytes = segment.bytes, "copied to the bucket");
+        debug!(partition = %log.folder, segment = %segment.id, bytes = segment.bytes, "uploaded a segment to the bucket");
         Ok(true)
     }
 
@@ -530,7 +545,8 @@ impl Keeper {
                 self.propose(RemoteData::Absent);
             }
         } else if !remote.is_present() && !remote.has_discarded(&manifest) {
-            // The segments come from an earlier release or from the cluster that this one was restored from.
+            // The manifest has segments that the control plane does not know of. An earlier release uploaded
+            // them, or they belong to the cluster that this one was restored from.
             self.propose(RemoteData::Present { since: reader.log_end_offset() });
         }
         Ok(())
@@ -541,8 +557,9 @@ impl Keeper {
         self.log.archive.proposals.notify_one();
     }
 
-    /// Finds objects that crashes and lost races left without a manifest entry, and schedules their deletion.
-    /// Runs at the start, again after the uploads of earlier leaders have ended, and then daily.
+    /// Finds objects that no manifest lists, which crashes and failed manifest writes leave behind, and
+    /// schedules their deletion. Runs when the leadership begins, again after the uploads of earlier leaders
+    /// have ended, and then daily.
     async fn sweep(&mut self, policy: &Policy) -> Result<(), TierError> {
         let has_manifest = self.held.as_ref().is_some_and(|held| held.version.is_some());
         if policy.now_ms < self.sweep_at_ms || !has_manifest {
@@ -556,8 +573,8 @@ impl Keeper {
         let folder = self.log.folder;
         let left =
             listed.iter().filter_map(|entry| folder.segment_of(&entry.name)).filter(|id| !known.contains(id));
-        // If the manifest is new, objects below its start belonged to a lost manifest, and are kept longer
-        // for inspection.
+        // If the manifest is new, unlisted objects below its start offset belonged to a previous manifest
+        // that was lost. Keep them longer, so that an administrator can inspect them.
         let (manifest, aside_ms) = (self.manifest()?, policy.now_ms.saturating_add(SET_ASIDE_MS));
         let lost_below = if manifest.sequence <= 2 { manifest.start } else { 0 };
         let left: Vec<_> = left
@@ -587,8 +604,8 @@ impl Keeper {
         if due.is_empty() {
             return Ok(false);
         }
-        // An object that a restore point needs is kept. It is scheduled for deletion again when its last
-        // restore point expires (rule 23).
+        // Do not delete an object that a restore point needs. It is scheduled for deletion again when the
+        // last restore point that needs it expires (rule 23).
         let Some(pinned) = self.pinned_objects().await? else { return Ok(false) };
         for id in due.iter().filter(|id| !pinned.contains(id)) {
             let _turn = self.log.archive.manifests.acquire().await;
@@ -604,7 +621,11 @@ impl Keeper {
         if !self.log.misses_borrowed.swap(false, Ordering::AcqRel) {
             return Ok(());
         }
-        warn!(partition = %self.log.folder, "the origin deleted an object that this partition reads; serving what the origin still has");
+        warn!(
+            partition = %self.log.folder,
+            "the cluster that this one was restored or copied from deleted a segment that this partition \
+             reads; serving the remaining records"
+        );
         for place in &self.manifest()?.origins {
             let folder = PartitionFolder { topic_id: place.topic_id, ..self.log.folder };
             match Manifest::read(&self.log.archive.bucket_at(place)?, folder).await? {

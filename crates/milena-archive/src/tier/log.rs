@@ -20,8 +20,8 @@ pub struct Origin {
     pub bucket: Bucket,
     /// The topic ID in the other cluster.
     pub topic_id: Uuid,
-    /// The time up to which records are restored, in milliseconds since the Unix epoch; `None` for all
-    /// records.
+    /// Only segments that were uploaded by this time are restored, in milliseconds since the Unix epoch.
+    /// `None` restores all segments.
     pub moment_ms: Option<i64>,
     /// Sequence number of the consistent restore point to take the records from, if there is one. It takes
     /// precedence over `moment_ms`.
@@ -37,7 +37,8 @@ pub struct ArchivedLog {
     shown: RwLock<Option<(i32, Arc<Manifest>)>>,
     /// The log start offset requested by DeleteRecords, which the manifest may not have yet.
     wanted_start: AtomicI64,
-    /// Whether a reader found that an object in another cluster's prefix is missing.
+    /// Whether a read failed because a segment is missing from the prefix of the cluster that this one was
+    /// restored or copied from.
     pub(super) misses_borrowed: AtomicBool,
     pub(super) work: Notify,
     pub(super) pins: Pins,

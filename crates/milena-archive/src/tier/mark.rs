@@ -29,14 +29,16 @@ const WRITE_ATTEMPTS: usize = 4;
 /// The committed part of a leader's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Bounds {
-    /// From the start of the partition, which may be in the bucket, to the high watermark.
+    /// The committed offsets: from the partition's log start offset, which may be in the bucket, to the high
+    /// watermark.
     offsets: Range<i64>,
     /// Producer id and first offset of each open transaction.
     open: BTreeSet<(i64, i64)>,
 }
 
 impl Bounds {
-    /// Reads the open transactions of `log`. The caller reads the high watermark while it has the log locked.
+    /// Collects the transactions that are open in `log` and began below `offsets.end`. That offset must be
+    /// the high watermark, read while the caller has held the log's lock.
     pub fn of(log: &Log, offsets: Range<i64>) -> Bounds {
         let mut open = BTreeSet::new();
         if log.producers().first_undecided_offset().is_some() {
@@ -53,13 +55,14 @@ impl Bounds {
 pub enum Scope {
     /// All committed records.
     Committed,
-    /// Only the records in the manifest, because `remote.log.copy.disable` is set.
+    /// Only the records that are already in the bucket, because `remote.log.copy.disable` forbids uploads.
     Copied,
-    /// None, because the topic is not tiered.
+    /// No records, because the topic is not tiered.
     Nothing,
 }
 
-/// Everything that determines a partition's contents at a restore point.
+/// The state of a partition's log and manifest at a restore point. Two restore points with equal positions
+/// contain the same records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Position {
     leader_epoch: i32,
@@ -103,7 +106,7 @@ pub struct Mark {
     local: Arc<dyn LocalLog>,
     manifest: Arc<Manifest>,
     position: Position,
-    /// The offsets that have to come from the local log.
+    /// The offsets that the manifest does not have yet, and that must be uploaded from the local log.
     tail: Range<i64>,
 }
 
@@ -116,10 +119,11 @@ impl Mark {
         scope: Scope,
         bounds: impl FnOnce() -> Option<Bounds>,
     ) -> Option<Mark> {
-        // The order of these steps matters. Deletion is blocked first, so that nothing that is read afterward
-        // can be deleted. The manifest is read after the local log start offset, so that there is no gap
-        // between the manifest and the local log. The manifest is read before the high watermark, so that no
-        // record in it was compacted away by a record beyond the restore point.
+        // The order of these steps matters. Deletion is blocked first, so that the records seen by the later
+        // steps stay available. The manifest is read after the local log start offset, so that there is no
+        // gap between the manifest and the local log. The manifest is read before the high watermark, so that
+        // compaction cannot have removed one of its records in favor of a record that the restore point
+        // omits.
         log.pins.holds.fetch_add(1, Ordering::SeqCst);
         let hold = Hold { log: log.clone(), may_leave_orphan: false };
         let reader = local.reader();
@@ -163,8 +167,8 @@ impl Mark {
     pub async fn save(mut self, sequence: u64, now_ms: i64) -> Result<(), CutError> {
         let log = self.hold.log.clone();
         let failed = |error: TierError| CutError::Failed(error.to_string());
-        // If this save fails, `restore-points.json` may or may not have changed. Forget the previous save, so
-        // that the next restore point does not rely on it.
+        // If this call fails, it is unknown whether `restore-points.json` has changed. Clear the record of
+        // what the previous restore point saved, so that the next restore point does not rely on it.
         let previous = log.pins.saved.lock().take();
         let (aborted, emptied) = self.transactions().map_err(failed)?;
         let reused = previous.map(|saved| self.reusable_tails(&saved, &emptied)).unwrap_or_default();
@@ -196,8 +200,9 @@ impl Mark {
         Err(failed(TierError::Changed))
     }
 
-    /// Returns whether the log is still the one whose end was noted, and `history` still lists the objects
-    /// reused from earlier restore points.
+    /// Returns whether the restore point can still be saved: the log has had no leader change or truncation
+    /// since its end offset was noted, and `history` still lists the `reused` objects of earlier restore
+    /// points.
     fn is_valid(&self, history: &History, reused: &[Segment]) -> bool {
         let current: BTreeSet<_> = history.current_segments().map(|segment| segment.id).collect();
         self.local.leads_in(self.position.leader_epoch)
@@ -205,8 +210,8 @@ impl Mark {
             && reused.iter().all(|tail| current.contains(&tail.id))
     }
 
-    /// Returns the transactions in the records to upload that were aborted before the restore point, and
-    /// those that were open at it.
+    /// Returns two sets of transactions among the records to upload: those that had been aborted when the
+    /// restore point was taken, and those that were still open.
     fn transactions(&self) -> Result<(Vec<AbortedTransaction>, OpenTransactions), TierError> {
         let mut open = self.position.bounds.open.clone();
         if self.tail.is_empty() {
@@ -221,9 +226,9 @@ impl Mark {
         Ok((aborted, open))
     }
 
-    /// Returns the records that were uploaded for earlier restore points and need no new upload. Reuse stops
-    /// at the first transaction that was open at the earlier restore point and has ended since, because its
-    /// batches were uploaded without records.
+    /// Returns the objects that were uploaded for earlier restore points and that this restore point can
+    /// reuse. Those uploads omit the records of transactions that were open at the time. Reuse therefore
+    /// stops at the first such transaction that has ended since.
     fn reusable_tails(&self, saved: &Saved, open: &OpenTransactions) -> Vec<Segment> {
         let (before, now) = (&saved.position, &self.position);
         let is_same_log = (before.leader_epoch, before.truncations) == (now.leader_epoch, now.truncations);

@@ -30,7 +30,7 @@ pub(super) struct Chunk {
     pub(super) bytes: u32,
     /// The offset after its last batch.
     pub(super) end: i64,
-    /// The largest timestamp of its records, -1 for none.
+    /// The largest record timestamp in the chunk, or -1 if there is none.
     pub(super) newest_ms: i64,
 }
 
@@ -85,7 +85,8 @@ impl Index {
         let Some(end) = end else { return Ok(None) };
         let (position, bytes) = (self.bytes(), u32::try_from(batches.len()).unwrap_or(u32::MAX));
         match self.chunks.last_mut() {
-            // Merge small pieces, such as those that compaction leaves.
+            // Extend the last chunk if the batches fit, so that many small appends, as in compaction, need
+            // few reads.
             Some(last) if u64::from(last.bytes) + u64::from(bytes) <= to_u64(CHUNK_BYTES) => {
                 *last = Chunk {
                     bytes: last.bytes + bytes,
@@ -183,15 +184,18 @@ pub(super) fn verify(bytes: &[u8], chunk: &Chunk) -> Result<(), String> {
     for batch in Batches::new(bytes) {
         let batch = batch.map_err(|error| error.to_string())?;
         batch.verify_crc().map_err(|error| error.to_string())?;
-        // No checksum covers offsets.
+        // Check that the offsets ascend, because a batch's checksum does not cover its base offset.
         if batch.header.last_offset() < end {
-            return Err(format!("offset {} follows offset {end}", batch.header.base_offset));
+            return Err(format!(
+                "a batch at offset {} overlaps the previous batch, which ends at offset {end}",
+                batch.header.base_offset
+            ));
         }
         end = batch.header.next_offset();
     }
     if end != chunk.end {
         return Err(format!(
-            "the batches at byte {} end at offset {end}, not at {}",
+            "the batches at byte {} end at offset {end}, but the index says {}",
             chunk.position, chunk.end
         ));
     }
@@ -213,7 +217,7 @@ pub(super) fn with_leader_epoch(bytes: Bytes, epoch: i32) -> Bytes {
     bytes.freeze()
 }
 
-/// Returns the byte range of the batches that end within `offsets`.
+/// Returns the range of `bytes` that holds the batches whose last offset is within `offsets`.
 pub(super) fn batches_within(bytes: &[u8], offsets: &Range<i64>) -> Range<usize> {
     let (mut within, mut position) = (0..0, 0);
     for batch in Batches::new(bytes).map_while(Result::ok) {

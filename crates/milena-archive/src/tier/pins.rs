@@ -21,7 +21,8 @@ use crate::{
 /// that they need.
 #[derive(Default)]
 pub(super) struct Pins {
-    /// Number of restore points that have noted the partition's end but not saved its records yet.
+    /// Number of restore points in progress that have noted the partition's end offset but have not saved its
+    /// records yet.
     pub(super) holds: AtomicUsize,
     /// Whether the partition's tiering task postponed work because a restore point is saving the partition.
     pub(super) keeper_waits: AtomicBool,
@@ -31,7 +32,8 @@ pub(super) struct Pins {
     seen: Mutex<Option<Box<SeenHistory>>>,
 }
 
-/// A summary of `restore-points.json` that shows, without a request, whether the file can be pruned.
+/// A cached summary of `restore-points.json`. It shows whether the file has entries that only expired restore
+/// points need, without a request to the bucket.
 struct SeenHistory {
     /// The leader epoch in which the file was read, and the file's revision.
     version: (i32, u64),
@@ -53,8 +55,8 @@ impl ArchivedLog {
         self.pins.holds.load(Ordering::SeqCst) > 0
     }
 
-    /// Returns whether the partition's tiering task has to wait because a restore point is saving the
-    /// partition. If so, the task is woken afterward.
+    /// Returns whether a restore point is saving the partition's records, so that the partition's tiering
+    /// task must not delete or compact them yet. If so, the task is woken when the save ends.
     pub(super) fn waits_for_mark(&self) -> bool {
         self.is_marked() && {
             self.pins.keeper_waits.store(true, Ordering::SeqCst);
@@ -144,8 +146,8 @@ impl Keeper {
             return Ok(Some(known));
         }
         let Some(pinned) = self.pinned_objects().await? else { return Ok(None) };
-        // Skip tails from later leader epochs, because their leader may be about to add them to a restore
-        // point.
+        // Delete only objects that were uploaded for a restore point (tails). Keep those of later leader
+        // epochs, because their leader may be about to add them to a restore point.
         unknown.retain(|id| id.is_tail && id.leader_epoch <= self.leader_epoch && !pinned.contains(id));
         self.delete_objects(unknown).await?;
         known.extend(pinned);

@@ -71,8 +71,8 @@ fn bytes_of(segments: &[SealedSegment]) -> u64 {
     segments.iter().map(|segment| segment.bytes).fold(0, u64::saturating_add)
 }
 
-/// Returns the first waiting segment if it is due for upload: it is below the last stable offset (rule 17),
-/// and the topic's copy lag has passed (KIP-1241).
+/// Returns the oldest segment that waits for upload, if it is due: it is below the last stable offset (rule
+/// 17), and `remote.copy.lag.ms` or `remote.copy.lag.bytes` is reached (KIP-1241).
 pub(super) fn next_to_copy(
     waiting: &[SealedSegment],
     active_bytes: u64,
@@ -117,7 +117,8 @@ pub(super) fn start_by_retention(manifest: &Manifest, uncopied_bytes: u64, polic
     manifest.segments.iter().take(gone).next_back().map_or(manifest.start, |last| last.end)
 }
 
-/// Returns the first offset that must stay on disk. It is never beyond the manifest's end (rule 18).
+/// Returns the offset below which local records may be deleted. It is never beyond the manifest's end, so
+/// that only uploaded records are deleted (rule 18).
 pub(super) fn local_start(
     manifest: &Manifest,
     sealed: &[SealedSegment],
@@ -172,8 +173,9 @@ pub(super) fn group_to_clean(sources: &[Segment], segment_bytes: u64) -> Vec<Vec
     groups
 }
 
-/// Returns the oldest small segments of one day that should be merged. A low-traffic partition gets a new
-/// segment every few minutes, so its manifest would otherwise grow without bound.
+/// Returns the oldest group of small adjacent segments to merge into one object. All were uploaded in the
+/// same period of `segment.ms`, which is capped at one day. A low-traffic partition gets a new segment every
+/// few minutes, so its manifest would otherwise grow without bound.
 pub(super) fn segments_to_merge(manifest: &Manifest, policy: &Policy) -> Option<Vec<Segment>> {
     let Policy { log, now_ms, .. } = policy;
     let span_ms = log.segment_ms.clamp(1, DAY_MS);
@@ -198,8 +200,9 @@ pub(super) fn segments_to_merge(manifest: &Manifest, policy: &Policy) -> Option<
     groups.find(|group| group.len() >= MIN_SEGMENTS_TO_MERGE)
 }
 
-/// Removes the segments of a compacted partition's first upload if an earlier leader left it incomplete, so
-/// that the leader with this `log` uploads its own. All of them must come from one replica (rule 18).
+/// Restarts the initial upload of a compacted partition that an earlier leader left incomplete, by removing
+/// its segments from the manifest. The whole initial upload must come from one replica, because replicas may
+/// have dropped different tombstones (rule 18). `log` is the new leader's offset range.
 pub(super) fn restart_baseline(
     manifest: &mut Manifest,
     log: Range<i64>,
@@ -208,15 +211,15 @@ pub(super) fn restart_baseline(
 ) {
     manifest.baseline_end = Some(log.end);
     if log.end < manifest.end() {
-        // Keep the segments: the bucket has the only copy of some records, and the log is about to continue
-        // from the manifest's end.
+        // Keep the uploaded segments, because they have records beyond the end of the local log. The log is
+        // about to restart at the manifest's end.
         return;
     }
     let from = log.start.max(manifest.start);
     manifest.cut(from, delete_at_ms);
     if let Some(epoch) = epoch_at(manifest.start - 1).filter(|_| manifest.segments.is_empty()) {
-        // Keep the epoch of the last deleted record, so that the next leader recognizes a log that still has
-        // deleted records.
+        // Keep the leader epoch of the last deleted record. If the next leader's log still has the deleted
+        // records, the epoch shows that its log does not diverge from the manifest.
         manifest.epochs = vec![(epoch, manifest.start)];
     }
 }
@@ -226,10 +229,11 @@ pub(super) fn restart_baseline(
 pub(super) enum Lineage {
     /// The log matches the manifest or continues after it.
     Same,
-    /// The log has lost records at its end, and nothing was appended since. It continues from the manifest's
-    /// end.
+    /// The log ends before the manifest does, because it lost records and has had no appends since. The
+    /// leader restarts the log at the manifest's end.
     Shorter,
-    /// The log diverges at this offset. Its records may be acknowledged, so they replace the manifest's.
+    /// The log diverges from the manifest at this offset. The log's records replace the manifest's, because
+    /// producers may have received acknowledgments for them.
     DiffersFrom(i64),
 }
 
@@ -252,8 +256,8 @@ pub(super) fn lineage(
         if log.start >= manifest.start {
             return Lineage::Same;
         }
-        // Records below the manifest's start are either deleted records that a crash brought back, or new
-        // records.
+        // The log has records below the manifest's start. Either they were deleted and reappeared after a
+        // crash, or they are new records that reuse old offsets. Their leader epoch tells which.
         let (last, theirs) = (epoch_at(log.end.min(manifest.start) - 1), manifest.epoch_at(manifest.start));
         return match log.end < manifest.end() {
             true if last <= theirs && last != Some(leader_epoch) => Lineage::Shorter,

@@ -144,8 +144,8 @@ impl ArchivedLog {
         Ok(None)
     }
 
-    /// Prefetches the chunks after a reader's current one: first `chunks` of its object, then those of the
-    /// `next` segments.
+    /// Prefetches the data that a sequential reader needs next: first the remaining `chunks` of its current
+    /// `object`, then the chunks of the `next` segments.
     fn load_ahead(
         self: &Arc<Self>,
         manifest: &Manifest,

@@ -10,7 +10,8 @@ use crate::{
     manifest::{Manifest, OriginLocation, Segment},
 };
 
-/// Returns the first manifest of a partition that begins with the restore point `sequence` of `origin`.
+/// Returns the initial manifest of a restored partition. It lists the segments that the partition had in the
+/// original cluster (`origin`) at restore point number `sequence`.
 pub(super) async fn first_manifest(
     origin: &Origin,
     folder: PartitionFolder,
@@ -20,7 +21,8 @@ pub(super) async fn first_manifest(
     let (history, _) = History::read(&origin.bucket, folder).await?;
     let contents = history.at(sequence).ok_or_else(|| {
         TierError::Local(format!(
-            "{}/{} no longer has the restore point; restore again from one that `milena backup list` shows",
+            "{}/{} no longer lists this cluster's restore point; restore again from a restore point that \
+             `milena backup list` shows",
             place.url,
             folder.history()
         ))
@@ -33,15 +35,16 @@ impl Keeper {
     /// Returns whether there may be more.
     pub(super) async fn copy_borrowed(&mut self, policy: &Policy) -> Result<bool, TierError> {
         let manifest = self.manifest()?;
-        // A disposable copy (`--copy-of`) copies only the objects that it could not find again in the
-        // original cluster's manifest: compacted segments, and those uploaded for a restore point.
+        // A restored cluster copies every object. A disposable copy (`--copy-of`) copies only the objects
+        // whose records it may not find again through the original cluster's manifest: segments of compacted
+        // topics, and objects that were uploaded for a restore point.
         let is_due = |segment: &&Segment| {
             segment.origin.is_some()
                 && segment.start < self.borrowed_below
                 && (policy.copies_borrowed || policy.log.cleanup_compact || segment.id.is_tail)
         };
-        // The newest objects are copied first, because the fewest restore points keep them from being
-        // deleted.
+        // Copy the newest objects first. Fewer of the original cluster's restore points refer to them, so
+        // they are the most likely to be deleted.
         let due = manifest.segments.iter().rfind(is_due).copied();
         let Some(segment) = due.filter(|_| policy.tier.copies()) else { return Ok(false) };
         let log = self.log.clone();
@@ -55,7 +58,7 @@ impl Keeper {
             Err(error @ (TierError::Missing(_) | TierError::Damaged { .. })) => {
                 error!(
                     partition = %log.folder, from = segment.start, to = segment.end, %error,
-                    "failed to copy restored records from the origin; continuing with earlier offsets"
+                    "failed to copy a restored segment from the original cluster's prefix; skipping it"
                 );
                 self.borrowed_below = segment.start;
             }

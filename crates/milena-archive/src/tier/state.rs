@@ -11,21 +11,24 @@ use crate::manifest::Manifest;
 pub struct RemoteTracker {
     /// State recorded in the control plane.
     recorded: Option<RemoteState>,
-    /// Change that is not recorded yet, with the leader epoch in which it was proposed.
+    /// The state that this leader has asked the control plane to record, and the leader epoch in which it
+    /// asked. `None` once it is recorded.
     proposed: Option<(i32, RemoteState)>,
     /// Whether a release that records no remote state may have tiered the partition.
     may_be_legacy: bool,
-    /// Whether no state will ever be recorded, so that uploads cannot wait for one.
+    /// Whether there is no control plane to record that the partition has records in the bucket. Uploads then
+    /// start without waiting for that.
     lacks_control_plane: bool,
 }
 
 impl RemoteTracker {
-    /// Returns the tracker of a log that cannot record a remote state.
+    /// Returns a tracker for a log that has no control plane to record whether it has records in the bucket.
     pub(super) fn without_control_plane() -> RemoteTracker {
         RemoteTracker { may_be_legacy: true, lacks_control_plane: true, ..RemoteTracker::default() }
     }
 
-    /// Applies the state from the control plane, and returns whether it changed.
+    /// Applies the control plane's record of whether the partition has records in the bucket. Returns whether
+    /// it changed.
     pub fn observe(&mut self, shown: Option<RemoteState>) -> bool {
         // Ignore an older state. A restored backup, or an operator of an earlier release, can revert the
         // state in the control plane.
@@ -49,7 +52,7 @@ impl RemoteTracker {
         self.recorded
     }
 
-    /// Returns whether the partition is recorded as having a manifest.
+    /// Returns whether the control plane has recorded that the partition has a manifest in the bucket.
     pub fn is_present(&self) -> bool {
         matches!(self.recorded, Some(RemoteState { data: RemoteData::Present { .. }, .. }))
     }
@@ -59,7 +62,8 @@ impl RemoteTracker {
         matches!(self.recorded, Some(RemoteState { data: RemoteData::Discarded { .. }, .. }))
     }
 
-    /// Returns whether no state is recorded and only the bucket can tell if it holds records.
+    /// Returns whether it is unknown if the partition has records in the bucket: the control plane has
+    /// recorded nothing, and an earlier release may have uploaded some.
     pub fn is_unverified(&self) -> bool {
         self.recorded.is_none() && self.may_be_legacy
     }
@@ -75,8 +79,8 @@ impl RemoteTracker {
     }
 
     /// Returns whether the leader in `leader_epoch` may upload segments and delete their local copies. The
-    /// leader must wait while it has a pending proposal to change the partition's tiered storage state,
-    /// because the control plane can record that change at any time.
+    /// control plane must have recorded that the partition has a manifest. The leader must also have no
+    /// pending request to change that record, because the change could take effect at any time.
     pub fn allows_tiering(&self, leader_epoch: i32) -> bool {
         self.lacks_control_plane || (self.is_present() && self.proposal(leader_epoch).is_none())
     }
@@ -101,7 +105,8 @@ impl RemoteTracker {
         }
     }
 
-    /// Proposes the remote state changes that need no access to the bucket. `is_held` says that the log is
+    /// Updates the control plane's record of whether the partition has records in the bucket, by proposing
+    /// the changes that follow from the topic config and the local log alone. `is_held` says that the log is
     /// empty and waits for the manifest, and `discards` is the result of [`discards_remote_data`].
     pub fn propose_from_config(
         &mut self,
@@ -121,8 +126,8 @@ impl RemoteTracker {
         }
     }
 
-    /// Returns the remote state that the leader in `leader_epoch` has to write to the control plane, which
-    /// currently has `shown`.
+    /// Returns the [`RemoteState`] that the leader in `leader_epoch` must write to the control plane, or
+    /// `None` if `shown`, the control plane's current value, is up to date.
     pub fn to_record(&self, leader_epoch: i32, shown: Option<RemoteState>) -> Option<RemoteState> {
         self.proposal(leader_epoch).or(self.recorded).filter(|state| state.version > version(shown))
     }

@@ -12,8 +12,9 @@ use super::{CHUNK_BYTES, Keeper, Policy, TierError, plan::Lineage, run_blocking}
 use crate::manifest::Manifest;
 
 impl Keeper {
-    /// Compares the batches in the bucket with those of the local log, which spans the offsets `log`. This
-    /// corrects `by_epochs`, the result of comparing only their leader epochs.
+    /// Determines whether the local log diverges from the bucket by comparing their batches. `log` is the
+    /// local log's offset range. `by_epochs` is the result of comparing only leader epochs, which can be
+    /// wrong after a prefix takeover.
     pub(super) async fn compare_records(
         &self,
         manifest: &Manifest,
@@ -36,14 +37,15 @@ impl Keeper {
             let may_drop_log = run_blocking(|| has_expired(&self.local.reader(), policy))?;
             return match by_epochs {
                 Lineage::Same | Lineage::Shorter if !may_drop_log => Err(self.incomparable(
-                    "the bucket starts after the log's end",
+                    "the bucket's records start after the end of the local log",
                     "move the manifest's folder out of the prefix and give up the tiered records",
                 )),
                 _ => Ok(by_epochs),
             };
         }
         if policy.log.cleanup_compact {
-            // Either side may have compacted earlier batches, so a difference there proves nothing.
+            // Compare only the last batch that both have. The log and the bucket may have compacted earlier
+            // batches differently, so a difference there does not prove divergence.
             if self.matching_end(manifest, end - 1..end).await? >= end {
                 return Ok(by_epochs);
             }
@@ -51,7 +53,7 @@ impl Keeper {
             return match log_replaces_bucket {
                 true => Ok(Lineage::DiffersFrom(log.start)),
                 false => Err(self.incomparable(
-                    "they differ, and compaction hides where they separated",
+                    "their records differ, and compaction has made it impossible to find where they diverge",
                     "set cleanup.policy=delete and retention.ms=-1 until the partition recovers",
                 )),
             };
@@ -81,8 +83,9 @@ impl Keeper {
 
     fn incomparable(&self, cause: &str, remedy: &str) -> TierError {
         TierError::Local(format!(
-            "after the takeover of the prefix, the log cannot be joined with {}, because {cause}. Both stay unchanged. To use \
-             the bucket's records, restore a new cluster from this prefix. To use the log's records instead, {remedy}",
+            "after this cluster took over the prefix, the local log cannot be reconciled with {}, because {cause}. \
+             Both stay unchanged. To use the bucket's records, restore a new cluster from this prefix. To use the \
+             log's records instead, {remedy}",
             self.log.folder.manifest()
         ))
     }

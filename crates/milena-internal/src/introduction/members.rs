@@ -14,9 +14,11 @@ use crate::endpoint::field;
 use crate::frame::malformed;
 use crate::{DecodeError, Endpoint, Member, PublicKey};
 
-/// The KafkaCluster condition that indicates that the registry of the brokers' and the operator's public keys
-/// is complete. Once it is true, Leases no longer determine membership. An operator from an older release,
-/// whose brokers register only in Leases, removes the condition with its first status update.
+/// Type of the KafkaCluster condition that is true once the public keys of all brokers and the operator are
+/// in the key registry (see [`object_name`]). From then on, keys in Leases no longer authenticate a peer.
+///
+/// After a downgrade to a release whose brokers register only in Leases, the operator's first status update
+/// removes the condition.
 pub const CONDITION: &str = "Members";
 
 /// Prefix of the annotation names.

@@ -1,5 +1,6 @@
 //! Reads from a partition with records both on disk and in the bucket. Local records can be deleted at any
-//! time, so a local result is valid only if the log start offset has not passed it afterwards.
+//! time, so after each local read the caller checks that the local log still starts at or before the offset
+//! that was read.
 
 use kafka_protocol::ResponseError;
 use milena_archive::tier::{Located, ReadRequest, TierError};
@@ -98,7 +99,8 @@ impl Partition {
             && (self.is_held() || self.log_start_with(self.reader().log_start_offset()).is_none())
     }
 
-    /// Returns the partition's log start offset and the local one.
+    /// Returns the partition's log start offset, which may be in the bucket, and the start offset of the
+    /// local log.
     fn starts(&self) -> Result<(i64, i64), PartitionError> {
         let local_start = self.reader().log_start_offset();
         match self.log_start_with(local_start) {
@@ -127,8 +129,8 @@ impl Partition {
     /// Returns the log start offset.
     ///
     /// # Errors
-    /// OFFSET_NOT_AVAILABLE until the manifest is read, because a consumer that started later would skip
-    /// records.
+    /// OFFSET_NOT_AVAILABLE until the leader has read the manifest. Returning the local log start offset
+    /// instead would make consumers skip the records in the bucket.
     pub fn earliest_offset(&self) -> Result<FoundOffset, PartitionError> {
         match self.starts() {
             Ok((start, _)) => Ok(self.found_at(start)),
@@ -169,11 +171,14 @@ impl Partition {
         manifest.epoch_end(epoch).filter(|(_, end)| *end <= self.reader().log_start_offset())
     }
 
-    /// Makes the client retry if a search on disk found a record that is deleted, but not removed from the
-    /// disk yet.
+    /// Returns `found`, or a retriable error if it is below the log start offset `start`. That happens when a
+    /// search finds a deleted record that has not been removed from the disk yet.
     fn unless_deleted(&self, found: FoundOffset, start: i64) -> Result<FoundOffset, PartitionError> {
         if (0..start).contains(&found.offset) {
-            return Err(self.error(ResponseError::OffsetNotAvailable, "records are being deleted"));
+            return Err(self.error(
+                ResponseError::OffsetNotAvailable,
+                "the record that was found is being deleted; retry the lookup",
+            ));
         }
         Ok(found)
     }
@@ -203,7 +208,8 @@ impl Partition {
     /// # Errors
     /// As [`Partition::search_time`].
     pub async fn search_max_timestamp(&self, reach: Reach) -> Result<FoundOffset, PartitionError> {
-        // Search the disk first. Records that are deleted from it afterwards are in the manifest read next.
+        // Search the disk before reading the manifest. Records that leave the disk in between are then in the
+        // manifest, so the search misses none.
         let on_disk = self.max_timestamp_offset(reach)?;
         let (start, local_start) = self.starts()?;
         let (Some(archived), Some(manifest)) = (self.archived(), self.manifest()) else { return Ok(on_disk) };

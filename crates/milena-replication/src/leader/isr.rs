@@ -35,10 +35,11 @@ pub enum PeerHealth {
     Well,
     /// The broker has been silent for some time, so shorter lag limits apply to it.
     Silent {
-        /// Maximum lag, in milliseconds.
+        /// Time for which the silent broker may lag before it is removed from the ISR, in milliseconds.
         patience_ms: i64,
-        /// Maximum time that the leader waits for the broker's first fetch after this leadership began, in
-        /// milliseconds. It is shorter for a broker that was connected earlier and then fell silent.
+        /// The lag limit that applies instead of `patience_ms` if the broker has not fetched since this
+        /// leadership began, in milliseconds. It is shorter for a broker that was connected earlier and then
+        /// fell silent.
         unheard_ms: i64,
     },
     /// The broker is down, or cannot serve its replica.

@@ -107,8 +107,8 @@ pub struct HeldSnapshot(Vec<Held>);
 /// The records that the ISR and ELR members of one partition hold.
 struct Held {
     records: BTreeSet<(i64, Record)>,
-    /// The highest log end offset among the members. Tracked separately because retention may have deleted
-    /// every record.
+    /// The highest log end offset among the ISR and ELR members. It cannot be derived from `records`, because
+    /// retention may have deleted every record.
     end: i64,
 }
 
@@ -138,7 +138,8 @@ impl Checker {
         }
     }
 
-    /// Records that etcd was restored while brokers were running.
+    /// Allows the partition's latest offset to go backward, because etcd was restored while brokers were
+    /// running.
     pub fn be_lenient(&mut self, partition: usize) {
         self.seen[partition].lenient = true;
     }
@@ -192,7 +193,8 @@ impl Checker {
                 && !lost()
         });
         if let Some(offset) = differs {
-            let what = format!("partition {partition}, offset {offset}, from a follower");
+            let what =
+                format!("partition {partition}, offset {offset}: a follower serves a different record");
             self.record_in(partition, Violation::TwoValues, what);
         }
     }
@@ -268,7 +270,7 @@ impl Checker {
             self.record_in(partition, Violation::WrongAcknowledged, what);
         }
         if first != broker {
-            let what = format!("partition {partition}, epoch {}: {first} and {broker}", record.epoch);
+            let what = format!("partition {partition}, epoch {}: brokers {first} and {broker}", record.epoch);
             self.record_in(partition, Violation::TwoLeaders, what);
         }
     }
@@ -304,8 +306,9 @@ impl Checker {
             let end = logs_end(members_logs(state, nodes, partition));
             if end < before.end {
                 seen.told.values_mut().for_each(|told| *told = (*told).min(end));
-                // Records that retention had deleted in this range are in the history but in no log. New
-                // records may reuse their offsets.
+                // The ISR and ELR members have lost the offsets from `end` on. Exempt the committed records
+                // there even if retention had already deleted them from every log, because new records may
+                // reuse their offsets.
                 let lost = at(end)..at(before.end).min(seen.records.len());
                 for index in lost.filter(|index| seen.records[*index].is_some()) {
                     seen.excused[index] = true;

@@ -108,8 +108,9 @@ impl World {
             self.trace(|| {
                 format!("broker {broker}'s ISR change for partition {partition} ends with {outcome:?}")
             });
-            // With these rules disabled, the stored state differs from the proposal, so the broker must learn
-            // it from the watch.
+            // If one of these safety rules is disabled, the simulated API server stores a state that differs
+            // from the proposal. Report the outcome as unknown, so that the broker learns the stored state
+            // from its watch.
             let rewriting = [Broken::ElrCleared, Broken::LeavesInNewEpoch].map(Some).contains(&self.broken);
             let rewritten = rewriting && outcome == Outcome::Succeeded;
             let outcome = if rewritten { Outcome::Unknown } else { outcome };

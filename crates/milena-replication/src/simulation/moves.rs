@@ -11,7 +11,8 @@ use super::rules::Broken;
 use super::world::World;
 use crate::{Change, Replica};
 
-/// The assignment that the KafkaTopic's annotation and spec request.
+/// The partition reassignments that the KafkaTopic's annotation requests, and the replication factor in its
+/// spec.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RequestedAssignment {
     pub moves: Moves,

@@ -54,7 +54,7 @@ pub enum Message {
         id: u32,
         changes: Vec<(usize, Change)>,
     },
-    /// The response to `Patch`. `done` is whether the changes were stored.
+    /// The API server's response to a leader's ISR changes (`Patch`). `done` is whether it stored them.
     PatchResponse {
         to: usize,
         life: u32,
@@ -166,7 +166,8 @@ impl Network {
         let nth = rng.below(count);
         let (at, _) = self.in_flight.iter().enumerate().filter(ready).nth(nth)?;
         let (_, message) = self.in_flight.swap_remove(at);
-        // A write that was already sent reaches the API server even if its sender is cut off now.
+        // A write that is already in flight reaches the API server, even if its sender has lost its
+        // connection since.
         let left = matches!(message, Message::Patch { .. } | Message::Put { .. }) && !self.api_down;
         (left || !self.is_cut(&message)).then_some(message)
     }

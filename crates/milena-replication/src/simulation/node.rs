@@ -277,9 +277,10 @@ impl World {
         let version = match process.seen {
             Some(seen) if seen == newest => newest,
             Some(seen) => seen + 1 + self.rng.below(newest - seen),
-            // The initial list may be stale. This is harsher than reality, where brokers bypass caches for
-            // lists. After a restore, the list is never older than this process. Otherwise it could show a
-            // recovered partition as still on hold, and the broker would respond to late requests.
+            // The broker's initial list may be stale, which is harsher than reality, where it bypasses
+            // caches. After an etcd restore, however, the list is never older than the start of this process.
+            // An older list could show an already recovered partition as waiting for recovery, and the broker
+            // would then respond to late recovery requests.
             None => {
                 let floor = self.store.floor;
                 let oldest = if floor > 0 { floor.max(process.born) } else { floor };
@@ -421,7 +422,8 @@ impl World {
         self.publish(broker, partition);
     }
 
-    /// Replays follower positions from an earlier epoch, to implement [`Broken::ThisEpoch`].
+    /// Makes the leader count follower positions from an earlier leader epoch, by replaying them as fetches.
+    /// This breaks the rule [`Broken::ThisEpoch`] on purpose.
     pub fn count_former_positions(&mut self, broker: usize, partition: usize) {
         let node = &mut self.nodes[broker];
         let log = &node.disk.logs[partition];

@@ -305,8 +305,8 @@ impl World {
         nodes.map(|(broker, node)| (id(broker), node.generation())).collect()
     }
 
-    /// Marks the Leases of dead brokers so that leaders see it, unless a Lease has changed in the meantime
-    /// (rule 7).
+    /// Marks each dead broker's Lease as dead, so that partition leaders remove the broker from their ISRs.
+    /// Skips a Lease that has changed since this operator saw it (rule 7).
     fn mark_dead_brokers(&mut self, at: usize, brokers: &Brokers) {
         for (id, _) in brokers.iter().filter(|(_, broker)| broker.liveness == Liveness::Dead) {
             let broker = usize::try_from(*id).unwrap();

@@ -39,7 +39,7 @@ impl World {
         let declared = how != Restores::Undeclared;
         let stopped = how == Restores::Stopped || (how == Restores::Undeclared && self.rng.percent(50));
         self.trace(|| {
-            format!("etcd is restored: version {version} of {newest}; declared {declared}, stopped {stopped}")
+            format!("etcd is restored from version {newest} to {version}; declared: {declared}, brokers stopped: {stopped}")
         });
         for partition in 0..self.partitions {
             let restored = self.store.version(version).states[partition].clone();
@@ -81,11 +81,13 @@ impl World {
             let name = key(partition);
             self.store.truth[partition] = None;
             if old.spec.held.contains_key(&name) && !new.spec.held.contains_key(&name) {
-                self.trace(|| format!("the latest state of partition {partition} is recovered: {is}"));
+                self.trace(|| {
+                    format!("an operator recovers partition {partition} after an etcd restore: {is}")
+                });
                 self.put_back += 1;
                 continue;
             }
-            self.trace(|| format!("a broker changes the restored state of partition {partition}: {is}"));
+            self.trace(|| format!("a broker changes the outdated state of partition {partition}: {is}"));
             if self.profile.restores == Restores::Stopped && self.broken.is_none() {
                 self.checker.find(Violation::Illegal, format!("partition {partition}: {was} -> {is}"));
             }
@@ -169,7 +171,8 @@ impl World {
         let key = PartitionKey { topic_id: TOPIC, partition: i32::try_from(partition).unwrap() };
         let known = self.store.version(self.operators[at].known()).states[partition].clone();
         if self.broken == Some(Broken::RestoreMemory) {
-            // Use the stored state instead of the broker's.
+            // Break the rule on purpose: ignore the broker's last known state and use the state that etcd
+            // has.
             recollection.state = Some(known.clone());
         }
         let controller = &mut self.operators[at].controller;
@@ -190,8 +193,8 @@ impl World {
         controller.apply_known_state(id(broker), generation, key, recollection);
     }
 
-    /// Implements [`Broken::RestoreAbove`]: raises the epochs only above the stored state, not above all
-    /// reported states.
+    /// Breaks the rule [`Broken::RestoreAbove`] on purpose: raises a recovered state's epochs only above the
+    /// state in etcd, not above all states that brokers reported.
     pub fn one_above(old: &PartitionState, new: &mut PartitionState) {
         new.leader_epoch = old.leader_epoch + 1;
         new.partition_epoch = old.partition_epoch + 1;

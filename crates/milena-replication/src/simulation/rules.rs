@@ -18,7 +18,8 @@ pub enum Broken {
     FreshGeneration,
     /// The clean shutdown marker is removed before the first append (rule 3).
     MarkerConsumed,
-    /// A broker that starts with a changed log generation does an uncached read (rules 3 and 13).
+    /// A broker that may have lost records reads the partition state from the API server, not from a cache,
+    /// when it starts (rules 3 and 13).
     FreshRead,
     /// Follower positions from an earlier epoch do not count (rule 4).
     ThisEpoch,
@@ -31,7 +32,8 @@ pub enum Broken {
     TruncationSynced,
     /// Only ISR and ELR members are elected (rule 7).
     CleanOnly,
-    /// ISR members are removed only if the leader confirms it (rule 7).
+    /// An operator removes brokers from an ISR only if the new leader confirms that it is running with its
+    /// log intact (rule 7).
     LeaderShrinks,
     /// The ELR is cleared once the ISR is large enough (rule 7).
     ElrCleared,
@@ -43,15 +45,17 @@ pub enum Broken {
     RecoveryWaits,
     /// A recovery election changes only the new leader's ISR entry (rule 8).
     RecoveryKeeps,
-    /// The last known state survives a restart (rule 13).
+    /// A broker saves its last known partition states, so that they survive a restart (rule 13).
     Remember,
     /// Etcd is restored while all brokers are stopped (rule 13).
     RestoreStopped,
     /// After an etcd restore, no broker acts until the latest partition state is recovered (rule 13).
     RestoreHolds,
-    /// After a restore, the latest state that any replica knows replaces the stored state (rule 13).
+    /// After an etcd restore, the latest partition state that any replica knows replaces the state in etcd
+    /// (rule 13).
     RestoreMemory,
-    /// After a restore, the operator waits for every replica (rule 13).
+    /// After an etcd restore, the operator waits for every replica to report its last known partition state
+    /// (rule 13).
     RestoreAll,
     /// A partition state recovered after an etcd restore has higher epochs than all states that brokers
     /// reported (rule 13).

@@ -144,8 +144,8 @@ pub fn commit_unknown_to_new_leader(world: &mut World) {
     world.learn(third);
 }
 
-/// A broker leads based on a stale state. The current leader has removed it from the ISR, holds the only copy
-/// of a record, and restarts after a power loss.
+/// A deposed leader still acts on its stale partition state. The current leader has removed it from the ISR
+/// and holds the only copy of a record. The current leader then loses power and restarts.
 pub fn only_copy_on_restarted_leader(world: &mut World) {
     let [leader, other] = world.replicas_leader_first()[..] else { return };
     world.write(leader, 1);

@@ -156,7 +156,8 @@ impl Store {
         }
     }
 
-    /// Returns the latest real state of a partition, which differs from the stored state after a restore.
+    /// Returns a partition's latest state. After an etcd restore, that is the newest state that any broker
+    /// knows, not the older state in etcd.
     pub fn true_state(&self, partition: usize) -> &PartitionState {
         self.truth[partition].as_ref().unwrap_or_else(|| self.state(partition))
     }

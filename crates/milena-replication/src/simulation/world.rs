@@ -35,7 +35,7 @@ pub struct World {
     pub retention: bool,
     /// Maximum number of records in a fetch response.
     pub max_fetch_records: i64,
-    /// The last record value that was written.
+    /// Counter that gives each produced record a unique value.
     pub values: u32,
     /// Number of operator processes started so far.
     pub lives: u32,
@@ -46,7 +46,8 @@ pub struct World {
     pub undetected_restores: u32,
     /// Number of partition states recovered after an etcd restore.
     pub put_back: u32,
-    /// The broker whose election is being forced because it lacks a committed record.
+    /// A broker that is electable although it lacks a committed record. The simulation forces its election to
+    /// make the data loss visible.
     pub exposed: Option<usize>,
     trace: bool,
     /// The last disk id that was assigned.
@@ -198,7 +199,7 @@ impl World {
             _ => false,
         };
         if paused {
-            // The message waits in the socket buffer.
+            // The receiving process is paused, so the message waits as it would in a socket buffer.
             return self.net.delay(message, self.now + 100);
         }
         match message {
@@ -214,8 +215,9 @@ impl World {
                 let (newest, before) = (self.store.newest(), self.checker.before(&self.store, &self.nodes));
                 let version = self.store.put(decided_on, write.spec);
                 self.check_transitions(newest);
-                // If a disabled rule let an ISR member be removed, the resulting data loss still counts as a
-                // violation.
+                // Records that are lost through the removal of an ISR member are normally exempt from the
+                // durability check. They are not exempt if one of these rules is disabled, because the run
+                // must detect that loss.
                 let broken = [Broken::LeaderShrinks, Broken::RecoveryKeeps, Broken::LeaderEndsMoves];
                 let by_rule = self.broken.is_none_or(|rule| !broken.contains(&rule));
                 self.forgive_removal(version.is_some() && by_rule, &before);
@@ -277,7 +279,8 @@ impl World {
         })
     }
 
-    /// Returns whether an ISR or ELR member's log still has the generation that `member` names.
+    /// Returns whether a broker's current log generation is still the one in its ISR or ELR entry `member`,
+    /// so that it has lost no records.
     pub fn has_kept(&self, member: &Member) -> bool {
         self.nodes[usize::try_from(member.broker).unwrap()].generation() == member.generation
     }

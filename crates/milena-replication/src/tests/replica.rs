@@ -159,7 +159,8 @@ fn frozen_replica_accepts_only_newer_epochs() {
 fn late_freeze_does_not_fence_recovered_state() {
     let mut replica = Replica::new(member(ME), 2, false);
     assert_eq!(replica.freeze(0), 2);
-    // The broker restarts, and a follower that has learned the recovered state sends its epoch.
+    // Simulate a restart. Then a follower that already has the recovered partition state sends leader epoch
+    // 4, which the repeated `freeze` must not fence.
     let mut replica = Replica::new(member(ME), 2, false);
     replica.saw_epoch(4);
     assert_eq!(replica.freeze(0), 3);

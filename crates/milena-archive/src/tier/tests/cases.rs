@@ -272,7 +272,7 @@ async fn damage_at_any_byte_of_an_object_serves_no_wrong_record() {
         bad[at] ^= 0x10;
         bucket.put(&name, bad.into()).await.unwrap();
         match node.archived.newest_record(&manifest, 0..2, 0).await {
-            // No checksum covers a batch's leader epoch, as in a local log.
+            // A flipped bit in a batch's leader epoch goes undetected, because no checksum covers that field.
             Ok(found) => {
                 assert_eq!(found.map(|found| (found.offset, found.timestamp)), Some((1, 1)), "byte {at}")
             }

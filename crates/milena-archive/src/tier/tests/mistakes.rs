@@ -32,7 +32,7 @@ const STEP: Duration = Duration::from_secs(60);
 enum Mistake {
     /// The URL names an empty prefix or an unmounted volume. Holds the objects of the real prefix.
     WrongPrefix(Vec<(String, Bytes)>),
-    /// Only the manifest is gone. Holds its content.
+    /// Only the manifest was deleted from the bucket. The value is its content, for undoing the mistake.
     MissingManifest(Bytes),
     /// The brokers run without a bucket.
     NoUrl,
@@ -51,7 +51,7 @@ struct World {
     /// The remote state in the control plane.
     recorded: Option<RemoteState>,
     mistake: Option<Mistake>,
-    /// A copy of a former leader that does not own the prefix.
+    /// A replica that runs on a cloned data directory of a former leader. The clone does not own the prefix.
     clone: Option<Arc<Node>>,
     acknowledged: Vec<Record>,
     /// Offset below which a user has deleted or discarded the records.
@@ -91,7 +91,8 @@ impl World {
         world.nodes = (0..3).map(|_| world.empty_node(&world.bucket)).collect();
         world.elect(0);
         if !world.policy.tier.enabled {
-            // No keeper has run yet, so nothing suggests that an earlier release has tiered the partition.
+            // Start like a new topic: no leader has run yet, so no earlier release can have tiered the
+            // partition.
             world.nodes.iter().for_each(|node| *node.remote.lock() = RemoteTracker::default());
             world.run_without_tiering();
         }
@@ -211,7 +212,8 @@ impl World {
     /// Restarts all brokers without a remote state in the control plane, as after an upgrade from a release
     /// that records none.
     fn drop_state(&mut self) {
-        // An earlier release cannot discard records while the bucket is unavailable.
+        // Skip this event if a discard of the tiered records is recorded, because an earlier release could
+        // not have discarded them while the bucket was unavailable.
         if self.leader().remote().is_discarded() {
             return;
         }
@@ -260,7 +262,8 @@ impl World {
                     self.bucket.put(&name, bytes).await.unwrap();
                 }
             }
-            // The partition has a new manifest if its records were discarded in the meantime.
+            // Put the manifest back only if there is none. A new one exists if the tiered records were
+            // discarded meanwhile.
             Some(Mistake::MissingManifest(bytes)) => {
                 _ = self.bucket.put_if(&FOLDER.manifest(), bytes, None).await
             }
@@ -286,7 +289,7 @@ impl World {
         clone.roll();
         clone.commit();
         let start = clone.reader().log_start_offset();
-        // A keeper that starts now finds what the original has uploaded since the copy was made.
+        // The clone's new tiering task reads a manifest that lists the original's uploads since the cloning.
         let _ = clone.lead(clone.epoch.load(SeqCst)).run_round(&self.policy).await;
         assert_eq!(clone.reader().log_start_offset(), start, "the clone deleted its local records");
         self.reached.insert("a clone ran");

@@ -68,7 +68,7 @@ pub fn marker(time_ms: i64, producer: i64, commit: bool) -> Bytes {
 pub struct Node {
     pub log: Mutex<Log>,
     pub archived: Arc<ArchivedLog>,
-    /// The leader epoch in which it acts as leader.
+    /// The leader epoch in which this replica acts as leader, or [`FOLLOWS`].
     pub epoch: AtomicI32,
     pub high_watermark: AtomicI64,
     pub remote: Mutex<RemoteTracker>,

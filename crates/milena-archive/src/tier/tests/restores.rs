@@ -94,7 +94,7 @@ struct Pipeline {
 struct Floor {
     input_end: i64,
     committed: Vec<i64>,
-    /// The offset below which input had been deleted when the restore point was complete.
+    /// The log start offset of the `input` topic just after the restore point was taken.
     input_start: i64,
 }
 
@@ -506,7 +506,7 @@ impl Simulation {
             let committed = world.pipelines.iter().map(|pipeline| pipeline.committed).collect();
             let (input_end, began_ms) = (world.inputs.len() as i64, self.now_ms());
             if world.random.random_ratio(1, 10) {
-                // Another broker takes over the restore points.
+                // Simulate that another broker takes the restore points from now on.
                 points = RestorePoints::new(bucket.clone());
             }
             drop(world);
@@ -544,7 +544,8 @@ impl Simulation {
         }
     }
 
-    /// Checks that with a retention of 0, the bucket ends up with only the objects of the manifests and the last restore point.
+    /// Expires all restore points but the last. Checks that the bucket then keeps only the objects that the
+    /// manifests and that restore point refer to.
     async fn erase(&self, points: &mut RestorePoints) {
         while points.take(self).await.is_err() {}
         self.clock.fetch_add(1, SeqCst);

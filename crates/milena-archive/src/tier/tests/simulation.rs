@@ -215,8 +215,8 @@ impl World {
                     Keeper::new(node.archived.clone(), node.clone(), node.epoch.load(SeqCst)),
                 );
             }
-            // Lose the disks only without an open transaction. If the bucket has its records but not its
-            // marker, the outcome is lost.
+            // Lose all disks only while no transaction is open. Otherwise the bucket could have a
+            // transaction's records without its marker, and nothing would say whether it committed.
             102 if self.open.is_none() => {
                 self.count("all disks were lost");
                 self.lose_all_disks().await;
@@ -283,8 +283,8 @@ impl World {
     /// Checks that the leader serves every record, or the newest of each key if the topic is compacted.
     async fn check_records(&mut self) {
         let leader = self.leader();
-        // Until its write is confirmed, the leader serves the previous manifest, whose objects remain only
-        // for the delete delay.
+        // Skip the check while the leader's last manifest write is unconfirmed. The leader then serves the
+        // previous manifest, whose objects may be gone once the deletion delay has passed.
         if leader.manifest().is_none_or(|shown| shown.sequence != self.seen.sequence) {
             return;
         }
@@ -294,7 +294,8 @@ impl World {
             self.written.range(..leader.stable_end()).map(|(_, one)| one.clone()).collect();
         due.retain(|(offset, ..)| *offset >= leader.start());
         if !self.policy.log.cleanup_compact {
-            // An unacknowledged deletion may have removed its records from the disks only.
+            // Compare only the offsets that no DeleteRecords request covers. A request that was not
+            // acknowledged may have removed records from the disks but not from the bucket.
             let is_sure = |(offset, ..): &&Record| *offset >= self.deleted.0;
             assert!(read.iter().all(|record| due.contains(record)), "{read:?} are not all among {due:?}");
             assert_eq!(

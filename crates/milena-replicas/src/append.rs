@@ -272,14 +272,14 @@ impl Partition {
     /// Advances the high watermark after an append or a flush.
     pub(super) fn advance(&self) {
         let mut replica = self.replica.lock();
-        let moved = self.note_ends(&mut replica, &self.reader());
+        let moved = self.report_end_offsets(&mut replica, &self.reader());
         self.publish(&replica, moved);
     }
 
     /// Reports the log end offset and the durable offset to the leader state machine, and returns whether the
     /// high watermark moved. Both offsets are read under the `replica` lock, so the reported values never
     /// decrease.
-    pub(super) fn note_ends(&self, replica: &mut Replica, reader: &LogReader) -> bool {
+    pub(super) fn report_end_offsets(&self, replica: &mut Replica, reader: &LogReader) -> bool {
         let durable_end = reader.durable_end(self.config.load().log.flush_messages);
         let durable_end = self.durable_end.fetch_max(durable_end, Ordering::AcqRel).max(durable_end);
         let leader = replica.leader_mut();

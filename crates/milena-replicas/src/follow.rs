@@ -12,7 +12,8 @@ use milena_storage::{Log, StorageError};
 use tracing::{debug, info, warn};
 
 use super::{
-    Partition, Waiter, follower_slots::FollowerSlot, log_start, log_view::DiskLogView, read::left_in_file,
+    Partition, Waiter, follower_slots::FollowerSlot, log_start, log_view::DiskLogView,
+    read::file_backed_records,
 };
 use crate::{
     clock,
@@ -21,7 +22,7 @@ use crate::{
 
 /// Maximum size in bytes of records that are copied into memory for a follower. For such small reads, copying
 /// is cheaper than the system calls for sending from a file.
-const FOLLOWERS_IN_MEMORY: usize = 32 * 1024;
+const MAX_FOLLOWER_READ_IN_MEMORY: usize = 32 * 1024;
 
 /// The effect of a leader's response on a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +61,7 @@ impl Partition {
         let mut replica = self.replica.lock();
         // Update the leader state machine's log end offset first. The follower may already have fetched
         // records of a concurrent append that has not updated it yet.
-        let moved = self.note_ends(&mut replica, &reader);
+        let moved = self.report_end_offsets(&mut replica, &reader);
         let served = replica.fetch(fetch, &DiskLogView(&reader), clock::steady_ms());
         self.publish(&replica, moved || served.moved);
         if matches!(served.answer, LeaderResponse::Refused(Refusal::HigherEpoch { .. })) {
@@ -120,8 +121,8 @@ impl Partition {
         let located = reader.locate(offset, max_bytes, i64::MAX, true)?;
         let Some(slice) = located.filter(|slice| slice.len >= at_least) else { return Ok(None) };
         let next_offset = slice.next_offset;
-        if slice.len > FOLLOWERS_IN_MEMORY {
-            return Ok(Some((left_in_file(slice), next_offset)));
+        if slice.len > MAX_FOLLOWER_READ_IN_MEMORY {
+            return Ok(Some((file_backed_records(slice), next_offset)));
         }
         if let Ok(Some(bytes)) = slice.read() {
             return Ok(Some((Records::Memory(bytes), next_offset)));
@@ -165,10 +166,10 @@ impl Partition {
 
     /// Applies the leader's response to the fetch `asked`.
     pub fn take_answer(&self, asked: &FollowerFetch, answer: &LeaderResponse, records: &[u8]) -> Taken {
-        watched(|| self.take_watched(asked, answer, records))
+        watched(|| self.apply_leader_response(asked, answer, records))
     }
 
-    fn take_watched(&self, asked: &FollowerFetch, answer: &LeaderResponse, records: &[u8]) -> Taken {
+    fn apply_leader_response(&self, asked: &FollowerFetch, answer: &LeaderResponse, records: &[u8]) -> Taken {
         let mut log = self.log.lock();
         let Some(log) = &mut *log else { return Taken::Nothing };
         let reader = self.reader();
@@ -190,7 +191,7 @@ impl Partition {
             }
             FollowerStep::Append => {
                 if before == began && !records.is_empty() {
-                    self.note_copy_begun(log);
+                    self.mark_rebuilding(log);
                 }
                 aside(log.has_cold_end(now_ms), || copy_from_leader(log, answer, records, now_ms))
             }

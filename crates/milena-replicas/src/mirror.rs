@@ -86,7 +86,7 @@ impl Partition {
     }
 
     /// Starts or stops mirroring according to a new partition state.
-    pub(super) fn note_mirror(&self, log: &mut Log, state: &PartitionState) {
+    pub(super) fn update_mirroring(&self, log: &mut Log, state: &PartitionState) {
         let follows = state.mirror.is_some();
         if self.mirroring.follows.swap(follows, Ordering::AcqRel) == follows {
             return;

@@ -83,7 +83,7 @@ pub struct Partition {
     /// Whether the partition is queued for an ISR check.
     pub(super) isr_queued: AtomicBool,
     /// Whether the file exists that marks this replica as being rebuilt from an empty log.
-    pub(super) is_copy_noted: AtomicBool,
+    pub(super) has_rebuild_marker: AtomicBool,
     /// Batches of unknown producers that were rejected because they may have overtaken the producer's first
     /// batch.
     pub(super) early: EarlyBatches,
@@ -134,7 +134,7 @@ impl Partition {
             waiters: Waiters::default(),
             followers: FollowerSlots::default(),
             isr_queued: AtomicBool::new(false),
-            is_copy_noted: AtomicBool::new(false),
+            has_rebuild_marker: AtomicBool::new(false),
             early: EarlyBatches::default(),
             mirroring,
             archived: None,

@@ -60,7 +60,7 @@ impl Partition {
                  source cluster; a failback may be refused"
             );
         }
-        let moved = self.note_ends(replica, &self.reader());
+        let moved = self.report_end_offsets(replica, &self.reader());
         self.publish(replica, moved);
         self.followers.each(FollowerSlot::urgent);
     }

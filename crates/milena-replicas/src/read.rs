@@ -199,7 +199,7 @@ impl Partition {
             return Ok(Records::NONE);
         };
         if slice.len > limits.in_memory.max(ALWAYS_IN_MEMORY) {
-            return Ok(left_in_file(slice));
+            return Ok(file_backed_records(slice));
         }
         match slice.read() {
             Ok(Some(bytes)) => Ok(Records::Memory(bytes)),
@@ -483,7 +483,7 @@ impl Partition {
 }
 
 /// Wraps a slice of a segment, to be sent directly from the file.
-pub(super) fn left_in_file(slice: FileSlice) -> Records {
+pub(super) fn file_backed_records(slice: FileSlice) -> Records {
     let FileSlice { file, position, len, changes, seen, .. } = slice;
     Records::File(FileRange::new(file, position, len, &changes, seen))
 }

@@ -19,7 +19,7 @@ impl Partition {
         }
         let is_noted = |log: &mut Log| {
             let is_noted = log.dir().join(MARKER_FILE).exists();
-            self.is_copy_noted.store(is_noted, Ordering::Relaxed);
+            self.has_rebuild_marker.store(is_noted, Ordering::Relaxed);
             is_noted
         };
         self.with_log(is_noted).unwrap_or(false)
@@ -27,12 +27,12 @@ impl Partition {
 
     /// Creates the file that marks a replica as rebuilding, when an empty, out-of-sync log gets its first
     /// records.
-    pub(super) fn note_copy_begun(&self, log: &Log) {
+    pub(super) fn mark_rebuilding(&self, log: &Log) {
         if self.state().isr.contains(&self.me) {
             return;
         }
         match fs::File::create(log.dir().join(MARKER_FILE)) {
-            Ok(_) => self.is_copy_noted.store(true, Ordering::Relaxed),
+            Ok(_) => self.has_rebuild_marker.store(true, Ordering::Relaxed),
             Err(error) => {
                 debug!(
                     partition = %self.name(), %error,
@@ -44,8 +44,8 @@ impl Partition {
     }
 
     /// Removes the file that marks a replica as rebuilding, if `state` has this replica in the ISR.
-    pub(super) fn note_copy_done(&self, log: &Log, state: &PartitionState) {
-        if state.isr.contains(&self.me) && self.is_copy_noted.swap(false, Ordering::Relaxed) {
+    pub(super) fn clear_rebuilding(&self, log: &Log, state: &PartitionState) {
+        if state.isr.contains(&self.me) && self.has_rebuild_marker.swap(false, Ordering::Relaxed) {
             // If the removal fails, the replica is merely throttled while it catches up after the next
             // restart, and the file is removed then.
             let _ = fs::remove_file(log.dir().join(MARKER_FILE));

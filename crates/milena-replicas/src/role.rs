@@ -15,7 +15,7 @@ impl Partition {
     pub fn act_on(&self, state: &PartitionState, source: Source) {
         let mut log = self.log.lock();
         let Some(log) = &mut *log else { return };
-        self.note_copy_done(log, state);
+        self.clear_rebuilding(log, state);
         let mut replica = self.replica.lock();
         let conditions = Conditions {
             log_end: log.log_end_offset(),
@@ -28,7 +28,7 @@ impl Partition {
         let learned = replica.learn(state, source, conditions);
         let is_cutover = self.is_mirrored() && state.mirror.is_none();
         if learned != Learned::Refused {
-            self.note_mirror(log, state);
+            self.update_mirroring(log, state);
         }
         match learned {
             Learned::Refused => {

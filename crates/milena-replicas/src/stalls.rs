@@ -28,7 +28,7 @@ const INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between watchdog checks while threads are idle.
 const IDLE_INTERVAL: Duration = Duration::from_millis(100);
 /// Number of checks (1 second) for which the disk counts as slow after a thread was found blocked.
-const SLOW_FOR: u32 = 50;
+const SLOW_PERIOD_CHECKS: u32 = 50;
 
 static IS_SLOW: AtomicBool = AtomicBool::new(false);
 static THREADS: Mutex<Vec<Weak<Progress>>> = Mutex::new(Vec::new());
@@ -88,7 +88,7 @@ pub fn watch_threads(runtime: Handle) -> io::Result<()> {
     let work = move || loop {
         let (worked, is_held_up) = check_threads();
         if is_held_up {
-            slow_for = SLOW_FOR;
+            slow_for = SLOW_PERIOD_CHECKS;
             // Spawning wakes an idle worker, which then runs other tasks and polls the network.
             runtime.spawn(async {});
         }

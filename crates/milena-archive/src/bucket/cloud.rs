@@ -36,7 +36,7 @@ use super::{
 const CA_FILE: &str = "ca.crt";
 /// Maximum length of a server response quoted in an error, in characters.
 pub(super) const MAX_QUOTED_CHARS: usize = 400;
-const NO_ENDPOINT: &str = "the endpoint must be a server URL, such as https://minio.example.com:9000";
+const INVALID_ENDPOINT: &str = "the endpoint must be a server URL, such as https://minio.example.com:9000";
 /// Response fragments that mark a permanent failure whatever the status code, each with advice for the user.
 const PERMANENT_ERRORS: [(&str, &str); 17] = [
     ("certificate expired", "the server's certificate has expired"),
@@ -112,7 +112,8 @@ fn find_emulator(options: &Options, variables: &Variables) -> Result<Option<Stri
     let host = host.map(|host| if host.contains("://") { host.to_owned() } else { format!("http://{host}") });
     let Some(named) = options.endpoint.clone().or(host) else { return Ok(None) };
     let endpoint = named.trim().trim_end_matches('/').trim_end_matches("/storage/v1");
-    let uri = endpoint.parse::<hyper::Uri>().ok().filter(|_| is_endpoint(endpoint)).ok_or(NO_ENDPOINT)?;
+    let uri =
+        endpoint.parse::<hyper::Uri>().ok().filter(|_| is_endpoint(endpoint)).ok_or(INVALID_ENDPOINT)?;
     let is_googles = uri.host().is_some_and(|host| host.ends_with(".googleapis.com"));
     Ok((!is_googles).then(|| endpoint.to_owned()))
 }
@@ -189,7 +190,7 @@ fn read_variables(location: &Location, options: &Options) -> Result<Variables, S
 
 /// Returns the environment variables and credential files whose names begin with `start`, such as `aws_`, and
 /// are config keys of the `object_store` builder.
-fn known<'a, K: std::str::FromStr>(
+fn builder_options<'a, K: std::str::FromStr>(
     all: &'a Variables,
     start: &'a str,
 ) -> impl Iterator<Item = (K, &'a String)> {
@@ -213,7 +214,7 @@ fn build(location: &Location, options: &Options, variables: &Variables) -> Resul
     };
     let endpoints = variables.iter().filter(|(name, _)| names_endpoint(name)).map(|(_, url)| url.as_str());
     if !endpoint.into_iter().chain(endpoints.filter(|url| !url.is_empty())).all(is_endpoint) {
-        return Err(NO_ENDPOINT.to_owned());
+        return Err(INVALID_ENDPOINT.to_owned());
     }
     let in_headers = ["aws_access_key_id", "aws_session_token", "aws_region", "aws_default_region"];
     let mut texts = in_headers.iter().filter_map(|name| variables.get(*name)).chain(&options.region);
@@ -229,7 +230,7 @@ fn build(location: &Location, options: &Options, variables: &Variables) -> Resul
     let built: object_store::Result<Arc<dyn Client>> = match location.scheme() {
         Scheme::Google => {
             let mut builder = GoogleCloudStorageBuilder::new();
-            for (key, value) in known(variables, "google_") {
+            for (key, value) in builder_options(variables, "google_") {
                 builder = builder.with_config(key, value);
             }
             if let Some(endpoint) = endpoint {
@@ -244,7 +245,9 @@ fn build(location: &Location, options: &Options, variables: &Variables) -> Resul
         }
         Scheme::Azure => {
             let mut builder = MicrosoftAzureBuilder::new();
-            for (key, value) in known(variables, "azure_").chain(known(variables, "identity_endpoint")) {
+            for (key, value) in
+                builder_options(variables, "azure_").chain(builder_options(variables, "identity_endpoint"))
+            {
                 builder = builder.with_config(key, value);
             }
             if let Some(endpoint) = endpoint {
@@ -276,7 +279,7 @@ fn build(location: &Location, options: &Options, variables: &Variables) -> Resul
             // lack it.
             let mut builder =
                 AmazonS3Builder::new().with_unsigned_payload(true).with_disable_bulk_delete(true);
-            for (key, value) in known(variables, "aws_") {
+            for (key, value) in builder_options(variables, "aws_") {
                 builder = builder.with_config(key, value);
             }
             if let Some(endpoint) = endpoint {
@@ -478,6 +481,6 @@ mod tests {
         assert_eq!(find(Some("https://other"), "gcs:4443"), Ok(Some("https://other".to_owned())));
         assert_eq!(find(Some("https://storage.europe-west3.rep.googleapis.com"), "gcs:4443"), Ok(None));
         assert_eq!(find(None, ""), Ok(None));
-        assert_eq!(find(None, "gcs:port"), Err(NO_ENDPOINT.to_owned()));
+        assert_eq!(find(None, "gcs:port"), Err(INVALID_ENDPOINT.to_owned()));
     }
 }

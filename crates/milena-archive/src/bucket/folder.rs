@@ -21,9 +21,9 @@ use super::{
 };
 
 /// File name suffix of an incomplete upload.
-const UNFINISHED: &str = ".unfinished";
+const UNFINISHED_SUFFIX: &str = ".unfinished";
 /// Age after which an incomplete upload counts as left behind by a crash.
-const ABANDONED: Duration = Duration::from_secs(24 * 60 * 60);
+const ABANDONED_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
 pub(super) struct Folder(Arc<Path>);
 
@@ -73,7 +73,7 @@ fn version_of(bytes: &[u8]) -> Version {
 }
 
 fn unfinished(path: &Path, id: &str) -> PathBuf {
-    path.with_file_name(format!(".{id}{UNFINISHED}"))
+    path.with_file_name(format!(".{id}{UNFINISHED_SUFFIX}"))
 }
 
 /// Creates an empty temporary file next to `path`, and any missing parent directories. Returns the upload ID.
@@ -134,7 +134,7 @@ fn walk(folder: &Path, start: &str, deep: bool, page: &mut Page) -> io::Result<(
             walk(&entry.path(), &format!("{name}/"), deep, page)?;
         } else if metadata.is_dir() {
             page.folders.push(name);
-        } else if !name.ends_with(UNFINISHED) {
+        } else if !name.ends_with(UNFINISHED_SUFFIX) {
             page.entries.push(Entry { name, size: metadata.len(), modified_ms: millis(modified) });
         }
     }
@@ -146,8 +146,8 @@ fn walk(folder: &Path, start: &str, deep: bool, page: &mut Page) -> io::Result<(
 fn remove_abandoned(folder: &Path) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
-        if entry.file_name().to_string_lossy().ends_with(UNFINISHED)
-            && age().is_some_and(|age| age > ABANDONED)
+        if entry.file_name().to_string_lossy().ends_with(UNFINISHED_SUFFIX)
+            && age().is_some_and(|age| age > ABANDONED_AFTER)
         {
             let _ = fs::remove_file(entry.path());
         }

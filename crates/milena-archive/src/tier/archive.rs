@@ -32,9 +32,9 @@ use crate::{
 
 /// Maximum number of concurrent manifest requests, which bounds the connections of a new leader of thousands
 /// of partitions.
-const MANIFESTS: usize = 32;
+const MAX_MANIFEST_REQUESTS: usize = 32;
 /// Limits of the index cache: its size in bytes and its number of entries.
-const INDEXES: (u64, usize) = (4 << 20, 2048);
+const INDEX_CACHE_LIMITS: (u64, usize) = (4 << 20, 2048);
 /// Maximum number of cached chunks. Each is an open file.
 const MAX_CHUNKS: usize = 2048;
 
@@ -132,14 +132,14 @@ impl Archive {
         Arc::new(Archive {
             bucket,
             origins: Mutex::default(),
-            manifests: permits(MANIFESTS),
+            manifests: permits(MAX_MANIFEST_REQUESTS),
             copiers: permits(limits.copiers),
             copier_count: Mutex::new(limits.copiers.clamp(1, Semaphore::MAX_PERMITS)),
             readers: permits(limits.readers),
             cleaner: permits(1),
             copy_quota: Quota::unlimited(),
             fetch_quota: Quota::unlimited(),
-            indexes: Slots::new(INDEXES.0, INDEXES.1),
+            indexes: Slots::new(INDEX_CACHE_LIMITS.0, INDEX_CACHE_LIMITS.1),
             chunks: Slots::new(0, MAX_CHUNKS),
             requires_claim: AtomicBool::new(false),
             proposals: Notify::new(),

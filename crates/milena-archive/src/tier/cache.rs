@@ -29,10 +29,10 @@ const IDLE: Duration = Duration::from_secs(600);
 ///
 /// Most old records are read only once. If they are evicted quickly, the kernel never writes them to disk,
 /// and they displace neither recent records from the page cache nor other entries from this cache.
-const PASSED_BYTES: u64 = 64 << 20;
+const MAX_READ_ONCE_BYTES: u64 = 64 << 20;
 /// Maximum size in bytes of a group of small batches that share one entry in a cached chunk's in-memory
 /// index.
-const MARK_BYTES: usize = 16 << 10;
+const INDEX_INTERVAL_BYTES: usize = 16 << 10;
 
 /// An LRU cache of values that are loaded asynchronously.
 pub(super) struct Slots<K, V> {
@@ -115,7 +115,7 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
     }
 
     /// Records that a reader has read the cached value of `key` to its end, so that it may be evicted early.
-    pub(super) fn note_passed(&self, key: K) {
+    pub(super) fn note_read_to_end(&self, key: K) {
         if let Some(Slot::Loaded { progress, .. }) = self.state.lock().slots.get_mut(&key) {
             *progress = Progress::Passed;
         }
@@ -206,7 +206,7 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
 
 impl<K: Copy + Eq + Hash, V> State<K, V> {
     /// Returns the cache entry to evict early: the least recently used of the entries that were read only
-    /// once. Returns `None` unless those entries together exceed `PASSED_BYTES`.
+    /// once. Returns `None` unless those entries together exceed `MAX_READ_ONCE_BYTES`.
     fn read_once_victim(&self) -> Option<K> {
         let passed = self.slots.iter().filter_map(|(key, slot)| match slot {
             Slot::Loaded { bytes, used, progress: Progress::Passed, is_in_demand: false, .. } => {
@@ -214,7 +214,7 @@ impl<K: Copy + Eq + Hash, V> State<K, V> {
             }
             _ => None,
         });
-        let are_too_many = passed.clone().map(|(_, bytes, _)| bytes).sum::<u64>() > PASSED_BYTES;
+        let are_too_many = passed.clone().map(|(_, bytes, _)| bytes).sum::<u64>() > MAX_READ_ONCE_BYTES;
         are_too_many.then(|| passed.min_by_key(|(_, _, used)| *used))?.map(|(key, ..)| key)
     }
 
@@ -263,7 +263,7 @@ impl CachedChunk {
         let mut runs: Vec<Run> = Vec::new();
         for batch in each_batch(batches, 0) {
             match runs.last_mut() {
-                Some(last) if last.bytes + batch.bytes <= MARK_BYTES => {
+                Some(last) if last.bytes + batch.bytes <= INDEX_INTERVAL_BYTES => {
                     *last =
                         Run { bytes: last.bytes + batch.bytes, end: batch.end, is_one_batch: false, ..*last };
                 }
@@ -330,7 +330,7 @@ fn write_unnamed(path: PathBuf, bytes: &[u8]) -> io::Result<File> {
 mod tests {
     use super::*;
 
-    const BYTES: u64 = PASSED_BYTES / 4;
+    const BYTES: u64 = MAX_READ_ONCE_BYTES / 4;
 
     /// Reads these values to their ends, and returns how many had to be loaded.
     fn read_through(slots: &Slots<u32, ()>, keys: Range<u32>) -> usize {
@@ -340,7 +340,7 @@ mod tests {
                 slots.put(key, (), BYTES);
                 loads += 1;
             }
-            slots.note_passed(key);
+            slots.note_read_to_end(key);
         }
         loads
     }
@@ -350,7 +350,7 @@ mod tests {
         let slots = Slots::new(30 * BYTES, 100);
         slots.put(1000, (), BYTES);
         assert_eq!(read_through(&slots, 0..20), 20);
-        assert_eq!(slots.bytes(), PASSED_BYTES + 2 * BYTES);
+        assert_eq!(slots.bytes(), MAX_READ_ONCE_BYTES + 2 * BYTES);
         assert_eq!(read_through(&slots, 16..20), 0, "a reader close behind finds all");
         assert_eq!(read_through(&slots, 0..10), 10);
         assert_eq!(read_through(&slots, 100..200), 100);

@@ -150,7 +150,7 @@ impl Keeper {
         self.release_pins(policy).await?;
         self.sweep(policy).await?;
         let deleted = self.delete_retired(policy).await?;
-        self.follow_origins().await?;
+        self.refresh_origin_segments().await?;
         let cleaned = self.copy_borrowed(policy).await? || self.rewrite(policy).await?;
         Ok(copied || deleted || cleaned)
     }
@@ -443,7 +443,7 @@ impl Keeper {
     /// Deletes the local records that the manifest lists and that exceed local retention (rule 18).
     fn drop_local(&self, policy: &Policy) -> Result<(), TierError> {
         let (manifest, reader) = (self.manifest()?, self.local.reader());
-        if manifest.end() <= reader.log_start_offset() || self.log.waits_for_mark() {
+        if manifest.end() <= reader.log_start_offset() || self.log.waits_for_restore_point() {
             return Ok(());
         }
         let may_tier = self.local.remote().allows_tiering(self.leader_epoch);
@@ -617,7 +617,7 @@ impl Keeper {
 
     /// Reloads the list of segments that are read from another cluster's prefix, if a reader found one of
     /// them missing.
-    async fn follow_origins(&mut self) -> Result<(), TierError> {
+    async fn refresh_origin_segments(&mut self) -> Result<(), TierError> {
         if !self.log.misses_borrowed.swap(false, Ordering::AcqRel) {
             return Ok(());
         }

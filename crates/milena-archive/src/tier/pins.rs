@@ -57,7 +57,7 @@ impl ArchivedLog {
 
     /// Returns whether a restore point is saving the partition's records, so that the partition's tiering
     /// task must not delete or compact them yet. If so, the task is woken when the save ends.
-    pub(super) fn waits_for_mark(&self) -> bool {
+    pub(super) fn waits_for_restore_point(&self) -> bool {
         self.is_marked() && {
             self.pins.keeper_waits.store(true, Ordering::SeqCst);
             // Check again, because the restore point may have finished before it could see the flag.
@@ -119,7 +119,7 @@ impl Keeper {
     /// more. An object that had left the manifest before this call and is not in the result will never be
     /// needed.
     pub(super) async fn pinned_objects(&self) -> Result<Option<BTreeSet<ObjectId>>, TierError> {
-        if self.log.waits_for_mark() {
+        if self.log.waits_for_restore_point() {
             return Ok(None);
         }
         let (history, version) = self.log.read_history(self.leader_epoch).await?;
@@ -161,7 +161,7 @@ impl Keeper {
         if log.pins.has_orphans.swap(false, Ordering::SeqCst) {
             self.sweep_at_ms = self.sweep_at_ms.min(delete_at_ms(policy));
         }
-        if !log.has_expired_pins(self.leader_epoch) || log.waits_for_mark() {
+        if !log.has_expired_pins(self.leader_epoch) || log.waits_for_restore_point() {
             return Ok(());
         }
         let retained = log.archive.retained.lock().clone();

@@ -91,7 +91,7 @@ pub(super) fn next_to_copy(
 
 /// Returns how many leading `segments`, given as timestamp and size, exceed the retention of a log of size
 /// `bytes`. As in Kafka, only whole segments are deleted, and deletion by size leaves at least `limit_bytes`.
-fn count_beyond(
+fn count_beyond_retention(
     segments: impl Iterator<Item = (i64, u64)>,
     mut bytes: u64,
     (limit_ms, limit_bytes): (i64, i64),
@@ -113,7 +113,12 @@ pub(super) fn start_by_retention(manifest: &Manifest, uncopied_bytes: u64, polic
     }
     let segments = manifest.segments.iter().map(|segment| (segment.retained_from_ms(), segment.bytes));
     let limits = (policy.log.retention_ms, policy.log.retention_bytes);
-    let gone = count_beyond(segments, manifest.bytes().saturating_add(uncopied_bytes), limits, policy.now_ms);
+    let gone = count_beyond_retention(
+        segments,
+        manifest.bytes().saturating_add(uncopied_bytes),
+        limits,
+        policy.now_ms,
+    );
     manifest.segments.iter().take(gone).next_back().map_or(manifest.start, |last| last.end)
 }
 
@@ -131,7 +136,8 @@ pub(super) fn local_start(
     let copied = || sealed.iter().take_while(|segment| segment.end <= manifest.end());
     let limits = (policy.tier.local_retention_ms, policy.tier.local_retention_bytes);
     let bytes = bytes_of(sealed).saturating_add(active_bytes);
-    let gone = count_beyond(copied().map(|one| (one.newest_ms, one.bytes)), bytes, limits, policy.now_ms);
+    let gone =
+        count_beyond_retention(copied().map(|one| (one.newest_ms, one.bytes)), bytes, limits, policy.now_ms);
     let by_retention = copied().take(gone).last().map_or(0, |last| last.end);
     // Drop the local records in the range that is compacted in the bucket, so that reads go to the bucket.
     // The local copy would still have tombstones that compaction has removed there.

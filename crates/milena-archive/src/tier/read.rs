@@ -35,7 +35,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const DAMAGE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// The truncation counter that slices of cache files refer to. It stays 0, because cache files are immutable.
-static NO_CHANGES: LazyLock<Arc<AtomicU64>> = LazyLock::new(Arc::default);
+static NEVER_TRUNCATED: LazyLock<Arc<AtomicU64>> = LazyLock::new(Arc::default);
 
 /// The parameters of a read from the bucket.
 #[derive(Clone, Copy, Debug)]
@@ -100,7 +100,7 @@ impl ArchivedLog {
                 _ => return Ok(Located::Later),
             };
             if span.end >= chunk.end {
-                self.archive.chunks.note_passed((segment.id, chunk.position));
+                self.archive.chunks.note_read_to_end((segment.id, chunk.position));
             }
             let among = index
                 .aborted
@@ -112,7 +112,7 @@ impl ArchivedLog {
                 len: span.bytes.len(),
                 first_batch_base_offset: offsets.start,
                 next_offset: span.end,
-                changes: NO_CHANGES.clone(),
+                changes: NEVER_TRUNCATED.clone(),
                 seen: 0,
             };
             return Ok(Located::Records(

@@ -36,7 +36,7 @@ impl Keeper {
         if end <= start {
             let may_drop_log = run_blocking(|| has_expired(&self.local.reader(), policy))?;
             return match by_epochs {
-                Lineage::Same | Lineage::Shorter if !may_drop_log => Err(self.incomparable(
+                Lineage::Same | Lineage::Shorter if !may_drop_log => Err(self.irreconcilable_error(
                     "the bucket's records start after the end of the local log",
                     "move the manifest's folder out of the prefix and give up the tiered records",
                 )),
@@ -52,7 +52,7 @@ impl Keeper {
             let log_replaces_bucket = manifest.cleaned_to <= log.start && log.end >= manifest.end();
             return match log_replaces_bucket {
                 true => Ok(Lineage::DiffersFrom(log.start)),
-                false => Err(self.incomparable(
+                false => Err(self.irreconcilable_error(
                     "their records differ, and compaction has made it impossible to find where they diverge",
                     "set cleanup.policy=delete and retention.ms=-1 until the partition recovers",
                 )),
@@ -81,7 +81,7 @@ impl Keeper {
         Ok(next)
     }
 
-    fn incomparable(&self, cause: &str, remedy: &str) -> TierError {
+    fn irreconcilable_error(&self, cause: &str, remedy: &str) -> TierError {
         TierError::Local(format!(
             "after this cluster took over the prefix, the local log cannot be reconciled with {}, because {cause}. \
              Both stay unchanged. To use the bucket's records, restore a new cluster from this prefix. To use the \

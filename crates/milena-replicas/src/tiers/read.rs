@@ -9,7 +9,7 @@ use milena_storage::FileSlice;
 
 use crate::{
     FetchFrom, Fetched, FoundOffset, Partition, PartitionError, Reach, ReadLimits,
-    read::{ALWAYS_IN_MEMORY, left_in_file},
+    read::{ALWAYS_IN_MEMORY, file_backed_records},
     stalls::watched,
 };
 
@@ -77,7 +77,7 @@ impl Partition {
     /// or need conversion.
     fn cached(&self, slice: FileSlice, limits: ReadLimits) -> Result<Records, PartitionError> {
         if slice.len > ALWAYS_IN_MEMORY && limits.in_memory < usize::MAX {
-            return Ok(left_in_file(slice));
+            return Ok(file_backed_records(slice));
         }
         let unreadable =
             || self.error(ResponseError::KafkaStorageError, "failed to read the cache of tiered records");
@@ -173,7 +173,7 @@ impl Partition {
 
     /// Returns `found`, or a retriable error if it is below the log start offset `start`. That happens when a
     /// search finds a deleted record that has not been removed from the disk yet.
-    fn unless_deleted(&self, found: FoundOffset, start: i64) -> Result<FoundOffset, PartitionError> {
+    fn reject_if_deleted(&self, found: FoundOffset, start: i64) -> Result<FoundOffset, PartitionError> {
         if (0..start).contains(&found.offset) {
             return Err(self.error(
                 ResponseError::OffsetNotAvailable,
@@ -198,7 +198,7 @@ impl Partition {
             }
             let found = self.offset_for_time(reach, time_ms);
             if self.archived().is_none() || self.reader().log_start_offset() == local_start {
-                return self.unless_deleted(found?, start);
+                return self.reject_if_deleted(found?, start);
             }
         }
     }
@@ -214,7 +214,7 @@ impl Partition {
         let (start, local_start) = self.starts()?;
         let (Some(archived), Some(manifest)) = (self.archived(), self.manifest()) else { return Ok(on_disk) };
         if start > local_start {
-            return self.unless_deleted(on_disk, start);
+            return self.reject_if_deleted(on_disk, start);
         }
         let found = archived.newest_record(&manifest, start..local_start, on_disk.timestamp.max(0)).await;
         match found.map_err(|error| self.tier_error(&error))? {

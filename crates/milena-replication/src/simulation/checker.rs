@@ -140,7 +140,7 @@ impl Checker {
 
     /// Allows the partition's latest offset to go backward, because etcd was restored while brokers were
     /// running.
-    pub fn be_lenient(&mut self, partition: usize) {
+    pub fn allow_offset_regression(&mut self, partition: usize) {
         self.seen[partition].lenient = true;
     }
 

@@ -338,7 +338,7 @@ impl World {
             let mut new: PartitionState = text.parse().unwrap();
             if old.spec.held.contains_key(name) && self.broken == Some(Broken::RestoreAbove) && new != *state
             {
-                World::one_above(state, &mut new);
+                World::raise_epochs_by_one(state, &mut new);
                 *text = new.to_string();
                 continue;
             }

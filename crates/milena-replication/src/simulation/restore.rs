@@ -50,7 +50,7 @@ impl World {
                 && self.broken != Some(Broken::RestoreStopped)
                 && self.store.truth[partition].is_some()
             {
-                self.checker.be_lenient(partition);
+                self.checker.allow_offset_regression(partition);
             }
         }
         self.store.restore(version, declared);
@@ -195,7 +195,7 @@ impl World {
 
     /// Breaks the rule [`Broken::RestoreAbove`] on purpose: raises a recovered state's epochs only above the
     /// state in etcd, not above all states that brokers reported.
-    pub fn one_above(old: &PartitionState, new: &mut PartitionState) {
+    pub fn raise_epochs_by_one(old: &PartitionState, new: &mut PartitionState) {
         new.leader_epoch = old.leader_epoch + 1;
         new.partition_epoch = old.partition_epoch + 1;
     }

@@ -275,13 +275,13 @@ impl World {
     fn all_crashed(&self) -> bool {
         (0..self.partitions).any(|partition| {
             let state = self.store.state(partition);
-            state.isr.iter().chain(&state.elr).all(|member| !self.has_kept(member))
+            state.isr.iter().chain(&state.elr).all(|member| !self.has_same_log_generation(member))
         })
     }
 
     /// Returns whether a broker's current log generation is still the one in its ISR or ELR entry `member`,
     /// so that it has lost no records.
-    pub fn has_kept(&self, member: &Member) -> bool {
+    pub fn has_same_log_generation(&self, member: &Member) -> bool {
         self.nodes[usize::try_from(member.broker).unwrap()].generation() == member.generation
     }
 

@@ -66,9 +66,8 @@ impl Log {
         self.shared.set_log_end_offset(end);
         self.shared.count_truncation();
         self.shared.set_segments(kept.to_vec());
-        // Remove the oldest segment first. After a crash, the log then still has its old end, and does not
-        // restart below its start offset.
-        for segment in gone.iter() {
+        // Remove the newest segment first, so that a crash in between leaves no gap in the offsets.
+        for segment in gone.iter().rev() {
             segment.mark_removed();
             remove_segment(&self.shared.dir, segment.base_offset)?;
         }
@@ -229,5 +228,35 @@ mod tests {
             let (log, report) = Log::open(&dir, config, start, 0).unwrap();
             assert_eq!(log.log_end_offset(), end, "{then}, {seed}: {report:?}");
         }
+    }
+
+    #[test]
+    fn interrupted_truncation_leaves_no_gap() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = root.path().join("log");
+        let disk = mount(root.path(), 0);
+        let config = Arc::new(LogConfig::default());
+        let mut log = Log::create(&dir, None, config.clone(), 0).unwrap();
+        for _ in 0..4 {
+            append(&mut log);
+            log.roll(0).unwrap();
+        }
+        append(&mut log);
+        // The truncation fails after it has removed one segment file.
+        let failure = Some(Failure { op: Op::Remove, after: 1, errno: Errno::IO });
+        disk.disk(|disk| disk.plan(Plan { failure, ..Plan::default() }));
+        log.truncate_to(1, 0).unwrap_err();
+        drop(log);
+        disk.disk(|disk| disk.plan(Plan::default()));
+
+        let start = LogStart {
+            mode: OpenMode::SameBoot,
+            recovery_point: 0,
+            log_start_offset: 0,
+            may_have_gaps: false,
+        };
+        let (log, _) = Log::open(&dir, config, start, 0).unwrap();
+        let bases: Vec<i64> = log.shared.segments().iter().map(|segment| segment.base_offset).collect();
+        assert_eq!((bases, log.log_end_offset()), (vec![0, 1, 2, 3], 4));
     }
 }

@@ -28,8 +28,8 @@ pub struct Balance {
     /// Disk usage, in percent, below which no replica is moved off a broker to free space.
     #[schemars(range(min = 0, max = 100))]
     pub disk_floor_percent: i32,
-    /// How far the quietest broker's traffic may be below another broker's, in percent of the latter. 100
-    /// disables balancing by traffic.
+    /// Tolerated traffic difference between the least busy broker and another broker, in percent of the
+    /// busier broker's traffic. 100 disables balancing by traffic.
     #[schemars(range(min = 1, max = 100))]
     pub traffic_tolerance_percent: i32,
     /// Traffic difference between brokers below which nothing moves, in bytes per second, produced and

@@ -178,8 +178,8 @@ pub struct KafkaClusterSpec {
     /// bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_from: Option<Origin>,
-    /// Like restoreFrom, for a disposable cluster. Deleting it also deletes its topics and all that it wrote
-    /// to its own bucket.
+    /// Like restoreFrom, but creates a disposable copy of the other cluster. Deleting the copy also deletes
+    /// its topics and everything that it wrote to its own bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy_of: Option<Origin>,
 }
@@ -220,25 +220,26 @@ fn one_broker() -> i32 {
 }
 
 /// The endpoint for legacy tools that find Kafka through ZooKeeper.
-// `{}` enables the endpoint. Unless the map is atomic, server-side apply turns it into null if a field was
-// set before.
+// The schema marks this object as atomic, so that `zookeeper: {}` always enables the endpoint. Otherwise, if
+// a user removes the last field, server-side apply stores null instead of `{}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
 pub struct ZooKeeper {
-    /// The port of the Service.
+    /// Port of the Service for ZooKeeper clients.
     #[serde(default = "zookeeper_port")]
     #[schemars(range(min = 1, max = 65535))]
     pub port: u16,
-    /// Serves these tools, which cannot authenticate, even if a listener requires authentication. Default:
-    /// false.
+    /// Serves ZooKeeper clients, which cannot authenticate, even if a listener requires authentication.
+    /// Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_anonymous: bool,
 }
 
 impl ZooKeeper {
-    /// Returns the reason to disable the ZooKeeper endpoint if it would bypass a listener's authentication.
-    /// `asked` is the KafkaCluster's `spec.zookeeper`.
+    /// Returns why the ZooKeeper endpoint must stay disabled, or `None` if it may be enabled. It must stay
+    /// disabled if a listener requires authentication, unless `asked` (`spec.zookeeper`) allows anonymous
+    /// clients.
     #[must_use]
     pub fn refused(asked: Option<&ZooKeeper>, listeners: &[Listener]) -> Option<String> {
         let listener = listeners.iter().find(|listener| listener.authentication.is_some())?;
@@ -341,11 +342,12 @@ pub struct KafkaClusterStatus {
     /// Bytes that new replicas still have to copy, as reported by leaders. Updated every few seconds.
     #[serde(default)]
     pub bytes_to_move: i64,
-    /// Partitions moved in the current series of reassignments. Resets to 0 when nothing is left to move.
+    /// Partitions whose reassignment has completed since the current moves began. Resets to 0 when nothing is
+    /// left to move.
     #[serde(default)]
     pub partitions_moved: i32,
-    /// Brokers that have received their share of partitions. A new broker automatically receives its share
-    /// and is then added here.
+    /// Ids of the brokers that have received their share of the partitions. The operator moves partitions
+    /// onto a new broker automatically and then adds it here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settled_brokers: Option<Vec<i32>>,
     /// The broker whose disks are being replaced.
@@ -368,13 +370,15 @@ pub struct KafkaClusterStatus {
 pub struct Replacing {
     /// Broker id.
     pub broker: i32,
-    /// Generation of the broker's previous data directory. Empty if unknown.
+    /// Identifies the data directory that the broker had before the replacement (its log generation). Empty
+    /// if unknown.
     #[serde(default)]
     pub generation: String,
-    /// UIDs of the PersistentVolumeClaims to delete.
+    /// UIDs of the broker's old PersistentVolumeClaims, which the operator deletes.
     #[serde(default)]
     pub claims: Vec<String>,
-    /// The node that was lost with those volumes. Absent if the annotation requested the replacement.
+    /// The node that was lost together with the broker's volumes. Absent if a user requested the replacement
+    /// with the annotation milena.dev/replace-brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_node: Option<String>,
 }
@@ -405,10 +409,10 @@ pub struct ListenerStatus {
 pub struct MissingTopic {
     /// The topic's id.
     pub topic_id: String,
-    /// Number of known partitions.
+    /// Number of the topic's partitions that the cluster knows of.
     pub partitions: i32,
-    /// When it was found missing.
+    /// When the operator found that the KafkaTopic was missing.
     pub since: Time,
-    /// When its data is deleted unless a KafkaTopic adopts it.
+    /// When the topic's data will be deleted, unless a new KafkaTopic adopts it before then.
     pub keep_until: Time,
 }

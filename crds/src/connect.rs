@@ -146,7 +146,7 @@ pub struct Plugin {
     /// Name of the plugin.
     #[schemars(length(min = 1, max = 63), regex(pattern = "^[a-zA-Z0-9][-a-zA-Z0-9_.]*$"))]
     pub name: String,
-    /// The images with its jars.
+    /// Container images that contain the plugin's jars.
     #[schemars(length(min = 1, max = 16))]
     pub artifacts: Vec<Artifact>,
 }
@@ -155,14 +155,14 @@ pub struct Plugin {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Artifact {
-    /// How workers get its files.
+    /// How workers get the jars from the image.
     #[serde(rename = "type", default)]
     pub kind: ArtifactType,
-    /// The image.
+    /// Name of the container image, with its tag or digest.
     #[schemars(length(min = 1, max = 1024))]
     pub reference: String,
-    /// The directory in the image that contains the jars. Default: the whole image, which only type image
-    /// supports.
+    /// The directory in the image that contains the jars. Required for type `copy`. For type `image`, the
+    /// default is the whole image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub path: Option<String>,
@@ -179,7 +179,7 @@ pub enum ArtifactType {
     /// Mounts the image. Requires Kubernetes image volumes.
     #[default]
     Image,
-    /// Copies the files in an init container, with the image's own `cp`. Works in any Kubernetes version.
+    /// Copies the jars in an init container, so the image must contain `cp`. Works in any Kubernetes version.
     Copy,
 }
 
@@ -304,9 +304,9 @@ pub struct KafkaConnectStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ConnectorPlugin {
-    /// The class.
+    /// Name of the connector's Java class.
     pub class: String,
-    /// source or sink.
+    /// Type of the connector: `source` or `sink`.
     #[serde(rename = "type")]
     pub kind: String,
     /// Version of the class.

@@ -69,7 +69,7 @@ pub const ALTER_OFFSETS: &str = "milena.dev/alter-offsets";
         name = "Restarts",
         type_ = "integer",
         json_path = ".status.restarts",
-        description = "Restarts since it was last healthy"
+        description = "Restarts since the connector was last healthy"
     ),
     printcolumn(
         name = "Class",
@@ -149,7 +149,7 @@ pub struct KafkaConnectorStatus {
     /// The spec generation that this status describes, or -1 until the operator has reconciled the resource.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// source or sink.
+    /// Type of the connector: `source` or `sink`.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     pub kind: Option<String>,
     /// The state of the connector itself, as Kafka Connect reports it: RUNNING, PAUSED, STOPPED, FAILED, UNASSIGNED, RESTARTING.
@@ -157,10 +157,10 @@ pub struct KafkaConnectorStatus {
     pub state: Option<String>,
     /// Number of running tasks.
     pub running_tasks: i32,
-    /// Its first 200 tasks.
+    /// The status of the connector's tasks, limited to the first 200.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tasks: Vec<TaskStatus>,
-    /// The first 200 topics that it has used.
+    /// Topics that the connector has used, limited to the first 200.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub topics: Vec<String>,
     /// Committed offsets, each with partition and offset in the connector's own format. Limited to 32 KB.
@@ -191,9 +191,9 @@ pub struct TaskStatus {
     pub id: i32,
     /// State of the task, as Kafka Connect reports it.
     pub state: String,
-    /// The pod in which it runs.
+    /// The worker pod that runs the task.
     pub worker: String,
-    /// Why it has failed. The pod's log has the stack trace.
+    /// The error with which the task failed. The worker pod's log has the stack trace.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }

@@ -25,7 +25,8 @@ pub fn kept_for(config: &Config) -> SignedDuration {
 pub struct DeletedTopic {
     /// Name of the KafkaTopic.
     pub object: String,
-    /// UID of the KafkaTopic, which distinguishes deletions of the same topic.
+    /// UID of the deleted KafkaTopic. A topic that is restored and deleted again keeps its topic id, so only
+    /// the UID tells the two deletions apart.
     #[serde(default)]
     pub uid: Uuid,
     /// When the deletion was observed.
@@ -38,14 +39,15 @@ pub struct DeletedTopic {
     /// Partitions excluded from load balancing, in the format of [`crate::balance::Pinned`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pinned: Option<String>,
-    /// The KafkaTopic's [`names::MIRROR_OF`] annotation, if the topic was cut over. The annotation keeps
-    /// mirrors from taking the topic over again (rule 15).
+    /// The KafkaTopic's [`names::MIRROR_OF`] annotation, if the topic was mirrored and then cut over to this
+    /// cluster. If the topic is restored, the annotation keeps a KafkaMirror from mirroring into it again
+    /// (rule 15).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cut_over_from: Option<String>,
-    /// Partition count across all KafkaPartitions objects.
+    /// The topic's total number of partitions, including those stored in other KafkaPartitions objects.
     pub count: i32,
-    /// States of the topic's partitions, limited to the KafkaPartitions object that stores this soft-deleted
-    /// topic.
+    /// Partition states by partition number. Lists only the partitions that belong to the KafkaPartitions
+    /// object that stores this record.
     #[serde(default)]
     pub partitions: BTreeMap<i32, String>,
     /// Partitions that must not get a leader yet, because their newest state is unknown, as after an etcd
@@ -88,8 +90,9 @@ impl DeletedTopic {
     }
 }
 
-/// Deletions that skip the soft-delete period: the KafkaTopic's UID by topic id. A broker lists them in its
-/// Lease when a client deletes a topic or a disk needs the space.
+/// Topics to delete permanently instead of keeping them soft-deleted. Maps each topic id to the UID of its
+/// KafkaTopic. A broker lists a topic in its Lease when a Kafka client deletes the topic, or when a disk
+/// needs the space.
 ///
 /// Text form: comma-separated `<topic id>=<uid>`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -50,34 +50,34 @@ pub struct ListenerAuthentication {
     /// Authentication mechanism.
     #[serde(rename = "type")]
     pub kind: AuthenticationType,
-    /// serviceaccount, oauth: the required token audience. Default: `milena`; oauth then also accepts tokens
-    /// without an audience.
+    /// For types `serviceaccount` and `oauth`: the audience that tokens must have. If omitted, the audience
+    /// is `milena`, and `oauth` also accepts tokens without an audience.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub audience: Option<String>,
-    /// oauth: the token issuer. Its keys are found through OpenID Connect Discovery.
+    /// For type `oauth`: the URL of the token issuer. Its keys are found through OpenID Connect Discovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub valid_issuer_uri: Option<String>,
-    /// oauth: the JWKS URL, for issuers without discovery.
+    /// For type `oauth`: the URL of the issuer's keys (JWKS), if the issuer lacks OpenID Connect Discovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub jwks_endpoint_uri: Option<String>,
-    /// oauth: the claim that contains the user name. Default: `sub`.
+    /// For type `oauth`: the token claim that contains the user name. Default: `sub`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 256))]
     pub user_name_claim: Option<String>,
-    /// oauth: certificates to trust for the issuer's HTTPS endpoint. Default: the standard root CAs. tls:
-    /// client CAs to trust in addition to the cluster's own.
+    /// For type `oauth`: the CAs to trust for the issuer's HTTPS endpoint, by default the standard root CAs.
+    /// For type `tls`: the CAs to trust for client certificates, in addition to the cluster's own.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub tls_trusted_certificates: Vec<CertificateSecret>,
-    /// tls: rules that map a certificate's subject to a user name (ssl.principal.mapping.rules).
+    /// For type `tls`: rules that map a certificate's subject to a user name (ssl.principal.mapping.rules).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 8192))]
     pub principal_mapping_rules: Option<String>,
-    /// plain, serviceaccount, oauth: allows passwords and tokens without `tls`. Anyone on the network path
-    /// can then read them.
+    /// For types `plain`, `serviceaccount` and `oauth`: allows passwords and tokens on a listener without
+    /// TLS. Anyone on the network path can then read them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_plain_text: bool,
     /// Seconds after which a client must re-authenticate (connections.max.reauth.ms). It also must when its
@@ -142,16 +142,16 @@ pub struct ListenerConfiguration {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 1000), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["broker"]))]
     pub brokers: Vec<BrokerAddress>,
-    /// loadbalancer: CIDRs that clients may connect from, such as `203.0.113.0/24`.
+    /// For a `loadbalancer` listener: CIDRs that clients may connect from, such as `203.0.113.0/24`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub load_balancer_source_ranges: Vec<String>,
-    /// loadbalancer: the load balancer class, for example service.k8s.aws/nlb.
+    /// For a `loadbalancer` listener: the load balancer class, for example service.k8s.aws/nlb.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 317))]
     pub load_balancer_class: Option<String>,
-    /// nodeport, loadbalancer: Local preserves client addresses. A loadbalancer listener then has one load
-    /// balancer per broker.
+    /// For a `nodeport` or `loadbalancer` listener: the externalTrafficPolicy of its Services. `Local`
+    /// preserves client addresses, and gives a `loadbalancer` listener one load balancer per broker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("enum" = ["Cluster", "Local"]))]
     pub external_traffic_policy: Option<String>,
@@ -173,7 +173,7 @@ pub struct BootstrapOptions {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub alternative_names: Vec<String>,
-    /// nodeport: the bootstrap node port. Default: assigned by Kubernetes.
+    /// For a `nodeport` listener: the bootstrap node port. Default: assigned by Kubernetes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub node_port: Option<u16>,
@@ -197,7 +197,7 @@ pub struct BrokerAddress {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub advertised_port: Option<u16>,
-    /// nodeport: the broker's node port. Default: assigned by Kubernetes.
+    /// For a `nodeport` listener: the broker's node port. Default: assigned by Kubernetes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub node_port: Option<u16>,
@@ -241,12 +241,13 @@ fn tls_key() -> String {
     "tls.key".to_owned()
 }
 
-/// The resolved listeners. The operator writes them as JSON to the Secret [`crate::names::listeners_secret`].
-/// Brokers watch the Secret and apply changes without a restart.
+/// A cluster's listeners, with the certificates and addresses that brokers need to serve them. The operator
+/// writes them as JSON to the Secret [`crate::names::listeners_secret`]. Brokers watch the Secret and apply
+/// changes without a restart.
 ///
 /// If `spec.listeners` is removed, the Secret remains without the JSON document. Brokers serve plaintext on
-/// port 9092 only in that case, or if the cluster never had listeners. A Secret that is missing for another
-/// reason was deleted by mistake, and must not open a port.
+/// port 9092 only in that case, or if the cluster never had listeners. If the Secret is missing for another
+/// reason, it was deleted by mistake, and brokers must not fall back to the plaintext port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ServedListeners {
@@ -271,7 +272,8 @@ pub struct ServedListener {
     /// How clients authenticate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authentication: Option<ListenerAuthentication>,
-    /// oauth: the PEM certificates of `tlsTrustedCertificates`. Client CAs are in `tls`.
+    /// For OAuth authentication: the PEM certificates to trust for the token issuer's HTTPS endpoint, read
+    /// from `tlsTrustedCertificates`. The CAs for client certificates are in the `tls` field instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer_authorities: Option<String>,
     /// Advertised address by broker id. A broker without an entry is advertised at the address that the

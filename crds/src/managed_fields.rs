@@ -1,7 +1,8 @@
-//! Decides which fields of a KafkaTopic Milena keeps owning after it changed them for a Kafka client.
+//! Decides which fields of a KafkaTopic stay in Milena's `managedFields` entry after Milena has changed them
+//! for a Kafka client.
 //!
-//! A server-side apply, as in `helm upgrade` of Helm 4, fails if it would change a field that another manager owns.
-//! Without an owner, the apply sets the field back to the value in its manifest.
+//! A server-side apply, as in `helm upgrade` of Helm 4, fails if it would change a field that another field
+//! manager owns. If no other manager owns the field, the apply sets it back to the value in the user's YAML.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{FieldsV1, ManagedFieldsEntry};
 use kube::ResourceExt as _;
@@ -20,12 +21,12 @@ const RETENTION_CONFIGS: [&str; 7] = [
     "retention.ms",
 ];
 
-/// Returns a merge patch with which the field manager `manager` gives up its fields, after it changed a topic
-/// from `before` to `after`. Returns `None` if nothing is left to give up, or if no tool manages the
-/// KafkaTopic with server-side apply.
+/// Returns a merge patch that removes fields from the `managedFields` entry of `manager`, which has just
+/// changed the KafkaTopic from `before` to `after`. Returns `None` if there is nothing to remove, or if no
+/// tool manages the KafkaTopic with server-side apply.
 ///
-/// `manager` keeps owning a config if reverting the config could delete records. The next apply then fails
-/// with a conflict, which is the user's only warning.
+/// `manager` keeps owning a topic config if setting it back to the value in the user's YAML could delete
+/// records. The user's next apply then fails with a conflict instead of silently deleting them.
 #[must_use]
 pub fn release_patch(manager: &str, before: &KafkaTopic, after: &KafkaTopic) -> Option<Value> {
     let own = entry_of(manager, after)?;
@@ -33,8 +34,8 @@ pub fn release_patch(manager: &str, before: &KafkaTopic, after: &KafkaTopic) -> 
     if !is_applied || before.uid() != after.uid() {
         return None;
     }
-    // Keep owning a retention config that was kept after an earlier change. Even if this change lowered it,
-    // it may still be above the value in the user's YAML.
+    // If `manager` still owns a retention config from an earlier change, it keeps owning it. Even if this
+    // change lowered the value, the value in the user's YAML may be lower still.
     let was_kept = |name: &str| entry_of(manager, before).is_some_and(|entry| owns_config(entry, name));
     let is_lowered =
         |name: &str| limit(before, name).zip(limit(after, name)).is_some_and(|(old, new)| new <= old);

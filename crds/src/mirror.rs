@@ -60,7 +60,7 @@ use crate::ConfigValue;
         name = "Records-Behind",
         type_ = "integer",
         json_path = ".status.recordsBehind",
-        description = "Records that only the source has"
+        description = "Records not yet copied from the source cluster"
     ),
     printcolumn(
         name = "Seconds-Behind",
@@ -117,8 +117,8 @@ pub struct KafkaMirrorSpec {
     /// Whether writes after the cutover are copied back to the source, which makes a failback possible.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_source_in_step: bool,
-    /// Failed checks that do not block a cutover or a failback, by the names in the conditions: a config key, `group/NAME` or
-    /// `topic/NAME`. Patterns as for topics.
+    /// Checks whose failure does not block a cutover or failback. Use the names that the conditions report: a
+    /// config key, `group/NAME` or `topic/NAME`. `*` is a wildcard, and a leading `!` excludes.
     #[serde(default, skip_serializing_if = "Patterns::is_empty")]
     pub skip_checks: Patterns,
 }
@@ -145,7 +145,7 @@ pub enum Serving {
     /// The source cluster. Requests that applications send to this cluster are proxied to it.
     #[default]
     Source,
-    /// This cluster.
+    /// This cluster accepts writes.
     Here,
 }
 
@@ -164,7 +164,7 @@ pub struct KafkaMirrorStatus {
     pub phase: Phase,
     /// Which cluster currently accepts writes.
     pub serving: Serving,
-    /// Records that only the source has.
+    /// Number of records not yet copied from the source cluster.
     pub records_behind: i64,
     /// Seconds since the topic with the highest lag was last caught up.
     pub seconds_behind: i64,
@@ -190,8 +190,8 @@ pub struct MissingRecords {
     /// Records that the source accepted after this time may be missing. Absent if no broker knew the time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Time>,
-    /// The first offset that may be missing, by partition: 0:120,1:98. Omitted if the status would be too
-    /// large.
+    /// The first offset that may be missing in each partition, as PARTITION:OFFSET pairs such as 0:120,1:98.
+    /// Omitted if the status would be too large.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub from_offsets: String,
 }
@@ -202,7 +202,7 @@ pub struct MissingRecords {
 pub struct MirroredTopic {
     /// Kafka topic name.
     pub name: String,
-    /// Records that only the source has.
+    /// Number of the topic's records not yet copied from the source cluster.
     pub records_behind: i64,
     /// Seconds since the topic was last caught up.
     pub seconds_behind: i64,

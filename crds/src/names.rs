@@ -37,9 +37,9 @@ pub const APP_NAME: &str = "app.kubernetes.io/name";
 /// Kubernetes' label for the instance of the application: the name of the KafkaCluster.
 pub const APP_INSTANCE: &str = "app.kubernetes.io/instance";
 
-/// Annotations for objects that the operator creates with the label [`APP_INSTANCE`]. Argo CD tracks objects
-/// by that label. It would otherwise treat an object without an owner, as left by a restore, as removed from
-/// Git.
+/// Annotations that keep Argo CD from pruning objects that the operator creates. Argo CD regards every object
+/// with the label [`APP_INSTANCE`] and no owner as its own, and would treat it as removed from Git. A restore
+/// from a backup leaves objects without an owner.
 pub const NOT_FROM_GIT: [(&str, &str); 2] = [
     ("argocd.argoproj.io/compare-options", "IgnoreExtraneous"),
     ("argocd.argoproj.io/sync-options", "Prune=false"),
@@ -86,11 +86,12 @@ pub const EMPTY_BROKERS: &str = "milena.dev/empty-brokers";
 pub const REPLACE_BROKERS: &str = "milena.dev/replace-brokers";
 /// Annotation of a KafkaCluster: a new value retries an image upgrade that was rolled back.
 pub const RETRY_UPGRADE: &str = "milena.dev/retry-upgrade";
-/// Annotation of a KafkaCluster: declares that etcd was restored from a backup, see
-/// [`crate::restore::DeclaredRestore`]. The operator removes it once the newest state of every partition is
-/// restored.
+/// Annotation of a KafkaCluster with which a user declares that etcd was restored from a backup, see
+/// [`crate::restore::DeclaredRestore`]. The operator removes it once it has recovered the newest state of
+/// every partition from the brokers.
 pub const RESTORED: &str = "milena.dev/restored";
-/// Annotation of a KafkaCluster: the uid of the KafkaCluster whose prefix in the bucket it takes over.
+/// Annotation of a KafkaCluster: lets it take over a bucket prefix that belongs to another KafkaCluster. The
+/// value is the UID of that other KafkaCluster.
 pub const TAKES_OVER: &str = "milena.dev/takes-over";
 /// Annotation of a KafkaCluster and its KafkaPartitions: the cluster id that Kafka clients see. The operator
 /// sets it so that a restored or re-created KafkaCluster keeps its id.
@@ -100,15 +101,16 @@ pub const CLUSTER_ID: &str = "milena.dev/cluster-id";
 pub const OWN_UID: &str = "milena.dev/own-uid";
 /// Annotation of any Milena resource: `true` pauses its reconciliation.
 pub const PAUSED: &str = "milena.dev/paused";
-/// Annotation of a user's Secret: the renewal time of its certificate, and the CA that signed it.
+/// Annotation of a KafkaUser's Secret: when the user's certificate is due for renewal, and the CA that signed
+/// it.
 pub const CERTIFICATE: &str = "milena.dev/certificate";
 /// Annotation of objects that the operator manages: a hash of the content that the operator last applied.
 pub const APPLIED: &str = "milena.dev/applied";
 /// Annotation of the pod template: hash of the configs that require a restart.
 pub const RESTART_SETTINGS: &str = "milena.dev/restart-settings";
 
-/// Annotation of a cluster's membership object, written by the operator: addresses and pod CIDRs of nodes, as
-/// [`crate::zones::RangesByZone`] in JSON.
+/// Annotation of the KafkaPartitions object `<cluster>-members`, written by the operator: the addresses and
+/// pod CIDRs of the Kubernetes nodes by zone, as [`crate::zones::RangesByZone`] in JSON.
 pub const NODE_RANGES: &str = "milena.dev/node-ranges";
 
 /// Annotation of a broker's Lease: where clients reach it, `host:port`.
@@ -120,15 +122,16 @@ pub const RACK: &str = "milena.dev/rack";
 /// Annotation of a broker's Lease, written by the operator: the zone of its node. It serves as the rack if
 /// the broker reports none.
 pub const ZONE: &str = "milena.dev/zone";
-/// Annotation of a broker's Lease: generation of its data directory.
+/// Annotation of a broker's Lease: the [`crate::partition::Generation`] of its data directory, which changes
+/// whenever the broker may have lost records.
 pub const LOG_GENERATION: &str = "milena.dev/log-generation";
 /// Annotation of a broker's Lease: `true` while the broker wants to hand over all leadership.
 pub const DRAINING: &str = "milena.dev/draining";
 /// Annotation of a broker's Lease: the partitions that it cannot serve, in the format of
 /// [`crate::partition::Offline`].
 pub const OFFLINE_PARTITIONS: &str = "milena.dev/offline-partitions";
-/// Annotation of a broker's Lease: partitions for which it has a newer state than the API server, in the
-/// format of [`crate::partition::Offline`].
+/// Annotation of a broker's Lease: partitions whose state in the API server is older than the state that the
+/// broker has saved, as after an etcd restore. The format is that of [`crate::partition::Offline`].
 pub const OLDER_STATES: &str = "milena.dev/older-states";
 /// Annotation of a broker's Lease: topics to delete permanently, in the format of
 /// [`crate::deleted::PermanentDeletions`].
@@ -139,13 +142,15 @@ pub const BYTES_TO_SEND: &str = "milena.dev/bytes-to-send";
 /// Annotation of a broker's Lease: its object storage status, `Ready` or `Reason: message`. Absent without a
 /// bucket.
 pub const OBJECT_STORAGE: &str = "milena.dev/object-storage";
-/// Annotation of a broker's Lease, written by the operator: the broker epoch whose process is presumed dead.
-/// Leaders remove that broker from their ISRs. A renewal clears the annotation.
+/// Annotation of a broker's Lease, which the operator sets when it presumes the broker dead. The value is the
+/// broker epoch of the dead process. Leaders remove that broker from their ISRs. Renewing the Lease clears
+/// the annotation.
 pub const BELIEVED_DEAD: &str = "milena.dev/believed-dead";
 /// Annotation of a broker's Lease: the version of the `milena-internal` protocol that it supports.
 pub const INTERNAL_VERSION: &str = "milena.dev/internal-version";
 /// Annotation of a broker's Lease: the port and key for connections from other brokers and the operator, in
-/// the format of `milena-internal`. Brokers of the first release do not set it.
+/// the format that the crate `milena-internal` defines. Brokers that run Milena's first release do not set
+/// it.
 pub const INTERNAL_ENDPOINT: &str = "milena.dev/internal-endpoint";
 /// Annotation of a broker's Lease, written by the operator: the key with which the broker authenticates the
 /// operator.

@@ -7,17 +7,20 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Annotation of a delegate: the KafkaTopic or KafkaUser that it represents, as `NAMESPACE/NAME`. Users set
-/// the annotation to hand a topic or user over to a namespace.
+/// Annotation of a delegate, which is a KafkaTopic or KafkaUser in the cluster's namespace that represents
+/// one in another namespace. The value names that other object, as `NAMESPACE/NAME`. Users set the annotation
+/// to hand an existing topic or user over to another namespace.
 pub const DELEGATE_OF: &str = "milena.dev/delegate-of";
-/// Annotation of a delegate: JSON with what the operator has recorded about the KafkaTopic or KafkaUser that
-/// the delegate represents.
+/// Annotation of a delegate (see [`DELEGATE_OF`]): the operator's record, in JSON, of the KafkaTopic or
+/// KafkaUser in another namespace that the delegate represents.
 pub const ORIGINAL: &str = "milena.dev/original";
-/// Label of a delegate: the namespace of the KafkaTopic or KafkaUser that it represents.
+/// Label of a delegate (see [`DELEGATE_OF`]): the namespace of the KafkaTopic or KafkaUser that it
+/// represents.
 pub const NAMESPACE: &str = "milena.dev/namespace";
 
 /// Other namespaces that may contain KafkaTopics and KafkaUsers for a cluster.
-// The map is atomic, because server-side apply would otherwise not preserve an empty `selector: {}`.
+// The schema marks this object as atomic, because server-side apply would otherwise not preserve an empty
+// `selector: {}`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
@@ -33,7 +36,8 @@ pub struct Namespaces {
 /// Which ACLs a namespace can grant to its users.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum NamespaceRights {
-    /// ACLs for its own topics, and for groups and transactional ids that are named after the namespace.
+    /// Only ACLs for the namespace's own topics, and for groups and transactional ids that are named after
+    /// the namespace.
     #[default]
     Own,
     /// Any ACL that a KafkaUser in the cluster's namespace can have, including for other namespaces' topics

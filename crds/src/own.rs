@@ -12,10 +12,11 @@ use crate::topic::MAX_PARTITIONS;
 /// Maximum length of the annotation value in bytes, which is Kubernetes' limit for annotations.
 const MAX_TEXT: usize = 256 * 1024;
 
-/// Partitions with a custom replica count, valid while the topic's `spec.replicas` equals `asked`.
+/// The partitions of a topic whose number of replicas differs from the KafkaTopic's `spec.replicas`.
 ///
-/// Text form `2=0,7`: the topic specifies 2 replicas, and partitions 0 and 7 have a different count. When
-/// `spec.replicas` changes, the new value applies to all partitions.
+/// The text form is `REPLICAS=PARTITION,PARTITION`. For example, `2=0,7` means that `spec.replicas` was 2
+/// when the list was written, and that partitions 0 and 7 have a different number of replicas. When
+/// `spec.replicas` changes, the list becomes obsolete and the new value applies to all partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OwnReplicas {
     /// The value of `spec.replicas` for which the annotation was written.
@@ -26,7 +27,10 @@ pub struct OwnReplicas {
 
 /// The error for an invalid list of partitions with a custom replica count.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("expected a replica count and partitions such as 2=0,7, got {0:?}")]
+#[error(
+    "expected REPLICAS=PARTITION,PARTITION,... (the topic's spec.replicas, then the partitions that have a \
+     different number of replicas), got {0:?}"
+)]
 pub struct ParseOwnReplicasError(String);
 
 impl OwnReplicas {
@@ -39,7 +43,8 @@ impl OwnReplicas {
         read.unwrap_or(Self { asked, partitions: BTreeSet::new() })
     }
 
-    /// Updates the partitions with a custom replica count after a new replica assignment.
+    /// Updates the list for the replica assignment `placed`: adds the partitions whose new replica count
+    /// differs from `spec.replicas`, and removes those whose count now equals it.
     #[must_use]
     pub fn with(mut self, placed: &Moves) -> Self {
         for (partition, replicas) in &placed.0 {

@@ -37,13 +37,14 @@ pub const MAX_TEXT: usize = 8192;
 /// Text form `9f2c41d7-1`: the disk id in eight hex digits, the number of unclean starts in decimal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Generation {
-    /// Random id, chosen when the directory is created.
+    /// Random id of the data directory, chosen when the directory is created.
     pub disk: u32,
-    /// Number of starts without a clean-shutdown marker after a reboot of the machine.
+    /// Number of times that the broker started after a reboot of the machine without having shut down
+    /// cleanly. Each time, it may have lost records that were not yet synced to disk.
     pub unclean_starts: u32,
 }
 
-/// An ISR or ELR entry: a broker, and the log generation that the membership applies to.
+/// An ISR or ELR entry: a broker, and the [`Generation`] that its data directory had when it was in sync.
 ///
 /// Text form `0.9f2c41d7-1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -106,8 +107,9 @@ impl PartitionState {
         find(&self.elr, broker)
     }
 
-    /// Returns whether the ISR is unknown because logs were found on disk without their partition state. The
-    /// longest log then becomes leader, after all replicas have reported their log end (rule 8).
+    /// Returns whether the ISR is unknown, because the partition's logs were found on disk but its state was
+    /// lost. All replicas must then report their log end offset, and the replica with the longest log becomes
+    /// leader (rule 8).
     #[must_use]
     pub fn is_unproven(&self) -> bool {
         self.isr.is_empty() && self.elr.is_empty()
@@ -131,7 +133,7 @@ impl PartitionState {
         }
         let repeated = |(index, id)| self.replicas.iter().take(index).any(|before| before == id);
         if self.replicas.iter().enumerate().any(repeated) || self.replicas.iter().any(|id| *id < 0) {
-            return Err("replicas are negative or repeated");
+            return Err("`replicas` has a negative or duplicate broker id");
         }
         if self.leader_epoch < 0 || self.partition_epoch < 0 {
             return Err("an epoch is negative");
@@ -146,10 +148,10 @@ impl PartitionState {
             return Err("a replica is both added and removed");
         }
         if self.isr.iter().any(|member| self.in_elr(member.broker).is_some()) {
-            return Err("a replica is in ISR and ELR");
+            return Err("a replica is listed in both `isr` and `elr`, which must not overlap");
         }
         if self.mirror.as_ref().is_some_and(|name| name.is_empty() || name.contains([' ', '='])) {
-            return Err("the mirror name is invalid");
+            return Err("the name in `mirror` is empty, or contains a space or `=`");
         }
         match self.leader {
             Some(leader) if self.in_isr(leader).is_none() => Err("the leader is not in the ISR"),

@@ -62,21 +62,21 @@ pub struct KafkaPartitionsSpec {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
     pub broker_epochs: BTreeMap<String, i64>,
-    /// Partitions whose state may be older than one that brokers have acted on, with the reason. They have no
-    /// leader until the newest state that a replica remembers is restored.
+    /// Partitions whose stored state may be outdated, as after an etcd restore, each with the reason. They
+    /// have no leader until the operator has recovered their newest state from the replicas.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
     pub held: BTreeMap<String, String>,
-    /// The etcd restore, as declared in the KafkaCluster's annotation, that this object has processed.
-    /// Partitions that are not held are up to date.
+    /// Id of the last etcd restore (annotation milena.dev/restored of the KafkaCluster) that the operator has
+    /// processed for this object. Partitions that are not listed in `held` are up to date.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub restored: String,
 }
 
 impl KafkaPartitionsSpec {
-    /// Returns the keys of the partitions on which no replica may act, because their state may be outdated.
-    /// These are the partitions in `held`, or all partitions if this object has not yet processed the
-    /// `declared` etcd restore.
+    /// Returns the keys of the partitions that brokers must not serve, because their stored state may be
+    /// outdated. These are the partitions in `held`. If the operator has not yet processed the `declared`
+    /// etcd restore for this object, they are all of its partitions.
     pub fn not_settled(&self, declared: Option<&str>) -> impl Iterator<Item = &String> {
         let all = declared.is_some_and(|declared| declared != self.restored);
         let every = all.then(|| self.partitions.keys());

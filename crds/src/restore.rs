@@ -1,8 +1,10 @@
-//! Detection of state that was restored from a backup (rule 13).
+//! Detection of partition state that was restored from a backup and may be outdated (rule 13).
 //!
-//! A user declares an etcd restore with the KafkaCluster annotation `milena.dev/restored`. The value is any
-//! text. It may contain `without=2,5` to stop waiting for those brokers, which gives up any state that only
-//! they know. Objects that were re-created from a backup need no declaration, because their UIDs differ.
+//! A user declares an etcd restore by setting the KafkaCluster annotation `milena.dev/restored` to any text.
+//! The operator then asks the brokers for the newest partition states that they have saved. If the text
+//! contains `without=2,5`, the operator does not wait for brokers 2 and 5, and states that only they have are
+//! lost. Objects that were re-created from a backup need no declaration, because their new UIDs reveal the
+//! restore.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -79,8 +81,9 @@ impl KafkaCluster {
 }
 
 impl KafkaPartitions {
-    /// Returns whether the KafkaPartitions object was created from a backup copy and the operator has not
-    /// written it since. Objects from earlier releases have no recorded UID.
+    /// Returns whether the KafkaPartitions object was re-created from a backup and the operator has not
+    /// written it since. The UID recorded in its annotation then differs from its actual UID. Earlier
+    /// releases recorded no UID, so their objects are recognized by Velero's label.
     #[must_use]
     pub fn is_copy(&self) -> bool {
         match self.annotations().get(names::OWN_UID) {
@@ -89,9 +92,9 @@ impl KafkaPartitions {
         }
     }
 
-    /// If the KafkaPartitions object was re-created from a backup, keeps all its partitions without a leader
-    /// until their newest state is known (rule 13). The backed-up states may be older or newer than the data
-    /// on the volumes.
+    /// If the KafkaPartitions object was re-created from a backup, adds all its partitions to `held`, so that
+    /// they have no leader until their newest state is known (rule 13). This is needed because the states in
+    /// the backup may be older or newer than the data on the volumes.
     pub fn hold_if_copy(&mut self) {
         if !self.is_copy() {
             return;
@@ -104,9 +107,9 @@ impl KafkaPartitions {
 }
 
 impl KafkaPartitionsSpec {
-    /// Marks the partition states of soft-deleted topics as possibly outdated, because the topics may have
-    /// been undeleted since the backup. If `restored` is given, their soft-delete period starts over at that
-    /// time.
+    /// Marks the partition states of soft-deleted topics as possibly outdated after a restore from a backup,
+    /// because a topic may have been undeleted and used after the backup was taken. If the time `restored` is
+    /// given, the period for which the topics stay soft-deleted starts over then.
     pub fn hold_deleted(&mut self, restored: Option<&Time>, is_copy: bool) {
         for text in self.restorable.values_mut() {
             let Some(mut topic) = DeletedTopic::read(text) else { continue };

@@ -185,14 +185,15 @@ const LISTENERS: &[Rule] = &[
         rule: "self.all(one, !has(one.authentication) || one.authentication.type.startsWith('scram-') || \
                (has(one.tls) && one.tls) || (one.authentication.type != 'tls' && \
                has(one.authentication.allowPlainText) && one.authentication.allowPlainText))",
-        message: "'authentication by plain, serviceaccount, oauth and tls needs tls: true: passwords and tokens would be \
-                  sent unencrypted. To accept that for the first three, set allowPlainText: true'",
+        message: "'a listener with authentication type plain, serviceaccount, oauth or tls needs tls: true. Without \
+                  TLS, passwords and tokens are sent unencrypted; to accept that for plain, serviceaccount or \
+                  oauth, set allowPlainText: true'",
     },
     Rule {
         path: LISTENERS_PATH,
         rule: "self.all(one, !has(one.authentication) || one.authentication.type != 'oauth' || \
                has(one.authentication.validIssuerUri) || has(one.authentication.jwksEndpointUri))",
-        message: "'authentication by oauth needs validIssuerUri or jwksEndpointUri to identify the token issuer'",
+        message: "'authentication type oauth needs validIssuerUri or jwksEndpointUri to identify the token issuer'",
     },
     Rule {
         path: LISTENERS_PATH,
@@ -299,13 +300,15 @@ fn set_default_status(definition: &mut CustomResourceDefinition) {
         version.schema.as_mut()?.open_api_v3_schema.as_mut()?.properties.as_mut()?.get_mut("status")
     });
     for status in statuses {
-        // A field's default only applies if its parent exists.
+        // `status` itself needs a default, because the API server applies the default of
+        // `status.observedGeneration` only if `status` exists.
         status.default = Some(JSON(json!({ "observedGeneration": NOT_OBSERVED })));
         for (name, field) in status.properties.iter_mut().flatten() {
             if name == "observedGeneration" {
                 field.default = Some(JSON(json!(NOT_OBSERVED)));
             } else if is_mirror {
-                // A mirror that has not started must not show a lag of 0.
+                // Remove the other defaults from a KafkaMirror's status, or a mirror that has not started
+                // would show a lag of 0.
                 field.default = None;
             }
         }

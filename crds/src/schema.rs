@@ -162,7 +162,7 @@ pub struct KafkaSchemaStatus {
     /// The spec generation that this status describes, or -1 until the operator has reconciled the resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The subject.
+    /// The subject under which the schema is registered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
     /// The last registered version. Unchanged if an update is rejected.

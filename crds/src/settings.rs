@@ -76,25 +76,26 @@ pub enum Importance {
     High,
     /// Relevant to some users.
     Medium,
-    /// For tuning.
+    /// Relevant only for tuning.
     Low,
 }
 
 /// How a new value of a config takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Update {
-    /// Immediately, whether it is set by a Kafka client or in the KafkaCluster.
+    /// The value applies immediately, whether it is set by a Kafka client or in the KafkaCluster.
     Dynamic,
-    /// Immediately if it is set in the KafkaCluster. As in Kafka, clients cannot set it.
+    /// The value applies immediately, but can be set only in the KafkaCluster. As in Kafka, clients cannot
+    /// change it.
     InObject,
-    /// After a rolling restart, which the operator performs.
+    /// The value applies after a rolling restart, which the operator performs.
     Restart,
 }
 
 /// Whether Milena implements a config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// It behaves as in Kafka.
+    /// The config has the same effect as in Kafka.
     Works,
     /// Valid values are accepted, stored and shown, but have no effect. The string says why.
     None(&'static str),
@@ -132,7 +133,7 @@ pub enum SettingError {
         name: &'static str,
         /// The given value, truncated if it is very long.
         value: String,
-        /// The problem and the allowed values.
+        /// Why the value is invalid, and which values are allowed.
         why: String,
     },
     /// The config cannot be updated dynamically, or not per broker.

@@ -190,7 +190,8 @@ impl KafkaTopic {
         self.metadata.uid.as_deref().and_then(|uid| Uuid::parse_str(uid).ok())
     }
 
-    /// Returns the topic's KafkaCluster. After the partitions are created, changes of the spec are ignored.
+    /// Returns the name of the topic's KafkaCluster. Once the partitions exist, a change of `spec.cluster` is
+    /// ignored.
     #[must_use]
     pub fn cluster_name(&self) -> &str {
         self.served().and_then(|status| status.cluster.as_deref()).unwrap_or(&self.spec.cluster)
@@ -227,7 +228,7 @@ impl KafkaTopic {
             all.push(("PartitionsStay", format!("{message}: the partition count cannot be reduced")));
         } else if asked > partitions && names::is_internal(name) {
             let message = format!("spec.partitions is {asked}, but this internal topic keeps {partitions}");
-            let why = "groups and transactions are mapped to coordinators by its partition count";
+            let why = "changing the count would move groups and transactions to other coordinators";
             all.push(("PartitionsStay", format!("{message}: {why}")));
         }
         let (reason, _) = all.first().filter(|_| partitions > 0)?;

@@ -89,7 +89,7 @@ pub enum UserAuthenticationType {
     /// A password for SASL/SCRAM-SHA-512, SCRAM-SHA-256 or PLAIN, whichever the listener uses.
     #[serde(rename = "scram-sha-512")]
     ScramSha512,
-    /// Same as scram-sha-512.
+    /// A password, exactly as with type `scram-sha-512`.
     #[serde(rename = "scram-sha-256")]
     ScramSha256,
     /// A client certificate issued by the cluster's CA.
@@ -122,7 +122,7 @@ pub struct SecretKey {
     /// Name of the Secret.
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
-    /// The key.
+    /// The key in the Secret.
     #[schemars(length(min = 1, max = 253))]
     pub key: String,
 }
@@ -143,7 +143,7 @@ pub struct UserAuthorization {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum AuthorizationType {
-    /// Kafka ACLs and Kubernetes RBAC.
+    /// Access is granted by Kafka ACLs or by Kubernetes RBAC.
     #[default]
     Simple,
 }
@@ -283,7 +283,8 @@ pub struct SharedQuotas {
 }
 
 /// Cluster-wide authorization: `spec.authorization` of a KafkaCluster.
-// The map is atomic, because server-side apply would otherwise turn `{}` into null if a field was set before.
+// The schema marks this object as atomic. Otherwise, if a user removes the last field, server-side apply
+// stores null instead of `{}`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
@@ -333,7 +334,8 @@ impl KafkaUser {
     pub fn user_name(&self) -> String {
         let asked = self.requested_name();
         match self.established_name() {
-            // Without `spec.userName`, the name depends on the authentication type and changes with it.
+            // Keep the existing name, unless it is a default name (`alice` or `CN=alice`) and `spec.userName`
+            // is unset. A default name changes with the authentication type.
             Some(kept)
                 if self.spec.user_name.is_some() || !self.default_names().iter().any(|own| own == kept) =>
             {
@@ -355,7 +357,8 @@ impl KafkaUser {
         }
     }
 
-    /// Returns the possible user names if `spec.userName` is not set.
+    /// Returns the two user names that are possible without `spec.userName`: the object's name, and `CN=`
+    /// plus that name for TLS authentication.
     fn default_names(&self) -> [String; 2] {
         let own = self.metadata.name.as_deref().unwrap_or_default();
         [own.to_owned(), format!("CN={own}")]
@@ -411,7 +414,7 @@ mod tests {
             ("{cluster: demo, userName: eve}", Some(("demo", "bob")), "bob", true),
             ("{cluster: demo, userName: eve}", Some(("demo", "alice")), "alice", true),
             ("{cluster: demo}", Some(("demo", "bob")), "bob", true),
-            // The name follows a change of the authentication type.
+            // Without `userName`, switching to or from TLS authentication renames the user.
             (tls, Some(("demo", "alice")), "CN=alice", false),
             ("{cluster: demo}", Some(("demo", "CN=alice")), "alice", false),
             ("{cluster: other}", Some(("demo", "alice")), "alice", true),

@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 pub type RangesByZone = BTreeMap<String, Vec<String>>;
 
 /// Configuration for reducing cross-zone traffic.
-// The map is atomic, because server-side apply would otherwise turn `{}` into null if a field was set before.
+// The schema marks this object as atomic. Otherwise, if a user removes the last field, server-side apply
+// stores null instead of `{}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
@@ -60,7 +61,7 @@ impl Zones {
         let mut owners = BTreeMap::new();
         for (zone, texts) in &self.ranges {
             if zone.is_empty() {
-                return Err("a zone has no name".to_owned());
+                return Err("a zone in `ranges` has no name".to_owned());
             }
             for text in texts {
                 let range: AddressRange = text.parse().map_err(|error| format!("{zone}: {error}"))?;

@@ -58,7 +58,7 @@ broker_config! {
     receive_buffer: i32 = "socket.receive.buffer.bytes";
     /// Maximum number of unsent bytes that the kernel buffers per connection.
     unsent_bytes: u32 = "milena.socket.unsent.bytes";
-    /// Budget for unsent bytes that all connections share.
+    /// Maximum total number of unsent bytes that the kernel buffers for all connections.
     queued_unsent_bytes: usize = "milena.queued.max.unsent.bytes";
     /// Maximum total size of the requests that are being read or handled, in bytes.
     queued_request_bytes: usize = "queued.max.request.bytes";

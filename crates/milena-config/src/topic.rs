@@ -104,10 +104,10 @@ impl TopicConfig {
 /// A topic's schema validation config. `None` disables validation for the key or the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SchemaValidation {
-    /// The subject name strategy for keys (`confluent.key.schema.validation`,
-    /// `confluent.key.subject.name.strategy`).
+    /// How the subject that validates record keys is named (`confluent.key.subject.name.strategy`), or `None`
+    /// if `confluent.key.schema.validation` is off.
     pub key: Option<SubjectStrategy>,
-    /// The subject name strategy for values.
+    /// How the subject that validates record values is named, or `None` if values are not validated.
     pub value: Option<SubjectStrategy>,
 }
 
@@ -133,7 +133,7 @@ pub enum MinInSync {
 }
 
 impl MinInSync {
-    /// Returns the effective value for a topic whose overrides are `own`.
+    /// Returns `min.insync.replicas` for a topic whose config overrides are `own`.
     pub fn resolve(broker: &BrokerConfig, own: &Config) -> MinInSync {
         const NAME: &str = "min.insync.replicas";
         let set = own.get(NAME).or_else(|| broker.values.all().get(NAME));

@@ -36,7 +36,7 @@ const URL: &str = "^((s3|gs|az)://[A-Za-z0-9][A-Za-z0-9/_.=-]*|file:///.+)$";
 const RESTORE_POINT: &str =
     "^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(:[0-9]{2}([.][0-9]+)?)?(Z|[+-][0-9]{2}:[0-9]{2})$";
 
-/// Another cluster's bucket, from which this cluster is initialized. It is never written to.
+/// Another cluster's bucket, from which this cluster is initialized. This cluster only reads that bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Origin {

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use crate::names;
 
 /// The brokers' schema registry.
-// The map is atomic, because server-side apply would otherwise turn `{}` into null if a field was set before.
+// The schema marks this object as atomic. Otherwise, if a user removes the last field, server-side apply
+// stores null instead of `{}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
 pub struct SchemaRegistry {
@@ -14,8 +15,8 @@ pub struct SchemaRegistry {
     #[serde(default = "default_port")]
     #[schemars(range(min = 1024, max = 65535))]
     pub port: u16,
-    /// The only listener whose TLS and authentication settings the registry accepts. Default: those of any
-    /// listener.
+    /// Name of a listener. Registry clients must then use that listener's TLS and authentication. By default,
+    /// they can use those of any listener.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 11))]
     pub listener: Option<String>,

@@ -4,7 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// When brokers are upgraded to a new image.
-// `{}` differs from an omitted field, and server-side apply preserves it only for atomic maps.
+// The schema marks this object as atomic, because `upgrade: {}` does not mean the same as omitting `upgrade`.
+// Otherwise, if a user removes the last field, server-side apply stores null instead of `{}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
@@ -17,7 +18,7 @@ pub struct Upgrade {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub time_zone: Option<String>,
-    /// Maximum number of the operator's clusters that upgrade concurrently, including this one.
+    /// Maximum number of KafkaClusters, including this one, that the operator upgrades at the same time.
     #[serde(default = "one_cluster")]
     #[schemars(range(min = 1))]
     pub max_clusters: u32,

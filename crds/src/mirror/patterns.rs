@@ -51,7 +51,8 @@ impl Patterns {
         !self.is_empty() && self.inclusions().iter().any(|pattern| pattern.contains('*'))
     }
 
-    /// Returns a name that both pattern lists match, with `~` in place of arbitrary text.
+    /// Returns an example of a name that both pattern lists match, or `None` if it finds none. In the
+    /// example, `~` stands for any text that a wildcard matches.
     #[must_use]
     pub fn common_name(&self, other: &Self) -> Option<String> {
         let (ours, theirs) = (self.inclusions(), other.inclusions());
@@ -70,7 +71,8 @@ impl Patterns {
     }
 }
 
-/// Returns the most general name that matches both patterns, if any name does.
+/// Builds an example of a name that matches both patterns, with `~` for the wildcards. If no name matches
+/// both, the result does not either, so the caller must check it.
 fn name_for_both(one: &str, other: &str) -> String {
     fn parts(pattern: &str) -> Option<(&str, &str, &str)> {
         let (start, rest) = pattern.split_once('*')?;

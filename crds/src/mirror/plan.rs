@@ -68,10 +68,11 @@ pub enum Phase {
     /// The source cluster serves the topics, and brokers proxy requests to it.
     #[default]
     Following,
-    /// A cutover has begun: requests that may end a transaction wait, and open transactions stay open.
+    /// The first phase of a cutover. Requests that could end a transaction wait instead of being proxied to
+    /// the source cluster, so open transactions stay open.
     Draining,
-    /// The cutover is under way: brokers proxy nothing, and fetch the remaining records from the source
-    /// cluster.
+    /// The second phase of a cutover. Brokers no longer proxy any request to the source cluster, and fetch
+    /// its remaining records.
     Holding,
     /// The cutover is complete, and this cluster serves the topics.
     Here,

@@ -23,8 +23,8 @@ pub struct MirrorRecord {
     /// Whether the cutover or failback attempt is committed: it can no longer be aborted, and partitions
     /// switch clusters.
     pub decided: bool,
-    /// Whether the spec still says `serving: Source` from before the cutover. If so, that value must not
-    /// start a failback.
+    /// Whether `spec.serving: Source` is left over from before the cutover, because the KafkaMirror was
+    /// re-created or restored. While this is set, that value does not count as a request for a failback.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_stale_spec: bool,
     /// Records that may be missing after a cutover without the source.

@@ -16,7 +16,7 @@ pub struct MirrorReport {
     /// The cutover or failback phase that all of the broker's mirror tasks have applied, or `None` while some
     /// have not seen the newest mirror plan.
     pub phase: Option<Phase>,
-    /// The number of the cutover or failback attempt that `phase` belongs to.
+    /// The sequence number of the cutover or failback attempt that `phase` belongs to.
     pub round: i64,
     /// The merged findings of the broker's mirror tasks.
     pub found: MirrorFindings,
@@ -60,7 +60,7 @@ pub struct ReadyPartition(
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Lag {
-    /// Number of offsets that only the source had at the last contact.
+    /// Number of offsets not yet copied from the source cluster, as of its last response.
     pub records: i64,
     /// Seconds since the partitions were last caught up.
     pub seconds: i64,
@@ -73,7 +73,7 @@ pub struct MirrorIssue {
     pub reason: String,
     /// What happened, and what to do.
     pub message: String,
-    /// Whether a cutover would lose or corrupt data. Other problems are only reported.
+    /// Whether the problem blocks a cutover, because the cutover would lose or corrupt data.
     pub stops_cut: bool,
 }
 
@@ -94,7 +94,8 @@ pub struct Blocker {
 }
 
 impl Blocker {
-    /// Creates a failed check that blocks a cutover or failback only as long as a broker reports it.
+    /// Creates a failed check that is not tied to a topic's data. It stops blocking the cutover or failback
+    /// once no broker reports it.
     #[must_use]
     pub fn new(reason: &str, check: &str, message: String) -> Self {
         Self { reason: reason.to_owned(), check: check.to_owned(), message, topic_id: None }

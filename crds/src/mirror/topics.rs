@@ -10,18 +10,19 @@ use uuid::Uuid;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Claims {
-    /// Number of the attempt to take over existing topics. Log comparisons from earlier attempts do not
-    /// count.
+    /// Sequence number of the mirror's attempt to take over existing local topics. Log comparisons that
+    /// leaders made for an earlier attempt are ignored.
     pub round: i64,
     /// Ids of the topics that the mirror is taking over. Empty if no attempt is in progress.
     pub topics: BTreeSet<Uuid>,
-    /// Whether the takeover is final because all logs matched the source's. The operator then marks the
-    /// partitions as mirrored (`mirror=` in their states).
+    /// Whether the mirror's takeover of the topics is final, because every local log matched the source
+    /// cluster's. The operator then marks the partitions as mirrored (`mirror=` in their states).
     pub decided: bool,
 }
 
-/// The partition state in which a leader compared its log with the source's. It is identified by the
-/// partition epoch, because a cutover does not change the leader epoch.
+/// A partition whose leader compared its log with the mirror's source cluster, and the partition epoch at
+/// that time. The leader epoch would not show that the result is outdated, because a cutover does not change
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ComparedPartition(
     /// Topic id.
@@ -38,7 +39,7 @@ pub struct ComparedPartition(
 pub enum ClaimOutcome {
     /// Writes are blocked, and the log is a prefix of the source's.
     Matches,
-    /// The log differs from the source's, so the partition must not follow the mirror.
+    /// The local log differs from the source cluster's, so the mirror must not take over the partition.
     Differs,
     /// The leader has seen that the partition is now marked as mirrored (`mirror=` in its state).
     Follows,
@@ -72,20 +73,21 @@ impl PartitionSet {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct TopicsReport {
-    /// Existing topics that the mirror may take over, because their logs looked like prefixes of the
-    /// source's. Writes were still allowed during that comparison.
+    /// Existing local topics that the mirror may take over, because their logs looked like prefixes of the
+    /// source cluster's. The result is preliminary, because clients could still write to the topics.
     pub candidates: BTreeSet<Uuid>,
     /// The number of the takeover attempt ([`Claims::round`]) that `outcomes` belongs to.
     pub claim_round: i64,
-    /// Results of comparing the logs with the source's, for the partitions that this broker leads, each valid
-    /// for one partition state.
+    /// For each partition that this broker leads, the result of comparing its log with the source cluster's.
+    /// A result is valid only in the partition epoch that it names.
     pub outcomes: Vec<(ComparedPartition, ClaimOutcome)>,
-    /// Whether all topics of the mirror were cut over although the mirror plan says that the source serves
-    /// them.
+    /// Whether the mirror's topics were already cut over to this cluster, although the mirror plan says that
+    /// the source cluster still serves them. This can happen after an etcd restore.
     pub all_cut_over: bool,
-    /// Partitions with records that the source no longer has.
+    /// Mirrored partitions whose local log has records that the source cluster no longer has.
     pub diverged: PartitionSet,
-    /// Partitions that the mirror plan lists as diverged and that match the source again.
+    /// Partitions whose local log had diverged from the source cluster's, according to the mirror plan, and
+    /// now matches it again.
     pub recovered: PartitionSet,
 }
 

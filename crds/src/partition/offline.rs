@@ -22,7 +22,7 @@ const MAX_TEXT: usize = 32 * 1024;
 pub enum Offline {
     /// The listed partitions.
     These(BTreeSet<PartitionKey>),
-    /// Too many partitions to list.
+    /// Every partition of the broker counts as offline, because the actual list is too long for the Lease.
     All,
 }
 

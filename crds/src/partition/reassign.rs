@@ -32,8 +32,9 @@ impl PartitionState {
         min_insync_replicas.min(self.replicas.len().saturating_sub(self.adding.len()))
     }
 
-    /// Returns `min.insync.replicas` for a topic that does not set it, given the cluster default `usual`. The
-    /// result tolerates the loss of one replica, so a default never blocks writes.
+    /// Returns `min.insync.replicas` for a topic that does not set it. This is the cluster default `usual`,
+    /// capped at the replica count minus 1 (but at least 1), so that writes continue while one replica is
+    /// down.
     #[must_use]
     pub fn default_min_in_sync(&self, usual: usize) -> usize {
         let replicas = self.replicas.len().saturating_sub(self.adding.len());
@@ -128,9 +129,8 @@ pub(super) fn check_reassignment(old: &PartitionState, new: &PartitionState) -> 
     if begun.as_ref() == Ok(new) || ended.as_ref() == Ok(new) {
         return Ok(());
     }
-    Err(
-        "replicas change only by reassignment: the leader removes old replicas once all target replicas are in sync",
-    )
+    Err("the replica list may change only by starting a reassignment, or by completing it once all target \
+         replicas are in sync")
 }
 
 fn without(all: &[i32], some: &[i32]) -> Vec<i32> {

@@ -14,17 +14,20 @@ use crate::KafkaPartitionsSpec;
 /// Whether the bucket has records of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RemoteData {
-    /// The partition has a manifest, and some of its records may exist only in the bucket.
+    /// The partition has a tiered storage manifest in the bucket, and some of its records may exist only
+    /// there.
     Present {
-        /// The partition's log end offset when it was first recorded as having data in the bucket. Below this
-        /// offset, each replica may have applied retention on its own.
+        /// The partition's log end offset when it was first recorded as having data in the bucket. Until
+        /// then, each replica applied retention independently, so replicas may have deleted different records
+        /// below this offset.
         since: i64,
     },
     /// Every record of the partition is on the disks.
     Absent,
-    /// A user gave up the records in the bucket. They are not served even if the bucket becomes available again.
+    /// A user chose to discard the partition's records in an unavailable bucket. They are not served even if
+    /// the bucket becomes available again.
     Discarded {
-        /// Leader epoch in which the records were given up.
+        /// Leader epoch in which the records in the bucket were discarded.
         leader_epoch: i32,
     },
 }
@@ -34,20 +37,21 @@ pub enum RemoteData {
 /// Text form: `version=1 data=present since=120`, `version=2 data=absent` or `version=2 data=discarded leaderEpoch=7`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RemoteState {
-    /// Number of times that this state has changed.
+    /// Incremented whenever `data` changes, so that a delayed change cannot overwrite a newer one.
     pub version: u32,
     /// Whether the bucket has records of the partition.
     pub data: RemoteData,
 }
 
-/// A leader's request to change what is recorded about a partition's records in the bucket.
+/// A leader's request to update a partition's [`RemoteState`], which says whether the bucket has records of
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RemoteChange {
     /// The partition.
     pub key: PartitionKey,
     /// Leader epoch of the broker that makes the request.
     pub leader_epoch: i32,
-    /// The new state.
+    /// The [`RemoteState`] to store for the partition.
     pub state: RemoteState,
 }
 

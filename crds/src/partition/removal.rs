@@ -7,9 +7,9 @@
 use super::{Member, PartitionState, TransitionError};
 
 impl PartitionState {
-    /// Returns whether the operator may remove the `dead` members from the ISR: the leader is alive,
-    /// `min_insync_replicas` members remain, and the ELR is empty. Otherwise only the leader removes them,
-    /// and they join the ELR.
+    /// Returns whether the operator may remove the `dead` brokers from the ISR. It may if the leader is
+    /// alive, at least `min_insync_replicas` members remain, and the ELR is empty. Otherwise only the leader
+    /// may remove them, which moves them to the ELR.
     #[must_use]
     pub fn can_remove_dead(&self, dead: impl Fn(i32) -> bool, min_insync_replicas: usize) -> bool {
         let stay = self.isr.iter().filter(|member| !dead(member.broker)).count();
@@ -42,8 +42,9 @@ impl PartitionState {
         self.bump()?.without_dead(dead, min_insync_replicas).checked()
     }
 
-    /// If the change from `old` to `self` is an election that also removed dead ISR members, returns the
-    /// state that the election alone would have produced.
+    /// Returns `self` with the dead brokers put back into the ISR, if the change from `old` combined an
+    /// election with their removal. This lets the election be checked separately. Returns `None` for any
+    /// other change.
     pub(super) fn before_removal(&self, old: &Self) -> Option<Self> {
         let by_election = self.leader_epoch > old.leader_epoch && old.in_isr(self.leader?).is_some();
         let gone = |member: &&Member| self.in_isr(member.broker).or(self.in_elr(member.broker)).is_none();

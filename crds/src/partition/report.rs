@@ -1,4 +1,5 @@
-//! A replica's report on its log, for a recovery election (rule 8).
+//! A replica's report of where its log ends. If every ISR and ELR member may have lost records, the operator
+//! uses these reports to elect the replica with the longest log (rule 8).
 
 use super::Generation;
 
@@ -13,7 +14,7 @@ pub struct Report {
     pub log_start: i64,
     /// Log end offset.
     pub log_end: i64,
-    /// The highest leader epoch that the replica rejects from now on.
+    /// The replica promises to reject this leader epoch and all lower ones from now on.
     pub refuses: i32,
 }
 

@@ -2,12 +2,13 @@
 
 use super::{PartitionState, TransitionError};
 
-/// The state of a partition that a broker has persisted.
+/// A broker's locally saved copy of a partition's state. The operator collects these after an etcd restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RememberedState {
-    /// The newest state that the broker has acted on or was about to act on, if any.
+    /// The newest partition state that the broker has saved, if any. A broker saves each state before it acts
+    /// on it.
     pub state: Option<PartitionState>,
-    /// The highest leader epoch that the broker rejects from now on.
+    /// The broker promises to reject this leader epoch and all lower ones from now on.
     pub refuses: i32,
 }
 
@@ -66,7 +67,8 @@ mod tests {
         {
             assert_eq!(state(leader, partition, "0.0000000a-0").is_successor_of(&known), newer);
         }
-        // Same epochs but different content: the state diverged from an older one.
+        // A state with the same epochs but a different ISR is not a successor, because both must have been
+        // derived from an older state.
         assert!(!state(3, 5, "0.0000000a-0,1.0000000b-0").is_successor_of(&known));
     }
 

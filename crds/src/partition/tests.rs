@@ -128,8 +128,8 @@ fn election_from_elr_moves_the_old_isr_to_the_elr() {
     let one = three().change_isr(0, members(&[0, 1]), 2).unwrap().change_isr(0, members(&[0]), 2).unwrap();
     let next = one.offline().unwrap().elect(1).unwrap();
     assert_eq!((next.leader, next.isr, next.elr), (Some(1), members(&[1]), members(&[0])));
-    // The old ISR moves to the ELR even if min.insync.replicas was lowered, because only a leader removes a
-    // replica that may have the records.
+    // The election moves the old ISR to the ELR even with min.insync.replicas lowered to 1, because only a
+    // leader may drop a replica that could have committed records from both sets.
     check_transition(&one.offline().unwrap(), &one.offline().unwrap().elect(1).unwrap(), 1).unwrap();
 }
 
@@ -175,16 +175,16 @@ fn illegal_steps_are_found() {
         check_transition(&state, &next, 2).unwrap_err().to_string()
     };
     assert!(bad(|next| next.partition_epoch += 1).contains("partition epoch"));
-    assert!(bad(|next| next.replicas.push(3)).contains("only by reassignment"));
+    assert!(bad(|next| next.replicas.push(3)).contains("only by starting a reassignment"));
     assert!(bad(|next| next.leader_epoch = 0).contains("must not decrease"));
-    assert!(bad(|next| next.leader_epoch = 1).contains("raises the leader epoch"));
-    assert!(bad(|next| next.isr.truncate(1)).contains("joins the ELR"));
-    assert!(bad(|next| next.isr.truncate(2)).contains("joins the ELR"));
-    assert!(bad(|next| next.elr = next.isr.split_off(2)).contains("must only remove the leader"));
+    assert!(bad(|next| next.leader_epoch = 1).contains("must raise the leader epoch"));
+    assert!(bad(|next| next.isr.truncate(1)).contains("must join the ELR"));
+    assert!(bad(|next| next.isr.truncate(2)).contains("must join the ELR"));
+    assert!(bad(|next| next.elr = next.isr.split_off(2)).contains("remove its leader and keep its ISR"));
     let removes = |next: &mut PartitionState| {
         (next.isr, next.elr, next.leader) = (members(&[0, 2]), members(&[1]), Some(2));
     };
-    assert!(bad(removes).contains("must not change the ISR"));
+    assert!(bad(removes).contains("an election must keep the ISR"));
     assert!(
         bad(|next| {
             next.leader = Some(0);
@@ -210,7 +210,8 @@ fn any_state() -> impl Strategy<Value = PartitionState> {
                 let all = replicas.iter().filter(move |(_, (_, set, _))| *set == wanted);
                 all.map(|(broker, (generation, ..))| Member { broker: *broker, generation: *generation })
             };
-            // The replica with the lowest id stays, so the original and target sets are not empty.
+            // Never add or remove the replica with the lowest id, so that the partition has replicas both
+            // before and after the reassignment.
             let moving = |wanted: u8| {
                 let all = replicas.iter().skip(1).filter(move |(_, (.., moves))| *moves == wanted);
                 all.map(|(broker, _)| *broker).collect()

@@ -60,7 +60,7 @@ impl FromStr for Member {
     type Err = ParseError;
 
     fn from_str(text: &str) -> Result<Self, ParseError> {
-        let member = || parse_error("not a broker and its log generation", text);
+        let member = || parse_error("not an ISR or ELR entry (BROKER.GENERATION)", text);
         let (broker, generation) = text.split_once('.').ok_or_else(member)?;
         Ok(Self { broker: number(broker).ok_or_else(member)?, generation: generation.parse()? })
     }
@@ -137,7 +137,7 @@ impl Text {
 
 impl fmt::Display for PartitionState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        /// Capacity that fits 3 replicas, in bytes.
+        /// Initial buffer size in bytes, enough for the state of a partition with 3 replicas.
         const CAPACITY: usize = 160;
         let mut text = Text(String::with_capacity(CAPACITY));
         text.add("replicas=").ids(&self.replicas).add(" leader=");

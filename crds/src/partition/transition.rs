@@ -25,12 +25,15 @@ pub enum TransitionError {
     },
     /// A recovery election cannot elect the broker, because its disk is not the disk in its ISR or ELR entry,
     /// or its log generation is not newer than that entry's.
-    #[error("broker {0} has a different disk than its ISR or ELR entry, or needs no recovery")]
+    #[error(
+        "a recovery election cannot elect broker {0}: its disk was replaced, or its log generation is not \
+         newer than the one in its ISR or ELR entry"
+    )]
     OtherDisk(i32),
     /// An epoch would overflow.
     #[error("an epoch has reached its maximum")]
     EpochsUsedUp,
-    /// The transition would change nothing.
+    /// The partition state would be the same after the transition.
     #[error("nothing changes")]
     Nothing,
 }
@@ -133,18 +136,19 @@ impl PartitionState {
             return Err(TransitionError::Nothing);
         }
         if next.in_isr(leader) != self.in_isr(leader) {
-            return Err(TransitionError::Invalid("a leader renewed or removed itself"));
+            return Err(TransitionError::Invalid("a leader must not change or remove its own ISR entry"));
         }
         next.checked()
     }
 
-    /// Applies a recovery election (rule 8), for when every ISR and ELR member has changed its generation and
-    /// reported its log.
+    /// Applies a recovery election (rule 8). It is needed when every ISR and ELR member may have lost
+    /// records, as after a power failure, and so has a new log generation. All members must have reported
+    /// their log end.
     ///
     /// `broker` has the longest log and still has its disk. It becomes leader, its entry gets the new
-    /// generation, and the other entries are unchanged. If the ISR is unknown, all replicas have reported,
-    /// and `broker` becomes the only member. `refused` is the highest leader epoch that a reporting replica
-    /// rejects.
+    /// `generation`, and the other entries are unchanged. If the ISR is unknown, all replicas must have
+    /// reported, and `broker` becomes the only member. `refused` is the highest leader epoch that any of the
+    /// replicas has promised to reject.
     ///
     /// # Errors
     /// [`TransitionError::NotEligible`], or [`TransitionError::OtherDisk`] if `generation` is not a later one of the same disk.
@@ -225,7 +229,7 @@ fn check_step(
     }
     if old.mirror != new.mirror {
         let alone = old.with_mirror(new.mirror.clone()).is_ok_and(|alone| alone == *new);
-        return if alone { Ok(()) } else { Err("a mirror change must not change anything else") };
+        return if alone { Ok(()) } else { Err("a change of `mirror` must not change other fields") };
     }
     let placed = |state: &PartitionState| [&state.replicas, &state.adding, &state.removing].map(Clone::clone);
     if placed(old) != placed(new) {
@@ -242,7 +246,8 @@ fn check_step(
     let emptied = new.elr.is_empty() && new.isr.len() >= min_insync_replicas;
     if by_rule.elr != new.elr && !(emptied && new.leader_epoch == old.leader_epoch) {
         return Err(
-            "a member that leaves the ISR joins the ELR, which only a leader empties, once the ISR is large enough",
+            "a replica that leaves the ISR must join the ELR, and only the leader may empty the ELR, once the ISR \
+             has min.insync.replicas members",
         );
     }
     if new.leader_epoch == old.leader_epoch {
@@ -253,7 +258,11 @@ fn check_step(
     }
     let Some(leader) = new.leader else {
         let taken_away = old.leader.is_some() && new.isr == old.isr;
-        return if taken_away { Ok(()) } else { Err("going offline must only remove the leader") };
+        return if taken_away {
+            Ok(())
+        } else {
+            Err("taking a partition offline must remove its leader and keep its ISR")
+        };
     };
     elected(old, new, leader)
 }
@@ -264,20 +273,20 @@ fn same_leader(old: &PartitionState, new: &PartitionState) -> Result<(), &'stati
         return Err("a partition without a leader changes only by election");
     };
     if new.leader != old.leader {
-        return Err("a change of leader raises the leader epoch");
+        return Err("a change of leader must raise the leader epoch");
     }
     if new.isr == old.isr && new.elr == old.elr {
         return Err("nothing changed");
     }
     if new.in_isr(leader) != old.in_isr(leader) {
-        return Err("a leader neither renews nor removes itself");
+        return Err("a leader must not change or remove its own ISR entry");
     }
     Ok(())
 }
 
-/// Checks the transition of an election. An election from the ISR keeps the ISR, and an election from the ELR
-/// makes the leader the only ISR member. In a recovery election, the leader's entry may get a newer
-/// generation of the same disk.
+/// Checks that the change from `old` to `new` is a legal election of `leader`. An election from the ISR keeps
+/// the ISR, and an election from the ELR makes the leader the only ISR member. The leader's entry keeps its
+/// log generation, except that a recovery election (rule 8) may give it a newer generation of the same disk.
 fn elected(old: &PartitionState, new: &PartitionState, leader: i32) -> Result<(), &'static str> {
     let Some(now) = new.in_isr(leader) else { return Err("the leader is not in the ISR") };
     let others =
@@ -286,9 +295,13 @@ fn elected(old: &PartitionState, new: &PartitionState, leader: i32) -> Result<()
         (Some(before), _) if others(old) == others(new) => before,
         (None, Some(before)) if others(new).is_empty() => before,
         (None, None) if old.is_unproven() && others(new).is_empty() => return Ok(()),
-        (None, None) => return Err("only members of ISR or ELR are elected"),
-        _ => return Err("an election must not change the ISR"),
+        (None, None) => return Err("the new leader must have been in the ISR or the ELR"),
+        _ => return Err("an election must keep the ISR, or reduce it to a leader from the ELR"),
     };
     let recovered = now.disk == before.disk && now.unclean_starts > before.unclean_starts;
-    if now == before || recovered { Ok(()) } else { Err("the leader's generation does not match its entry") }
+    if now == before || recovered {
+        Ok(())
+    } else {
+        Err("the new leader's log generation does not match its previous ISR or ELR entry")
+    }
 }

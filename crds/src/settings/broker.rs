@@ -220,7 +220,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "group.coordinator.cached.buffer.max.bytes",
         int(524_288),
         "1048588",
-        "Largest buffer that the coordinator keeps.",
+        "Maximum size of a buffer that the group coordinator keeps for reuse.",
     )
     .without_effect(AUTO_SIZED),
     setting("group.coordinator.threads", int(1), "4", "Threads of the group coordinator.")
@@ -729,7 +729,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "Maximum number of partitions in a DescribeTopicPartitions response.",
     )
     .restart()
-    .without_effect("a response always includes all partitions of its topics"),
+    .without_effect("DescribeTopicPartitions always returns all partitions of a topic"),
     default_of!("message.max.bytes", "max.message.bytes").high(),
     setting(
         "milena.backup.interval.ms",
@@ -741,7 +741,8 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "milena.backup.retention.ms",
         long(0),
         "604800000",
-        "How long restore points and their records are kept, including records that were deleted since. After an hour, one per hour is kept.",
+        "How long restore points stay in the bucket, with their records, even if those were deleted from the \
+         topic since. Of the restore points older than an hour, one per hour is kept.",
     ),
     setting(
         "milena.deleted.topics.retention.ms",
@@ -765,13 +766,13 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "4194304",
         "Cache size for recently appended records.",
     )
-    .without_effect("consumers at the log end read from the page cache"),
+    .without_effect("recent records are served from the operating system's page cache"),
     setting(
         "milena.log.writeback.inflight.bytes",
         long(0),
         "1048576",
-        "Bytes in flight for the early, steady writeback of appended records. Higher values increase throughput \
-         but delay other disk I/O; 0 leaves writeback to the kernel.",
+        "Maximum bytes per disk that the broker has asked the kernel to write out early, before any fsync. \
+         Higher values increase throughput but delay other disk I/O; 0 leaves writeback to the kernel.",
     ),
     setting(
         "milena.login.max.connections",
@@ -832,9 +833,9 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "milena.reassignment.max.bytes.per.second",
         long(1),
         "52428800",
-        "Maximum rate at which a broker sends to replicas that copy a whole log, for a reassignment or after a \
-         start on an empty disk. New writes are sent in addition, so every replica catches up. Manual \
-         reassignments can set their own limit (kafka-reassign-partitions.sh --throttle).",
+        "Maximum rate at which a broker sends existing records to replicas that copy a whole log, for a \
+         reassignment or after a start on an empty disk. Newly produced records do not count, so every replica \
+         catches up. Manual reassignments can set their own limit (kafka-reassign-partitions.sh --throttle).",
     ),
     setting(
         "milena.remote.delete.delay.ms",
@@ -854,7 +855,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         long(500),
         "4000",
         "A follower that has been both unresponsive and behind for this long is removed from the ISR if \
-         min.insync.replicas others remain. Otherwise replica.lag.time.max.ms applies.",
+         min.insync.replicas replicas remain in it. Otherwise replica.lag.time.max.ms applies.",
     ),
     setting(
         "milena.request.progress.ms",
@@ -1126,7 +1127,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "share.coordinator.cached.buffer.max.bytes",
         int(524_288),
         "1048588",
-        "Largest buffer that the coordinator keeps.",
+        "Maximum size of a buffer that the share coordinator keeps for reuse.",
     )
     .without_effect(AUTO_SIZED),
     setting(
@@ -1202,7 +1203,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "share.coordinator.write.timeout.ms",
         int(1),
         "5000",
-        "How long a change of share state waits to be replicated.",
+        "How long the share coordinator waits for a write to __share_group_state to be replicated.",
     )
     .high()
     .restart(),

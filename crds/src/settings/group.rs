@@ -113,8 +113,8 @@ pub struct GroupTimes {
     pub heartbeat_interval_ms: i64,
     /// Minimum interval between assignments.
     pub assignment_interval_ms: i64,
-    /// How long a leaving group member waits for its replacement to join, and the reverse, during a restart.
-    /// Also applies to the classic protocol.
+    /// How long the coordinator waits to pair a leaving member with a joining member, so that a rolling
+    /// restart of the consumers causes no rebalance. Also applies to the classic protocol.
     pub restart_grace_ms: i64,
 }
 

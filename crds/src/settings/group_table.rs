@@ -41,14 +41,16 @@ pub const GROUP_SETTINGS: &[Setting] = &[
         "errors.deadletterqueue.topic.name",
         SettingType::String,
         "",
-        "The share group's dead-letter topic, for records that are rejected or delivered too often; empty: none.",
+        "The share group's dead-letter topic, for records that are rejected or delivered too often. If empty, \
+         the group has none.",
     ),
     setting(
         "milena.restart.grace.ms",
         between(0, 30 * MINUTE),
         "0",
-        "A consumer that joins within this time of another one leaving takes over its partitions without a \
-         rebalance of the others. Meant for rolling restarts, with either protocol. 0 behaves like Kafka.",
+        "How long the coordinator waits to pair a leaving consumer with a joining one, which takes over its \
+         partitions without a rebalance. Meant for rolling restarts, with the classic or the consumer protocol; \
+         0 behaves like Kafka.",
     ),
     setting(
         "share.assignment.interval.ms",
@@ -169,7 +171,8 @@ pub const GROUP_SETTINGS: &[Setting] = &[
     .internal(),
 ];
 
-/// Group configs with the broker configs that set their minimum and maximum.
+/// The bounds of group configs. Each entry has a group config, the broker config that sets its minimum, and
+/// the broker config that sets its maximum.
 pub(super) const BOUNDS: &[(&str, Option<&str>, Option<&str>)] = &[
     (
         "consumer.assignment.interval.ms",

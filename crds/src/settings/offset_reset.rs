@@ -6,11 +6,11 @@ pub(super) const PATTERN: &str = "^(earliest|latest|by_duration:[+]?[Pp][0-9DdTt
 /// Where a share group begins in a partition that it has not read yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetReset {
-    /// At the log's start.
+    /// The group begins at the log start offset.
     Earliest,
-    /// At the log's end.
+    /// The group begins at the log end offset.
     Latest,
-    /// At the first record that is at most this many milliseconds old.
+    /// The group begins at the first record that is at most this many milliseconds old.
     ByDuration(i64),
 }
 

@@ -52,9 +52,12 @@ pub const REFUSED: &[Refusal] = &[
     refused("early.start.listeners", ADDRESSES),
     refused(
         "follower.fetch.last.tiered.offset.enable",
-        "a new replica copies what its leader has on disk; remove this config",
+        "a new replica always copies its leader's whole local log; remove this config",
     ),
-    refused("group.coordinator.rebalance.protocols", "all protocols are always enabled; remove this config"),
+    refused(
+        "group.coordinator.rebalance.protocols",
+        "all group protocols are always enabled; remove this config",
+    ),
     refused("group.share.dlq.manager.class.name", PLUGIN),
     refused(
         "group.share.enable",

@@ -38,12 +38,14 @@ pub(super) const NO_POOLS: &str =
     "Milena has no such thread pool; connections run as async tasks on all CPUs";
 /// Why the offload config of consumer group assignors is ignored.
 pub(super) const OFFLOADED: &str = "assignors always run in a background thread";
-/// Why the offload config is ignored for assignors that are offloaded depending on their run time.
-pub(super) const AUTO_OFFLOADED: &str = "the coordinator chooses where an assignor runs";
+/// Why the `assignor.offload.enable` configs of share and Streams groups are ignored. The coordinator moves
+/// an assignor to a background thread depending on how long it runs.
+pub(super) const AUTO_OFFLOADED: &str =
+    "the coordinator decides by itself whether an assignor runs in a background thread";
 /// Why coordinator linger times are ignored.
 pub(super) const NO_LINGER: &str = "coordinators write pending records immediately";
 /// Why purgatory configs are ignored.
-pub(super) const NO_PURGATORY: &str = "waiting requests need no purging";
+pub(super) const NO_PURGATORY: &str = "Milena has no request purgatory to purge";
 
 /// Defines a supported, dynamic config.
 pub(super) const fn setting(
@@ -74,10 +76,11 @@ pub(super) const fn inherited(name: &'static str, topic: &'static str, doc: &'st
         }
         rows = rest;
     }
-    // The tables are constants, so this panics at compile time.
+    // The config tables are constants, so an unknown topic config fails the build instead of panicking at run
+    // time.
     #[allow(clippy::panic)]
     {
-        panic!("there is no such topic setting")
+        panic!("the topic config is not in TOPIC_SETTINGS")
     }
 }
 

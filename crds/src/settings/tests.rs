@@ -300,7 +300,8 @@ fn settings_of_groups_stay_within_the_brokers_bounds() {
 
 #[test]
 fn group_values_are_clamped_to_broker_bounds() {
-    // The bounds do not apply to the broker's own defaults.
+    // The broker's minimum and maximum limit only the values that a group sets. The broker's own defaults for
+    // groups may lie outside them.
     let quick =
         [("group.consumer.session.timeout.ms", "10000"), ("group.consumer.heartbeat.interval.ms", "500")];
     let tight = [("group.consumer.max.session.timeout.ms", "50000")];

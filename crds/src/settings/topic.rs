@@ -44,7 +44,8 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
     .from(&[same("compression.type")]),
     setting("compression.zstd.level", ZSTD, "3", "Compression level if compression.type is zstd.")
         .from(&[same("compression.zstd.level")]),
-    // Shown only if set, because tools that copy topic configs would otherwise send them to Apache Kafka.
+    // Apache Kafka lacks the `confluent.*` configs, so DescribeConfigs lists them only if they are set. Tools
+    // that copy topic configs would otherwise send them to Apache Kafka.
     setting(
         "confluent.key.schema.validation",
         SettingType::Bool,
@@ -53,7 +54,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
          registry.",
     )
     .internal(),
-    setting("confluent.key.subject.name.strategy", STRATEGY, TOPIC_NAME_STRATEGY, "How the subject of a key is named.")
+    setting("confluent.key.subject.name.strategy", STRATEGY, TOPIC_NAME_STRATEGY, "How the schema registry subject for record keys is named.")
         .internal(),
     setting(
         "confluent.value.schema.validation",
@@ -63,7 +64,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
          registry.",
     )
     .internal(),
-    setting("confluent.value.subject.name.strategy", STRATEGY, TOPIC_NAME_STRATEGY, "How the subject of a value is named.")
+    setting("confluent.value.subject.name.strategy", STRATEGY, TOPIC_NAME_STRATEGY, "How the schema registry subject for record values is named.")
         .internal(),
     setting(
         "delete.retention.ms",

@@ -22,9 +22,10 @@ const MAX_TEXT: usize = 4096;
 enum Form {
     /// Comma-separated requests.
     List,
-    /// The whole value is one declaration of an etcd restore. Its `without=` part is ignored.
+    /// The whole annotation value declares one etcd restore. Its `without=` part is ignored when it is
+    /// compared with completed requests.
     Restore,
-    /// The whole value is one request.
+    /// The whole annotation value is one request.
     Whole,
 }
 
@@ -149,8 +150,8 @@ mod tests {
             ),
             (names::ELECT_LEADERS, "unclean:0#2", &["unclean:0"], Some("unclean:0#2")),
             (names::ELECT_LEADERS, "unclean:0", &["unclean:0", "unclean:0#2"], None),
-            // An election that a Kafka client requests has a leader epoch, so it is not recorded and runs
-            // every time.
+            // An election that a Kafka client requests names a leader epoch (`@3`). It is never recorded as
+            // completed, so it stays in the annotation.
             (names::ELECT_LEADERS, "unclean:0@3", &["unclean:0@3"], Some("unclean:0@3")),
             (names::REPLACE_BROKERS, "1,2", &["1"], Some("2")),
             (names::ELECT_LEADERS, "preferred:0", &["preferred:0"], Some("preferred:0")),

@@ -1,10 +1,10 @@
 //! Test objects, applied in order. A repeated name is an update.
 
-/// One `apply`.
+/// An object to apply to the API server, and whether it must be rejected.
 pub struct Case {
     pub kind: &'static str,
     pub name: &'static str,
-    /// YAML.
+    /// The object's spec, in YAML.
     pub spec: &'static str,
     /// Part of the expected error message, if the object must be rejected.
     pub refused: Option<&'static str>,

@@ -11,7 +11,8 @@ pub async fn check_all(client: &Client) {
     let api: Api<KafkaTopic> = Api::default_namespaced(client.clone());
     let config = |name: &str, value: &str| json!({ "config": { name: value } });
     let retention = |value: &str| config("retention.ms", value);
-    // The client's changes, and the config on which the next apply must conflict.
+    // Each case has the spec changes that a Kafka client makes, and the topic config, if any, on which Helm's
+    // next apply must fail with a conflict.
     let cases = [
         (vec![json!({ "partitions": 6 }), config("max.message.bytes", "2000000")], None),
         (vec![retention("1000")], None),
@@ -51,7 +52,8 @@ async fn apply(api: &Api<KafkaTopic>, name: &str, force: bool) -> kube::Result<K
     api.patch(name, &PatchParams { force, ..PatchParams::apply("helm") }, &Patch::Apply(topic)).await
 }
 
-/// Changes the spec and releases the fields, as a broker does.
+/// Patches a KafkaTopic's spec and then gives up ownership of the changed fields, as a broker does for a
+/// Kafka client.
 async fn change(api: &Api<KafkaTopic>, name: &str, spec: &Value) {
     let parameters = PatchParams { field_manager: Some(BROKER.to_owned()), ..PatchParams::default() };
     let before = api.get(name).await.unwrap();

@@ -25,7 +25,8 @@ use tls::Stores;
 
 /// The image's declared volume. Docker creates an anonymous volume here unless the user mounts one.
 const IMAGES_VOLUME: &str = "/var/lib/kafka/data";
-/// Other data directories that Kafka images use. Bitnami's must be first.
+/// Other data directories that Kafka images use. Bitnami's must be first, because `data_dirs` takes the first
+/// entry as the default for Bitnami's configuration.
 const OTHER_DATA_DIRS: [&str; 3] = ["/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs"];
 /// The parent directory of the image's volume. If the user mounts a volume here, the image's volume hides the
 /// `data` subdirectory of the user's volume. The broker therefore stores its data in
@@ -62,7 +63,7 @@ impl FileSystem<'_> {
 /// What a container's volume shows about earlier starts of the container.
 #[derive(Debug, PartialEq)]
 pub enum VolumeHistory {
-    /// The volume has no trace of an earlier start.
+    /// The volume has neither broker data nor the marker file of a guest container.
     None,
     /// This directory holds broker data.
     Data(String),
@@ -74,7 +75,7 @@ pub enum VolumeHistory {
 pub struct Plan {
     /// The broker ID.
     pub id: i32,
-    /// Whether the ID is configured explicitly. Brokers that share a ZooKeeper may omit it.
+    /// Whether the broker ID is configured explicitly. With ZooKeeper, Kafka generates an omitted ID.
     pub has_id: bool,
     /// The broker's rack, or empty if it has none.
     pub rack: String,
@@ -88,12 +89,13 @@ pub struct Plan {
     pub disabled_listeners: Vec<String>,
     /// The address of Kafka's controller listener.
     pub controller: Option<Address>,
-    /// Whether ZooKeeper is expected in this container.
+    /// Whether `zookeeper.connect` names a loopback address, which means that ZooKeeper is expected to run in
+    /// this container.
     pub has_zookeeper: bool,
     /// Passwords by user.
     pub users: BTreeMap<String, String>,
-    /// SCRAM credentials that are set only once. They come from scripts such as `kafka-storage format`, so
-    /// the caller adds them.
+    /// SCRAM credentials from scripts such as `kafka-storage format`. Unlike `users`, they are not set again
+    /// at every start. `Plan::new` leaves this empty, and its caller fills it in.
     pub initial_credentials: Vec<InitialCredential>,
     /// The generated part of Bitnami's `producer.properties` and `consumer.properties`.
     pub client_properties: String,

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-/// Relevant variables without the `KAFKA_` prefix, and their config keys.
+/// Environment variables that are read although they lack the `KAFKA_` prefix, each with its config key.
 const OTHER_VARIABLES: [(&str, &str); 3] = [
     ("CLUSTER_ID", "cluster.id"),
     ("ALLOW_PLAINTEXT_LISTENER", "allow.plaintext.listener"),

@@ -42,8 +42,8 @@ use flags::Flags;
 
 /// Default wait for a broker that is still starting, as in Kafka's tools.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
-/// The file to which Confluent's `configure` writes the container's variables. Start scripts pass it to the
-/// tools.
+/// The properties file that Confluent's image generates from the container's environment variables. Start
+/// scripts pass it to the tools, which then read the variables themselves.
 const SETTINGS_OF_VARIABLES: &str = "/etc/kafka/kafka.properties";
 /// Delay between polls.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);

@@ -76,7 +76,11 @@ impl Guests {
     /// over the ID of a disconnected guest if there is one.
     pub fn admit(&mut self, id: Option<i32>, guest: Guest) -> Result<i32, String> {
         if !guest.advertised.keys().eq(&self.listeners) {
-            return Err(format!("every container needs the same listeners: {}", self.listeners.join(", ")));
+            return Err(format!(
+                "all containers of a cluster must use the same listener names, and the container that runs the \
+                 brokers uses {}",
+                self.listeners.join(", ")
+            ));
         }
         let is_same = |id: &i32| self.known.get(id).is_some_and(|known| known.as_ref() == Some(&guest));
         let ids = || self.known.keys().copied();
@@ -84,7 +88,7 @@ impl Guests {
         let away = || ids().filter(|id| !self.is_present(*id));
         let id = id.or_else(|| away().find(is_same)).or_else(|| away().next()).unwrap_or(next);
         if id == self.host || (self.is_present(id) && !is_same(&id)) {
-            return Err(format!("another container has the id {id}"));
+            return Err(format!("another container has the id {id}; give each container its own node.id"));
         }
         if self.known.len() >= MAX_GUESTS && !self.known.contains_key(&id) {
             return Err(format!("a cluster of containers has at most {} brokers", MAX_GUESTS + 1));
@@ -118,9 +122,9 @@ mod tests {
     fn broker_id_belongs_to_one_container() {
         let mut guests = guests(&[]);
         assert_eq!(guests.admit(Some(2), guest("a")), Ok(2));
-        assert_eq!(guests.admit(Some(2), guest("b")), Err("another container has the id 2".to_owned()));
+        assert!(guests.admit(Some(2), guest("b")).unwrap_err().starts_with("another container has the id 2"));
         assert!(guests.admit(Some(5), guest("b")).is_err());
-        // The container restarts, and its old connection closes later.
+        // The container restarts and reconnects before its old connection is seen to close.
         assert_eq!(guests.admit(Some(2), guest("a")), Ok(2));
         guests.note_left(2);
         assert!(guests.is_present(2));

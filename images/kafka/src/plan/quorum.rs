@@ -24,17 +24,18 @@ pub struct Rendezvous {
     pub address: Address,
     /// The ZooKeeper chroot path, which may be empty. `None` if the rendezvous point is a controller.
     pub chroot: Option<String>,
-    /// How long a broker that may be the cluster's only broker waits for the rendezvous point before it
-    /// starts alone. `None` for other brokers, which wait indefinitely so that they do not form separate
-    /// clusters.
+    /// How long the container waits for the controller or ZooKeeper before it starts as a single broker. It
+    /// is set only if the config suggests a cluster with one broker. With `None`, the container waits
+    /// indefinitely, so that the containers do not form separate clusters.
     pub patience: Option<Duration>,
 }
 
 /// A container's role in a multi-container cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Role {
-    /// The host, which runs all brokers. Its config either refers to no other container, or makes it the
-    /// first KRaft voter, whose controller port the other containers connect to.
+    /// This container is always the host, which runs the brokers of all containers. Either its config refers
+    /// to no other container, or it is the first KRaft voter, so the other containers connect to its
+    /// controller port.
     Host,
     /// Either the host, which runs all brokers, or a guest, which proxies its clients to the host. An
     /// election at the rendezvous point decides.
@@ -43,7 +44,8 @@ pub enum Role {
     Controller,
 }
 
-/// A container's position in its cluster.
+/// A container's role in its cluster and the expected cluster size, derived from its KRaft or ZooKeeper
+/// config.
 pub struct Quorum {
     /// The container's role.
     pub role: Role,

@@ -11,7 +11,7 @@ pub const BITNAMI_CERTIFICATES: [&str; 2] =
 
 /// A keystore or truststore in any format that Kafka supports.
 pub struct Store {
-    /// The store's origin, for error messages.
+    /// The file path or config key that the store was read from, for error messages.
     pub name: String,
     /// The raw content.
     pub bytes: Vec<u8>,

@@ -38,7 +38,7 @@ pub const CLAIM_DELAY: Duration = RECORD_CHECK_INTERVAL.saturating_mul(3);
 
 /// A connection to the controller or ZooKeeper that stores the host container's address.
 enum Connection {
-    /// A session, and the path of the node that stores the host's address.
+    /// A ZooKeeper session, and the path of the znode that stores the host container's address.
     ZooKeeper(Session, String),
     Container(Lines),
 }
@@ -48,10 +48,10 @@ enum Connection {
 enum RecordState {
     /// Nothing listens at the rendezvous point.
     Absent,
-    /// The rendezvous point accepts connections but does not respond.
+    /// The controller or ZooKeeper accepts connections but does not respond.
     Unresponsive,
-    /// No container that runs the brokers responds at the stored address. The value is the stored version,
-    /// which is needed to replace the address by compare-and-swap.
+    /// No host container responds at the stored address, so another container may become the host. The number
+    /// is the version of the stored address, which the compare-and-swap that replaces it needs.
     Vacant(i32),
     Mine,
     Host(Address),
@@ -206,8 +206,9 @@ impl HostElection {
     /// Stores this container's address as the host's address, if the stored version is still `version`.
     /// Returns whether it did, or `None` if there is no response.
     async fn claim(&mut self, version: i32) -> Option<bool> {
-        // If this container reaches the rendezvous point over loopback, store an empty host name. Other
-        // containers then use the rendezvous point's host name.
+        // If this container reaches the controller or ZooKeeper over loopback, its own IP address is of no
+        // use to other containers. Store an empty host name, which tells them to use the host name of the
+        // controller or ZooKeeper.
         let host = self.own_ip.filter(|ip| !ip.is_loopback()).map(|ip| ip.to_string()).unwrap_or_default();
         let address = Address { host, port: self.peers.port }.to_string();
         let claimed = match self.connection.as_mut()? {

@@ -23,8 +23,8 @@ use crate::{
 /// Interval between the pings with which a guest container keeps its broker running in the host container.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Proxies clients to this container's broker in the host container, for as long as this container runs.
-/// Returns `Ok` only if this container becomes the host.
+/// Runs this container as a guest: the host container runs its broker, and this container proxies client
+/// connections there. Returns `Ok` only if this container is elected as the host instead.
 pub async fn serve_unless_host(plan: &Plan, point: &Rendezvous, election: &mut HostElection) -> CliResult {
     let (mut claim_after, mut directory) = match &plan.past {
         VolumeHistory::Guest(directory) => (None, directory.clone()),
@@ -36,9 +36,10 @@ pub async fn serve_unless_host(plan: &Plan, point: &Rendezvous, election: &mut H
     while let Some(host) = election.find_host(claim_after).await {
         if let VolumeHistory::Data(dir) = &plan.past {
             return Err(format!(
-                "{dir} has data that would be ignored, because the container at {host} stores the data of all brokers. \
-                 If that container started empty, start it after this one, with an empty volume. To migrate topics that \
-                 Kafka spread over several volumes, copy them from the running Kafka with a KafkaMirror"
+                "{dir} has data that would be ignored, because the container at {host} runs all brokers of the cluster \
+                 and stores their data. If this container has the data to keep, start it first, and then start that \
+                 container with an empty volume. If Kafka spread your topics over several containers' volumes, copy \
+                 them from the running Kafka cluster with a KafkaMirror"
             )
             .into());
         }
@@ -57,10 +58,11 @@ pub async fn serve_unless_host(plan: &Plan, point: &Rendezvous, election: &mut H
                 }
                 (Some((id, _)), Some(joined)) => drop(joined.send_replace((host, id))),
                 (Some((id, of_host)), None) => {
-                    say!("milena: broker {id} runs in the container at {host}, which has its data");
+                    say!("milena: broker {id} runs in the container at {host}, which also stores its data");
                     if !plan.initial_credentials.is_empty() {
                         say!(
-                            "milena: WARNING: users added by this container's start script exist only if that container adds them too"
+                            "milena: WARNING: ignoring the SCRAM users that this container's start script added; add them \
+                             in the container that runs the brokers"
                         );
                     }
                     (claim_after, directory) = (None, of_host.to_owned());

@@ -60,8 +60,8 @@ struct Host<'a> {
     guests: Guests,
     broker: Option<Broker>,
     phase: Phase,
-    /// The other containers whose brokers were included when the broker process started. `running` holds the
-    /// IDs of their brokers that are currently running.
+    /// The guest containers whose brokers the broker process was started with. `running` holds the IDs of
+    /// those brokers that are currently running.
     started: KnownGuests,
     running: BTreeSet<i32>,
     has_served: bool,
@@ -210,7 +210,8 @@ impl Host<'_> {
         self.running = self.started.keys().copied().collect();
         if !self.started.is_empty() {
             self.launch.own_host = self.plan.own_host(self.own_ip);
-            // For each listener, the process assigns consecutive ports to its brokers.
+            // The broker process gives its brokers consecutive ports on each listener, so each listener needs
+            // one free port per broker.
             let brokers = u16::try_from(self.started.len() + 1).unwrap_or(u16::MAX);
             let listeners = u16::try_from(self.launch.listeners.len()).unwrap_or(u16::MAX);
             let mut port = free_ports(brokers.saturating_mul(listeners))?;
@@ -219,8 +220,9 @@ impl Host<'_> {
                 port = port.saturating_add(brokers);
             }
         }
-        // The broker of a disconnected guest container gets placeholder addresses. That broker is stopped
-        // before any client is admitted.
+        // A guest container that is disconnected has reported no advertised addresses, so its broker gets
+        // this container's as placeholders. Clients never see them, because that broker is stopped before any
+        // client is admitted.
         let own = self.launch.listeners.iter().map(|one| (one.name.clone(), one.advertised.clone()));
         let away = Guest { advertised: own.collect(), rack: self.plan.rack.clone() };
         let told = |(id, guest): (&i32, &Option<Guest>)| (*id, guest.as_ref().unwrap_or(&away).clone());
@@ -278,7 +280,7 @@ impl Host<'_> {
         command
             .args([verb, &id.to_string(), "--data-dir", &self.plan.data_dirs.join(",")])
             .stdin(Stdio::null());
-        // The command prints its own result.
+        // Ignore the exit status, because `milena-broker` prints its own result or error.
         let _ = tokio::task::spawn_blocking(move || command.status()).await;
     }
 }

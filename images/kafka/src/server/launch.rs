@@ -174,7 +174,8 @@ fn take_data_dirs(dirs: &[String]) -> CliResult<Option<(u32, u32)>> {
     }
     let known = fs::metadata(first).ok().filter(|dir| dir.uid() != 0);
     let (user, group) = known.map_or((DEFAULT_UID, DEFAULT_UID), |dir| (dir.uid(), dir.gid()));
-    // This can fail: some file systems have no ownership, and some containers have only one UID.
+    // `chown` fails if the file system has no ownership or the container has only one UID. The broker then
+    // runs as root.
     let is_given = dirs.iter().all(|dir| chown(dir, Some(user), Some(group)).is_ok());
     Ok(is_given.then_some((user, group)))
 }

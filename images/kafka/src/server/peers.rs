@@ -38,8 +38,8 @@ use crate::{
 /// starts.
 pub type Routes = Option<BTreeMap<i32, BTreeMap<String, u16>>>;
 
-/// The value stored instead of the host container's address if the controller or ZooKeeper container runs the
-/// brokers itself. Other containers cannot replace this value with a `claim` request.
+/// The value that a controller or ZooKeeper container reports as the host's address if it runs the brokers
+/// itself. Other containers then cannot become the host: their `claim` requests are rejected.
 pub const HERE: &str = "here";
 
 /// The address of the host container, which runs all brokers, with a version number. Updates use
@@ -65,7 +65,8 @@ impl HostRecord {
 
 /// The server on which this container receives requests from the cluster's other containers.
 pub struct PeerPort {
-    /// The bound port, or 0 if this container does not listen because no other container can discover it.
+    /// The port on which this container listens for other containers, or 0 if it does not listen because no
+    /// other container can discover it.
     pub port: u16,
     /// The loopback ports of the brokers that run in this container.
     pub routes: watch::Sender<Routes>,
@@ -119,8 +120,8 @@ impl PeerPort {
                     return self.proxy_to_broker(stream, id.parse().ok()?, listener).await;
                 }
                 ["join", _, directory, ..] if !self.has_directory(directory) => {
-                    "it does not have this broker's previous data. Stop it and start the container that has the data, \
-                     or give this container an empty volume to continue without the data"
+                    "that container does not have this broker's previous data. Stop it and start the container that has \
+                     the data, or give this container an empty volume to continue without the data"
                         .to_owned()
                 }
                 ["join", id, _, advertised, rack] => {
@@ -140,8 +141,8 @@ impl PeerPort {
         }
     }
 
-    /// Returns the IDs of the data directories. They identify this container's data, unlike the cluster ID,
-    /// which is fixed in the Compose file.
+    /// Returns the `directory.id` of each data directory. The cluster ID could not identify this container's
+    /// data, because a Compose file sets the same cluster ID for an empty volume too.
     fn directory_ids(&self) -> impl Iterator<Item = String> {
         self.data_dirs.iter().filter_map(|dir| {
             let text = fs::read_to_string(format!("{dir}/meta.properties")).ok()?;

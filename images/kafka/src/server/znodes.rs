@@ -32,8 +32,8 @@ const SESSION_TIMEOUT_MS: i32 = 10_000;
 /// Interval at which a broker checks its registration node, which also keeps its session alive.
 const LISTING_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A session, which expires a few seconds after it is dropped. Its methods return `None` if it is no longer
-/// usable.
+/// A ZooKeeper session, which expires a few seconds after it is dropped. Its methods return `None` if the
+/// session is no longer usable.
 pub struct Session(Lines);
 
 fn put_buffer(frame: &mut Vec<u8>, bytes: &[u8]) -> Option<()> {
@@ -122,7 +122,7 @@ impl Session {
         [0, NODE_EXISTS].contains(&code).then_some(code == 0)
     }
 
-    /// Writes a node if it still has `version`. Returns whether it did.
+    /// Writes `text` to a znode if the znode's version is still `version`. Returns whether it was written.
     pub async fn replace(&mut self, path: &str, version: i32, text: &str) -> Option<bool> {
         if version == NO_VERSION {
             return self.create(path, text, false).await;

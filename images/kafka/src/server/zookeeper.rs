@@ -25,7 +25,7 @@ pub async fn start_with_file(words: &[String]) -> CliResult {
     run_stub(settings.get("clientPort").unwrap_or("2181")).await
 }
 
-/// Runs the stub on this port until the process is stopped.
+/// Runs the ZooKeeper stub on `port` until the process is stopped.
 pub async fn run_stub(port: &str) -> CliResult {
     let mut signals = StopSignals::install()?;
     let address = Address::parse(&format!(":{port}"))
@@ -42,8 +42,9 @@ pub async fn run_stub(port: &str) -> CliResult {
 async fn answer(mut client: Lines, record: Arc<HostRecord>) -> Option<()> {
     let begin = client.fill_buf().await.ok()?;
     if begin.ends_with(znodes::OWN_PASSWORD) {
-        // The client is another container of this image. Close the connection, so that it reconnects with the
-        // peer port's line protocol.
+        // The client is another container of this image, which tries ZooKeeper's protocol first. Close the
+        // connection, so that it reconnects with the line protocol that containers use among themselves (see
+        // `peers`).
         return None;
     }
     if begin.starts_with(b"h") {

@@ -38,7 +38,7 @@ pub async fn find_by_zookeeper(zookeeper: &str, patience: Duration) -> CliResult
     };
     let found = timeout(patience, search)
         .await
-        .unwrap_or(Err("no broker is registered there or reachable in this container"));
+        .unwrap_or(Err("no broker is registered in ZooKeeper, and none is reachable in this container"));
     Ok(found.map_err(|why| {
         format!(
             "cannot find a broker through --zookeeper {zookeeper}: {why}; use --bootstrap-server HOST:PORT"

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_of_a_copy_are_held() {
+    fn partitions_restored_from_a_backup_are_held() {
         let deleted = json!({
             "object": "a", "deleted": "2026-01-01T00:00:00Z", "spec": { "cluster": "demo" }, "count": 1,
             "partitions": { "0": "" },

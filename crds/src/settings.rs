@@ -273,7 +273,7 @@ fn unknown(scope: &'static str, table: &[Setting], name: &str) -> SettingError {
 const MAX_EDIT_DISTANCE: usize = 3;
 
 fn nearest(table: &[Setting], name: &str) -> Option<&'static str> {
-    let near = |known: &'static str| (edits(known, name), known);
+    let near = |known: &'static str| (edit_distance(known, name), known);
     table
         .iter()
         .map(|s| near(s.name))
@@ -283,7 +283,7 @@ fn nearest(table: &[Setting], name: &str) -> Option<&'static str> {
 }
 
 /// Computes the Levenshtein distance, one row at a time.
-fn edits(a: &str, b: &str) -> usize {
+fn edit_distance(a: &str, b: &str) -> usize {
     let mut row: Vec<usize> = (0..=b.chars().count()).collect();
     for (i, x) in a.chars().enumerate() {
         let mut diagonal = i;

@@ -194,16 +194,18 @@ impl KafkaTopic {
     /// ignored.
     #[must_use]
     pub fn cluster_name(&self) -> &str {
-        self.served().and_then(|status| status.cluster.as_deref()).unwrap_or(&self.spec.cluster)
+        self.established_status().and_then(|status| status.cluster.as_deref()).unwrap_or(&self.spec.cluster)
     }
 
     /// Returns the Kafka topic name. After the partitions are created, changes of the spec are ignored.
     #[must_use]
     pub fn topic_name(&self) -> &str {
-        self.served().and_then(|status| status.topic_name.as_deref()).unwrap_or_else(|| self.requested_name())
+        self.established_status()
+            .and_then(|status| status.topic_name.as_deref())
+            .unwrap_or_else(|| self.requested_name())
     }
 
-    fn served(&self) -> Option<&KafkaTopicStatus> {
+    fn established_status(&self) -> Option<&KafkaTopicStatus> {
         self.status.as_ref().filter(|status| status.partitions > 0)
     }
 

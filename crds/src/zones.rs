@@ -92,7 +92,7 @@ const MAPPED_PREFIX: u8 = 96;
 impl AddressRange {
     /// Returns the range of length `prefix` that contains `address`, or `None` if the prefix is longer than
     /// the address.
-    fn around(address: IpAddr, prefix: u8) -> Option<Self> {
+    fn containing(address: IpAddr, prefix: u8) -> Option<Self> {
         let first = match address {
             IpAddr::V4(address) => {
                 let mask = u32::MAX.checked_shl(32u32.checked_sub(prefix.into())?).unwrap_or(0);
@@ -109,7 +109,7 @@ impl AddressRange {
     /// Returns whether the range contains `address`.
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
-        Self::around(address.to_canonical(), self.prefix) == Some(*self)
+        Self::containing(address.to_canonical(), self.prefix) == Some(*self)
     }
 }
 
@@ -128,8 +128,8 @@ impl FromStr for AddressRange {
             let (address, prefix) = text.trim().split_once('/')?;
             let (address, prefix): (IpAddr, u8) = (address.parse().ok()?, prefix.parse().ok()?);
             match prefix.checked_sub(MAPPED_PREFIX).filter(|_| address.to_canonical() != address) {
-                Some(prefix) => Self::around(address.to_canonical(), prefix),
-                None => Self::around(address, prefix),
+                Some(prefix) => Self::containing(address.to_canonical(), prefix),
+                None => Self::containing(address, prefix),
             }
         };
         read().ok_or_else(|| ParseAddressRangeError(text.chars().take(100).collect()))
@@ -179,7 +179,7 @@ impl ZoneMap {
     #[must_use]
     pub fn zone_of(&self, address: IpAddr) -> Option<&Arc<str>> {
         let address = address.to_canonical();
-        let mut ranges = self.prefixes.iter().filter_map(|prefix| AddressRange::around(address, *prefix));
+        let mut ranges = self.prefixes.iter().filter_map(|prefix| AddressRange::containing(address, *prefix));
         ranges.find_map(|range| self.zones.get(&range))?.as_ref()
     }
 }

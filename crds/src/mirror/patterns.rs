@@ -58,7 +58,7 @@ impl Patterns {
         let (ours, theirs) = (self.inclusions(), other.inclusions());
         let pairs = ours.iter().flat_map(|one| theirs.iter().map(move |other| (*one, *other)));
         pairs
-            .map(|(one, other)| name_for_both(one, other))
+            .map(|(one, other)| example_matching_both(one, other))
             .find(|name| self.matches(name) && other.matches(name))
     }
 
@@ -73,7 +73,7 @@ impl Patterns {
 
 /// Builds an example of a name that matches both patterns, with `~` for the wildcards. If no name matches
 /// both, the result does not either, so the caller must check it.
-fn name_for_both(one: &str, other: &str) -> String {
+fn example_matching_both(one: &str, other: &str) -> String {
     fn parts(pattern: &str) -> Option<(&str, &str, &str)> {
         let (start, rest) = pattern.split_once('*')?;
         let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));

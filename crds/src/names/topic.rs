@@ -19,19 +19,19 @@ pub enum InvalidName {
     /// Longer than [`MAX_TOPIC_NAME`].
     #[error(
         "Topic name is invalid: the length of '{}' is longer than the max allowed length {MAX_TOPIC_NAME}",
-        shown(.0)
+        truncate_name(.0)
     )]
     TooLong(String),
     /// The name has a character other than ASCII letters, digits and `._-`.
     #[error(
         "Topic name is invalid: '{}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'",
-        shown(.0)
+        truncate_name(.0)
     )]
     Characters(String),
 }
 
 /// Truncates an invalid name for use in a message.
-fn shown(name: &str) -> String {
+fn truncate_name(name: &str) -> String {
     name.chars().take(MAX_TOPIC_NAME + 1).collect()
 }
 
@@ -53,7 +53,7 @@ pub fn check_topic_name(name: &str) -> Result<(), InvalidName> {
     match name {
         "" => Err(InvalidName::Empty),
         "." | ".." => Err(InvalidName::Dots(name.to_owned())),
-        _ if name.len() > MAX_TOPIC_NAME => Err(InvalidName::TooLong(shown(name))),
+        _ if name.len() > MAX_TOPIC_NAME => Err(InvalidName::TooLong(truncate_name(name))),
         _ if !name.bytes().all(legal) => Err(InvalidName::Characters(name.to_owned())),
         _ => Ok(()),
     }

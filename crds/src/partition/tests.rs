@@ -73,7 +73,7 @@ fn invalid_and_non_canonical_text_is_rejected() {
 }
 
 #[test]
-fn errors_repeat_only_the_beginning_of_a_long_text() {
+fn errors_truncate_long_input() {
     let error = "x".repeat(MAX_TEXT * 2).parse::<PartitionState>().unwrap_err();
     assert!(error.to_string().len() < 300);
 }
@@ -167,7 +167,7 @@ fn epochs_do_not_wrap() {
 }
 
 #[test]
-fn illegal_steps_are_found() {
+fn illegal_transitions_are_rejected() {
     let state = three().elect(1).unwrap();
     let bad = |change: fn(&mut PartitionState)| {
         let mut next = state.offline().unwrap();

@@ -251,7 +251,7 @@ fn check_step(
         );
     }
     if new.leader_epoch == old.leader_epoch {
-        return same_leader(old, new);
+        return check_same_leader_epoch(old, new);
     }
     if new.leader_epoch < old.leader_epoch {
         return Err("the leader epoch must not decrease");
@@ -264,11 +264,11 @@ fn check_step(
             Err("taking a partition offline must remove its leader and keep its ISR")
         };
     };
-    elected(old, new, leader)
+    check_election(old, new, leader)
 }
 
 /// Checks a transition within one leader epoch, where only the leader's ISR changes are allowed.
-fn same_leader(old: &PartitionState, new: &PartitionState) -> Result<(), &'static str> {
+fn check_same_leader_epoch(old: &PartitionState, new: &PartitionState) -> Result<(), &'static str> {
     let Some(leader) = old.leader else {
         return Err("a partition without a leader changes only by election");
     };
@@ -287,7 +287,7 @@ fn same_leader(old: &PartitionState, new: &PartitionState) -> Result<(), &'stati
 /// Checks that the change from `old` to `new` is a legal election of `leader`. An election from the ISR keeps
 /// the ISR, and an election from the ELR makes the leader the only ISR member. The leader's entry keeps its
 /// log generation, except that a recovery election (rule 8) may give it a newer generation of the same disk.
-fn elected(old: &PartitionState, new: &PartitionState, leader: i32) -> Result<(), &'static str> {
+fn check_election(old: &PartitionState, new: &PartitionState, leader: i32) -> Result<(), &'static str> {
     let Some(now) = new.in_isr(leader) else { return Err("the leader is not in the ISR") };
     let others =
         |state: &PartitionState| state.isr.iter().filter(|m| m.broker != leader).copied().collect::<Vec<_>>();

@@ -126,9 +126,9 @@ pub fn settings_page() -> String {
                 _ => None,
             },
         );
-    by_reason(&mut page, idle);
+    write_rows_by_reason(&mut page, idle);
     page.push_str(REFUSED_HEAD);
-    by_reason(&mut page, REFUSED.iter().map(|refusal| (refusal.why, refusal.name)));
+    write_rows_by_reason(&mut page, REFUSED.iter().map(|refusal| (refusal.why, refusal.name)));
     page
 }
 
@@ -141,7 +141,7 @@ fn is_shown_with_topics(setting: &Setting) -> bool {
 
 /// Writes a table row for each reason, with the configs that share the reason. A config name that ends in a
 /// dot is a prefix.
-fn by_reason(page: &mut String, settings: impl Iterator<Item = (&'static str, &'static str)>) {
+fn write_rows_by_reason(page: &mut String, settings: impl Iterator<Item = (&'static str, &'static str)>) {
     let mut found = BTreeMap::<_, Vec<String>>::new();
     for (why, name) in settings {
         let all = if name.ends_with('.') { "*" } else { "" };

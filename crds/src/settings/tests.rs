@@ -73,7 +73,7 @@ fn dynamic_updates_respect_scope() {
 }
 
 /// Config key, invalid value and expected message.
-const WRONG: &[(&str, &str, &str)] = &[
+const INVALID_VALUES: &[(&str, &str, &str)] = &[
     (
         "retention.ms",
         "abc",
@@ -139,8 +139,8 @@ const WRONG: &[(&str, &str, &str)] = &[
 ];
 
 #[test]
-fn wrong_values_are_named_with_what_is_allowed() {
-    for (name, value, message) in WRONG {
+fn invalid_value_errors_list_allowed_values() {
+    for (name, value, message) in INVALID_VALUES {
         assert_eq!(check_topic(name, value).unwrap_err().to_string(), *message);
     }
     let message = check_broker("zookeeper.connect", "x").unwrap_err().to_string();
@@ -181,7 +181,7 @@ fn long_input_is_truncated_in_messages() {
 }
 
 #[test]
-fn settings_that_contradict_each_other_are_refused() {
+fn conflicting_configs_are_rejected() {
     let wrong = config(&[("min.compaction.lag.ms", "10"), ("max.compaction.lag.ms", "9")]);
     assert!(matches!(check_topic_config(&wrong), Err(SettingError::Conflict(_))));
 }
@@ -234,7 +234,7 @@ const HEARTBEAT: &str = "consumer.heartbeat.interval.ms";
 
 /// The messages match Apache Kafka 4.4.
 #[test]
-fn settings_of_groups_stay_within_the_brokers_bounds() {
+fn group_configs_outside_broker_bounds_are_rejected() {
     let near = [
         ("group.consumer.min.session.timeout.ms", "6000"),
         ("group.consumer.max.heartbeat.interval.ms", "50000"),
@@ -319,7 +319,7 @@ fn group_values_are_clamped_to_broker_bounds() {
 }
 
 #[test]
-fn ids_of_groups_are_any_text_within_limits() {
+fn group_ids_are_any_text_within_limits() {
     for id in ["g", "a b/c:d\n{é}", "..", &"g".repeat(32_767)] {
         assert_eq!(check_group_id(id), Ok(()));
     }

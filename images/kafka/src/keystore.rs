@@ -109,7 +109,7 @@ fn read_jks(bytes: &[u8], key_password: &str) -> Result<Vec<Block>, &'static str
         if let Some(key) = key {
             blocks.push(Block::new(
                 "PRIVATE KEY",
-                &open_jks_key(key, key_password).ok_or("wrong key password")?,
+                &decrypt_jks_key(key, key_password).ok_or("wrong key password")?,
                 true,
             ));
         }
@@ -142,7 +142,7 @@ fn jks_entries(bytes: &[u8]) -> Option<Vec<JksEntry<'_>>> {
 
 /// Decrypts a key in Sun's `KeyProtector` format: a salt, the key XORed with a stream of password hashes, and
 /// a checksum.
-fn open_jks_key(protected: &[u8], password: &str) -> Option<Vec<u8>> {
+fn decrypt_jks_key(protected: &[u8], password: &str) -> Option<Vec<u8>> {
     let (algorithm_and_data, _) = der_content(protected)?;
     let (data, _) = der_content(der_content(algorithm_and_data)?.1)?;
     let (salt, rest) = data.split_first_chunk::<SHA1_BYTES>()?;
@@ -192,7 +192,7 @@ mod tests {
         #[test]
         fn arbitrary_store_does_not_panic(bytes in prop::collection::vec(prop_oneof![4 => Just(0u8), 2 => 0..4u8, 1 => any::<u8>()], 0..200)) {
             let _ = read_jks(&bytes, "secret");
-            let _ = open_jks_key(&bytes, "secret");
+            let _ = decrypt_jks_key(&bytes, "secret");
         }
     }
 }

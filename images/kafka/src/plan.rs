@@ -24,21 +24,22 @@ use quorum::{Quorum, Role};
 use tls::Stores;
 
 /// The image's declared volume. Docker creates an anonymous volume here unless the user mounts one.
-const IMAGES_VOLUME: &str = "/var/lib/kafka/data";
+const IMAGE_VOLUME: &str = "/var/lib/kafka/data";
 /// Other data directories that Kafka images use. Bitnami's must be first, because `data_dirs` takes the first
 /// entry as the default for Bitnami's configuration.
 const OTHER_DATA_DIRS: [&str; 3] = ["/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs"];
 /// The parent directory of the image's volume. If the user mounts a volume here, the image's volume hides the
 /// `data` subdirectory of the user's volume. The broker therefore stores its data in
 /// `/var/lib/kafka/milena-data`.
-const ABOVE_IMAGES_VOLUME: &str = "/var/lib/kafka";
+const IMAGE_VOLUME_PARENT: &str = "/var/lib/kafka";
 
 /// Name of the file that marks a guest container's data directory. A guest's broker runs in another
 /// container, the host. The file holds the ID of the host's data directory.
 pub const GUEST_MARKER: &str = "milena-guest";
 
 /// Suffixes of config keys that name a Java class for authenticating clients or building principals.
-const LOGIN_CLASSES: [&str; 2] = ["sasl.server.callback.handler.class", "principal.builder.class"];
+const AUTHENTICATION_CLASS_KEYS: [&str; 2] =
+    ["sasl.server.callback.handler.class", "principal.builder.class"];
 
 /// Access to the container's file system.
 pub struct FileSystem<'a> {
@@ -176,7 +177,7 @@ impl Plan {
     }
 
     /// Returns the listeners, using this container's host for those that advertise no host.
-    pub fn listeners_known_as(&self, own_ip: Option<IpAddr>) -> Vec<Listener> {
+    pub fn advertised_listeners(&self, own_ip: Option<IpAddr>) -> Vec<Listener> {
         let own = self.own_host(own_ip);
         let named = |one: &Listener| Listener { advertised: one.advertised.or_host(&own), ..one.clone() };
         self.listeners.iter().map(named).collect()
@@ -223,18 +224,18 @@ fn data_dirs(settings: &mut Settings, file_system: &FileSystem<'_>, notes: &mut 
         mounts.any(|mount| !["/", "/tmp"].contains(&mount.as_str()) && Path::new(dir).starts_with(mount))
     };
     let [of_bitnami, ..] = OTHER_DATA_DIRS;
-    let has_data = file_system.has_data(IMAGES_VOLUME);
+    let has_data = file_system.has_data(IMAGE_VOLUME);
     let dir = match OTHER_DATA_DIRS.into_iter().find(is_on_volume) {
         Some(dir) => dir.to_owned(),
-        None if is_mount(ABOVE_IMAGES_VOLUME) && is_mount(IMAGES_VOLUME) && !has_data => {
-            format!("{ABOVE_IMAGES_VOLUME}/milena-data")
+        None if is_mount(IMAGE_VOLUME_PARENT) && is_mount(IMAGE_VOLUME) && !has_data => {
+            format!("{IMAGE_VOLUME_PARENT}/milena-data")
         }
-        None if settings.for_bitnami && !is_on_volume(&IMAGES_VOLUME) => of_bitnami.to_owned(),
-        None => IMAGES_VOLUME.to_owned(),
+        None if settings.for_bitnami && !is_on_volume(&IMAGE_VOLUME) => of_bitnami.to_owned(),
+        None => IMAGE_VOLUME.to_owned(),
     };
-    if has_data && dir != IMAGES_VOLUME {
+    if has_data && dir != IMAGE_VOLUME {
         notes.push(format!(
-            "WARNING: using the data directory {dir}; the data in {IMAGES_VOLUME} is not read unless log.dirs lists it"
+            "WARNING: using the data directory {dir}; the data in {IMAGE_VOLUME} is not read unless log.dirs lists it"
         ));
     }
     vec![dir]
@@ -250,7 +251,7 @@ fn apply_remaining_config(
     let mut ignored = Vec::new();
     for (name, written, value) in settings.into_rest() {
         let is_kafkas = value.is_empty() || value.starts_with("org.apache.kafka.");
-        if !is_kafkas && LOGIN_CLASSES.iter().any(|end| name.ends_with(end)) {
+        if !is_kafkas && AUTHENTICATION_CLASS_KEYS.iter().any(|end| name.ends_with(end)) {
             return Err(format!(
                 "{written}: the Java class {value} cannot be loaded, so clients would not be authenticated as intended. \
                  Remove it, and configure users with passwords or ssl.principal.mapping.rules instead"

@@ -24,7 +24,7 @@ use crate::{
     plan::{
         FileSystem, Plan, clients,
         guests::Guest,
-        listeners::{Address, open_address},
+        listeners::{Address, unauthenticated_address},
         quorum::Role,
     },
     scram,
@@ -45,7 +45,7 @@ const MOUNTED_SETTINGS: [&str; 4] = [
 
 /// Path and content of the bundled config file for `kafka-server-start`. The content only restates the
 /// defaults.
-const SHIPPED_SETTINGS: (&str, &str) =
+const BUNDLED_CONFIG: (&str, &str) =
     ("/opt/kafka/config/server.properties", include_str!("../root/opt/kafka/config/server.properties"));
 
 /// Runs the image's default command. Environment variables override files, and `NAME=VALUE` arguments
@@ -78,7 +78,7 @@ pub async fn start_with_file(words: &[String]) -> CliResult {
         return launch::in_background("kafka-server-start", overrides);
     }
     let mut settings = formatted_settings();
-    let (variables, (shipped, shipped_text)) = (variables(), SHIPPED_SETTINGS);
+    let (variables, (shipped, shipped_text)) = (variables(), BUNDLED_CONFIG);
     let real = fs::canonicalize(file).unwrap_or_default();
     let is_at = |path: &str| path == file || Path::new(path) == real;
     settings.add_variables(&variables);
@@ -249,7 +249,7 @@ async fn handle_requests_without_broker(plan: &Plan, happened: &mut mpsc::Unboun
                 // Yield so that the response is sent before the container exits.
                 return tokio::task::yield_now().await;
             }
-            "address" if !plan.listeners.is_empty() => order.answer(open_address(&plan.listeners)),
+            "address" if !plan.listeners.is_empty() => order.answer(unauthenticated_address(&plan.listeners)),
             _ => order.answer(Err("no broker runs in this container".to_owned())),
         }
     }

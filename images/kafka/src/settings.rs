@@ -28,7 +28,7 @@ pub struct Settings {
 
 /// Normalizes a key. The images encode `.`, `_` and `-` differently, and no two keys differ only in these
 /// characters.
-fn normal(name: &str) -> String {
+fn normalize_key(name: &str) -> String {
     let parts = name.split(['.', '_', '-']).filter(|part| !part.is_empty());
     parts.collect::<Vec<_>>().join(".").to_ascii_lowercase()
 }
@@ -40,7 +40,10 @@ impl Settings {
     }
 
     fn put(&mut self, name: &str, value: &str, written: &str) {
-        self.all.insert(normal(name), Entry { value: value.trim().to_owned(), written: written.to_owned() });
+        self.all.insert(
+            normalize_key(name),
+            Entry { value: value.trim().to_owned(), written: written.to_owned() },
+        );
     }
 
     /// Applies environment variables over the current values. `KAFKA_CFG_X` overrides `KAFKA_X`, and empty
@@ -71,12 +74,12 @@ impl Settings {
 
     /// Returns a value unless it is empty.
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.all.get(&normal(name)).map(|given| given.value.as_str()).filter(|value| !value.is_empty())
+        self.all.get(&normalize_key(name)).map(|given| given.value.as_str()).filter(|value| !value.is_empty())
     }
 
     /// Removes a key, and returns its value unless it is empty.
     pub fn take(&mut self, name: &str) -> Option<String> {
-        self.all.remove(&normal(name)).map(|given| given.value).filter(|value| !value.is_empty())
+        self.all.remove(&normalize_key(name)).map(|given| given.value).filter(|value| !value.is_empty())
     }
 
     /// Removes all these synonymous keys and returns the first value found.

@@ -44,7 +44,7 @@ use flags::Flags;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The properties file that Confluent's image generates from the container's environment variables. Start
 /// scripts pass it to the tools, which then read the variables themselves.
-const SETTINGS_OF_VARIABLES: &str = "/etc/kafka/kafka.properties";
+const CONFLUENT_PROPERTIES_FILE: &str = "/etc/kafka/kafka.properties";
 /// Delay between polls.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -92,7 +92,7 @@ fn parse(words: &[String], own: &str) -> CliResult<Flags> {
 fn client_settings(flags: &Flags, files: &[&str], pairs: &[&str]) -> CliResult<Properties> {
     let file = ["command-config"].iter().chain(files).find_map(|option| flags.value(option));
     let mut properties = file.map(|file| Properties::read(Path::new(file))).transpose()?.unwrap_or_default();
-    if file == Some(SETTINGS_OF_VARIABLES) {
+    if file == Some(CONFLUENT_PROPERTIES_FILE) {
         for (name, _, value) in container_settings().into_rest() {
             properties.set(&name, value);
         }
@@ -134,7 +134,7 @@ async fn connect_with(flags: &Flags, mut properties: Properties) -> CliResult<Cl
     if properties.get("default.api.timeout.ms").is_none() {
         properties.set("default.api.timeout.ms", DEFAULT_TIMEOUT.as_millis().to_string());
     }
-    open_stores(&mut properties)?;
+    inline_stores_as_pem(&mut properties)?;
     add_login_of_jaas_file(&mut properties)?;
     let mut config = Config::from_properties(&properties)?;
     if matches!(found, Bootstrap::Own(_)) {
@@ -196,7 +196,7 @@ fn add_login_of_jaas_file(properties: &mut Properties) -> CliResult {
 }
 
 /// Replaces references to Java keystores and truststores with inline PEM.
-fn open_stores(properties: &mut Properties) -> CliResult {
+fn inline_stores_as_pem(properties: &mut Properties) -> CliResult {
     let said = properties.clone();
     for (kind, setting) in [("keystore", "ssl.keystore.key"), ("truststore", "ssl.truststore.certificates")] {
         let Some(name) = said.get(&format!("ssl.{kind}.location")).filter(|name| !name.is_empty()) else {

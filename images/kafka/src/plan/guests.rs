@@ -99,7 +99,7 @@ impl Guests {
     }
 
     /// Records that a guest container's connection, registered by `admit`, has closed.
-    pub fn note_left(&mut self, id: i32) {
+    pub fn record_disconnect(&mut self, id: i32) {
         if let Some(others) = self.connections.remove(&id).filter(|open| *open > 1).map(|open| open - 1) {
             self.connections.insert(id, others);
         }
@@ -126,9 +126,9 @@ mod tests {
         assert!(guests.admit(Some(5), guest("b")).is_err());
         // The container restarts and reconnects before its old connection is seen to close.
         assert_eq!(guests.admit(Some(2), guest("a")), Ok(2));
-        guests.note_left(2);
+        guests.record_disconnect(2);
         assert!(guests.is_present(2));
-        guests.note_left(2);
+        guests.record_disconnect(2);
         assert!(!guests.is_present(2));
         assert_eq!(guests.admit(Some(2), guest("b")), Ok(2));
         assert_eq!(guests.known(), &KnownGuests::from([(2, Some(guest("b")))]));
@@ -141,7 +141,7 @@ mod tests {
         let ids = ["a", "b", "c", "b"].map(|host| guests.admit(None, guest(host)).unwrap());
         assert_eq!(ids, [3, 6, 7, 8]);
         assert!(guests.are_complete(5) && !guests.are_complete(6));
-        [3, 7].into_iter().for_each(|id| guests.note_left(id));
+        [3, 7].into_iter().for_each(|id| guests.record_disconnect(id));
         assert_eq!(guests.admit(None, guest("c")), Ok(7));
     }
 

@@ -81,7 +81,7 @@ impl Listener {
 }
 
 /// Returns a loopback address at which programs in this container reach the broker without authentication.
-pub fn open_address(listeners: &[Listener]) -> Result<String, String> {
+pub fn unauthenticated_address(listeners: &[Listener]) -> Result<String, String> {
     let open = listeners.iter().find(|listener| listener.protocol == "PLAINTEXT");
     open.map(|listener| format!("127.0.0.1:{}", listener.address.port))
         .ok_or_else(|| "every listener requires TLS or authentication".to_owned())

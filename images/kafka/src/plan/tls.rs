@@ -143,13 +143,13 @@ impl Finder<'_> {
                 ));
             }
             Some(file) => Some(((self.file_system.read)(&file)?, file)),
-            None if texts.is_empty() => self.store_of_bitnami(kind),
+            None if texts.is_empty() => self.find_bitnami_store(kind),
             None => Some((texts.join("\n").replace("\\n", "\n").into_bytes(), format!("ssl.{kind}"))),
         };
         Ok(found.map(|(bytes, name)| Store { name, bytes, password, key_password }))
     }
 
-    fn store_of_bitnami(&self, kind: &str) -> Option<(Vec<u8>, String)> {
+    fn find_bitnami_store(&self, kind: &str) -> Option<(Vec<u8>, String)> {
         BITNAMI_CERTIFICATES.into_iter().find_map(|dir| {
             let name = format!("{dir}/kafka.{kind}");
             let read = |ending: &str| (self.file_system.read)(&format!("{name}.{ending}")).ok();

@@ -43,7 +43,7 @@ pub async fn serve_unless_host(plan: &Plan, point: &Rendezvous, election: &mut H
             )
             .into());
         }
-        let listeners = plan.listeners_known_as(election.own_ip);
+        let listeners = plan.advertised_listeners(election.own_ip);
         let advertised = listeners.iter().map(|one| (one.name.clone(), one.advertised.clone())).collect();
         let guest = Guest { advertised, rack: plan.rack.clone() };
         let id = if plan.has_id { plan.id.to_string() } else { String::new() };

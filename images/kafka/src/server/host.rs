@@ -29,7 +29,7 @@ use crate::{
     plan::{
         Plan,
         guests::{Guest, Guests, KnownGuests},
-        listeners::{endpoints, open_address},
+        listeners::{endpoints, unauthenticated_address},
         quorum::Role,
     },
 };
@@ -134,10 +134,10 @@ impl Host<'_> {
             Event::Joins { id, guest, reached, answer } => {
                 self.own_ip.get_or_insert(reached);
                 if let Err(Ok(id)) = answer.send(self.guests.admit(id, guest)) {
-                    self.guests.note_left(id);
+                    self.guests.record_disconnect(id);
                 }
             }
-            Event::Leaves(id) => self.guests.note_left(id),
+            Event::Leaves(id) => self.guests.record_disconnect(id),
             Event::ControlRequest(order) => self.handle_request(order),
         }
         Ok(())
@@ -165,7 +165,7 @@ impl Host<'_> {
             ("zookeeper", _) => {
                 order.answer(self.launch.zookeeper.map(|port| port.to_string()).ok_or_else(String::new))
             }
-            _ => order.answer(open_address(&self.plan.listeners)),
+            _ => order.answer(unauthenticated_address(&self.plan.listeners)),
         }
     }
 
@@ -264,7 +264,7 @@ impl Host<'_> {
     fn announce_ready(&mut self) {
         if !mem::replace(&mut self.has_served, true) {
             if let Role::Member(point) = &self.plan.quorum.role {
-                znodes::register_broker(point, self.plan.id, &self.plan.listeners_known_as(self.own_ip));
+                znodes::register_broker(point, self.plan.id, &self.plan.advertised_listeners(self.own_ip));
             }
             log_started(self.plan, self.plan.id);
         }

@@ -63,7 +63,7 @@ pub struct Launch {
 impl Launch {
     /// Creates the data directories and writes the TLS stores as PEM files.
     pub fn prepare(plan: &Plan) -> CliResult<Launch> {
-        let (mut config, owner) = (plan.config.clone(), take_data_dirs(&plan.data_dirs)?);
+        let (mut config, owner) = (plan.config.clone(), prepare_data_dirs(&plan.data_dirs)?);
         config.insert("log.dirs".to_owned(), plan.data_dirs.join(","));
         for (kind, store) in [("keystore", &plan.stores.keys), ("truststore", &plan.stores.trusted)] {
             let Some(store) = store else { continue };
@@ -163,7 +163,7 @@ pub fn free_ports(count: u16) -> CliResult<u16> {
 /// Creates the data directories. When running as root, returns the UID and GID that own the directories, so
 /// that the broker can run as that user. A fixed UID would not work, because the Kafka images use different
 /// UIDs.
-fn take_data_dirs(dirs: &[String]) -> CliResult<Option<(u32, u32)>> {
+fn prepare_data_dirs(dirs: &[String]) -> CliResult<Option<(u32, u32)>> {
     for dir in dirs {
         fs::create_dir_all(dir)
             .map_err(|error| format!("cannot create the data directory {dir}: {error}"))?;

@@ -27,7 +27,7 @@ use tokio::{
 use super::{
     Event,
     control::read_line,
-    sockets::{ANSWER_TIMEOUT, Lines, bind, connect, on_loopback, relay, spawn_accept_loop, write_line},
+    sockets::{Lines, RESPONSE_TIMEOUT, bind, connect, on_loopback, relay, spawn_accept_loop, write_line},
 };
 use crate::{
     CliResult,
@@ -174,7 +174,7 @@ impl PeerPort {
         let directory = self.directory_ids().next().unwrap_or_default();
         if serves && write_line(&mut stream, &format!("serves\t{id}\t{directory}")).await.is_some() {
             // The timeout detects a container that is paused or disconnected from the network.
-            while timeout(ANSWER_TIMEOUT, read_line(&mut stream)).await.is_ok_and(|line| line == "ping") {
+            while timeout(RESPONSE_TIMEOUT, read_line(&mut stream)).await.is_ok_and(|line| line == "ping") {
                 write_line(&mut stream, "pong").await;
             }
         }

@@ -14,7 +14,7 @@ use crate::{CliResult, plan::listeners::Address};
 /// Delay before retrying an unreachable container.
 pub const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 /// Time without a response after which another container is considered down.
-pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A buffered connection for the line-based protocol between the containers of a cluster.
 pub type Lines = BufReader<TcpStream>;
@@ -47,7 +47,7 @@ where
 /// Connects to an address. Returns `None` on failure or timeout.
 pub async fn connect(address: &Address) -> Option<Lines> {
     let host = if address.host.is_empty() { "localhost" } else { &address.host };
-    let stream = timeout(ANSWER_TIMEOUT, TcpStream::connect((host, address.port))).await.ok()?.ok()?;
+    let stream = timeout(RESPONSE_TIMEOUT, TcpStream::connect((host, address.port))).await.ok()?.ok()?;
     stream.set_nodelay(true).ok()?;
     Some(BufReader::new(stream))
 }
@@ -60,7 +60,7 @@ pub async fn write_line(stream: &mut Lines, line: &str) -> Option<()> {
 /// Sends a line and returns the response line.
 pub async fn ask(stream: &mut Lines, line: &str) -> Option<String> {
     write_line(stream, line).await?;
-    timeout(ANSWER_TIMEOUT, read_line(stream)).await.ok().filter(|answer| !answer.is_empty())
+    timeout(RESPONSE_TIMEOUT, read_line(stream)).await.ok().filter(|answer| !answer.is_empty())
 }
 
 /// Copies bytes in both directions until both sides have closed.

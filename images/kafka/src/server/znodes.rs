@@ -10,12 +10,12 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::sockets::{ANSWER_TIMEOUT, Lines, connect};
+use super::sockets::{Lines, RESPONSE_TIMEOUT, connect};
 use crate::plan::{listeners::Listener, quorum::Rendezvous};
 
 /// Password sent for new sessions. ZooKeeper ignores it, but this image's ZooKeeper stub uses it to recognize
 /// other containers of this image.
-pub const OWN_PASSWORD: &[u8; 16] = b"milena-container";
+pub const CONTAINER_SESSION_PASSWORD: &[u8; 16] = b"milena-container";
 
 const CREATE: i32 = 1;
 const GET_DATA: i32 = 4;
@@ -30,7 +30,7 @@ const NO_VERSION: i32 = -1;
 const MAX_FRAME_BYTES: usize = 1 << 20;
 const SESSION_TIMEOUT_MS: i32 = 10_000;
 /// Interval at which a broker checks its registration node, which also keeps its session alive.
-const LISTING_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const REGISTRATION_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A ZooKeeper session, which expires a few seconds after it is dropped. Its methods return `None` if the
 /// session is no longer usable.
@@ -58,7 +58,7 @@ impl Session {
         let mut request = vec![0; 12];
         request.put_i32(SESSION_TIMEOUT_MS);
         request.put_i64(0);
-        put_buffer(&mut request, OWN_PASSWORD)?;
+        put_buffer(&mut request, CONTAINER_SESSION_PASSWORD)?;
         let mut session = Session(stream);
         let granted = session.exchange(&request).await?.get(4..)?.try_get_i32().ok()?;
         (granted > 0).then_some(session)
@@ -74,7 +74,7 @@ impl Session {
             self.0.read_exact(&mut answer).await.ok()?;
             Some(Bytes::from(answer))
         };
-        timeout(ANSWER_TIMEOUT, exchange).await.ok()?
+        timeout(RESPONSE_TIMEOUT, exchange).await.ok()?
     }
 
     /// Sends a request and returns the error code and body. No watches are set, so the next frame is always
@@ -158,7 +158,7 @@ pub fn register_broker(point: &Rendezvous, id: i32, listeners: &[Listener]) {
             if let Some(stream) = connect(&address).await {
                 keep_registered(stream, &chroot, id, &node.to_string()).await;
             }
-            sleep(LISTING_CHECK_INTERVAL).await;
+            sleep(REGISTRATION_CHECK_INTERVAL).await;
         }
     });
 }
@@ -176,7 +176,7 @@ async fn keep_registered(stream: Lines, chroot: &str, id: i32, node: &str) -> Op
             }
             session.create(&path, node, true).await?;
         }
-        sleep(LISTING_CHECK_INTERVAL).await;
+        sleep(REGISTRATION_CHECK_INTERVAL).await;
     }
 }
 

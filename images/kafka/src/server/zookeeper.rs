@@ -41,7 +41,7 @@ pub async fn run_stub(port: &str) -> CliResult {
 
 async fn answer(mut client: Lines, record: Arc<HostRecord>) -> Option<()> {
     let begin = client.fill_buf().await.ok()?;
-    if begin.ends_with(znodes::OWN_PASSWORD) {
+    if begin.ends_with(znodes::CONTAINER_SESSION_PASSWORD) {
         // The client is another container of this image, which tries ZooKeeper's protocol first. Close the
         // connection, so that it reconnects with the line protocol that containers use among themselves (see
         // `peers`).

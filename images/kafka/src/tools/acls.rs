@@ -45,7 +45,7 @@ pub async fn run(words: &[String]) -> CliResult {
         )
         .into());
     }
-    let named = rights(&flags, &resources, pattern.unwrap_or(Pattern::Literal))?;
+    let named = acls_from_options(&flags, &resources, pattern.unwrap_or(Pattern::Literal))?;
     let cluster = connect(&flags).await?;
     if action == "add" {
         if named.is_empty() {
@@ -58,26 +58,25 @@ pub async fn run(words: &[String]) -> CliResult {
         show("Adding", &named);
         return Ok(());
     }
-    let covers = |right: &Acl, name: &str| match (said.as_str(), right.pattern) {
-        ("match", Pattern::Prefixed) => name.starts_with(&right.name),
-        ("match", Pattern::Literal) => right.name == name || right.name == "*",
-        _ => right.name == name && pattern.is_none_or(|pattern| pattern == right.pattern),
+    let covers = |acl: &Acl, name: &str| match (said.as_str(), acl.pattern) {
+        ("match", Pattern::Prefixed) => name.starts_with(&acl.name),
+        ("match", Pattern::Literal) => acl.name == name || acl.name == "*",
+        _ => acl.name == name && pattern.is_none_or(|pattern| pattern == acl.pattern),
     };
     let mut found = cluster.acls(&AclFilter { principal: None, kind: None, name: None }).await?;
-    found.retain(|right| {
-        resources.is_empty()
-            || resources.iter().any(|(kind, name)| *kind == right.kind && covers(right, name))
+    found.retain(|acl| {
+        resources.is_empty() || resources.iter().any(|(kind, name)| *kind == acl.kind && covers(acl, name))
     });
     if action == "list" {
         let principals = flags.values("principal");
-        found.retain(|right| principals.is_empty() || principals.contains(&right.principal.as_str()));
+        found.retain(|acl| principals.is_empty() || principals.contains(&acl.principal.as_str()));
         show("Current", &found);
         return Ok(());
     }
     let is_same = |one: &Acl, other: &Acl| {
         *one == Acl { pattern: one.pattern, name: one.name.clone(), ..other.clone() }
     };
-    found.retain(|right| named.is_empty() || named.iter().any(|other| is_same(right, other)));
+    found.retain(|acl| named.is_empty() || named.iter().any(|other| is_same(acl, other)));
     if !flags.has("force") {
         show("Current", &found);
         say!("Are you sure you want to remove these ACLs? (y/n)");
@@ -121,7 +120,11 @@ fn operations(flags: &Flags, kind: ResourceKind) -> CliResult<Vec<Operation>> {
 }
 
 /// Returns all ACLs that the options specify.
-fn rights(flags: &Flags, resources: &[(ResourceKind, &str)], pattern: Pattern) -> CliResult<Vec<Acl>> {
+fn acls_from_options(
+    flags: &Flags,
+    resources: &[(ResourceKind, &str)],
+    pattern: Pattern,
+) -> CliResult<Vec<Acl>> {
     let mut whose = Vec::new();
     for (allowed, verb) in [(true, "allow"), (false, "deny")] {
         let hosts = Some(flags.values(&format!("{verb}-host")))
@@ -131,11 +134,11 @@ fn rights(flags: &Flags, resources: &[(ResourceKind, &str)], pattern: Pattern) -
             whose.extend(hosts.iter().map(|host| (allowed, principal.trim(), *host)));
         }
     }
-    let mut rights = Vec::new();
+    let mut acls = Vec::new();
     for &(kind, name) in resources {
         let pattern = if kind == ResourceKind::Cluster { Pattern::Literal } else { pattern };
         for operation in operations(flags, kind)? {
-            rights.extend(whose.iter().map(|&(allowed, principal, host)| Acl {
+            acls.extend(whose.iter().map(|&(allowed, principal, host)| Acl {
                 principal: principal.to_owned(),
                 kind,
                 pattern,
@@ -146,23 +149,23 @@ fn rights(flags: &Flags, resources: &[(ResourceKind, &str)], pattern: Pattern) -
             }));
         }
     }
-    rights.sort();
-    rights.dedup();
-    Ok(rights)
+    acls.sort();
+    acls.dedup();
+    Ok(acls)
 }
 
-fn show(heading: &str, rights: &[Acl]) {
+fn show(heading: &str, acls: &[Acl]) {
     let capitals = |name: &str| name.to_ascii_uppercase().replace('-', "_");
     let mut by_resource = BTreeMap::<_, Vec<&Acl>>::new();
-    for right in rights {
-        by_resource.entry((right.kind, &right.name, right.pattern)).or_default().push(right);
+    for acl in acls {
+        by_resource.entry((acl.kind, &acl.name, acl.pattern)).or_default().push(acl);
     }
-    for ((kind, name, pattern), rights) in by_resource {
+    for ((kind, name, pattern), acls) in by_resource {
         let (kind, pattern) = (capitals(kind.name()), capitals(pattern.name()));
         say!(
             "{heading} ACLs for resource `ResourcePattern(resourceType={kind}, name={name}, patternType={pattern})`:"
         );
-        for Acl { principal, host, operation, allowed, .. } in rights {
+        for Acl { principal, host, operation, allowed, .. } in acls {
             let (operation, permission) =
                 (capitals(operation.name()), if *allowed { "ALLOW" } else { "DENY" });
             say!(

@@ -52,7 +52,7 @@ pub async fn listed_brokers(zookeeper: &str) -> Option<Result<String, &'static s
     let (servers, chroot) = zookeeper.split_at(zookeeper.find('/').unwrap_or(zookeeper.len()));
     for server in list(servers) {
         match read_brokers(server, chroot.trim_end_matches('/')).await {
-            Some(nodes) if !nodes.is_empty() => return Some(open_addresses(&nodes)),
+            Some(nodes) if !nodes.is_empty() => return Some(plaintext_addresses(&nodes)),
             _ => {}
         }
     }
@@ -72,7 +72,7 @@ async fn read_brokers(server: &str, chroot: &str) -> Option<Vec<String>> {
 
 /// Picks one plaintext listener per broker. A `localhost` listener is the last choice, because it is meant
 /// for the Docker host.
-fn open_addresses(nodes: &[String]) -> Result<String, &'static str> {
+fn plaintext_addresses(nodes: &[String]) -> Result<String, &'static str> {
     let open = |node: &String| {
         let node: Value = serde_json::from_str(node).ok()?;
         let protocols = node.get("listener_security_protocol_map")?;
@@ -105,7 +105,7 @@ pub async fn wait_for_controller(controllers: &str, patience: Duration) -> CliRe
 
 #[cfg(test)]
 mod tests {
-    use super::open_addresses;
+    use super::plaintext_addresses;
 
     #[test]
     fn picks_the_listener_reachable_from_other_containers() {
@@ -119,7 +119,7 @@ mod tests {
             node(r#""SAFE://c:5""#),
             "{".to_owned(),
         ];
-        assert_eq!(open_addresses(&nodes).unwrap(), "a:3,localhost:4");
-        assert!(open_addresses(&nodes[2..]).is_err());
+        assert_eq!(plaintext_addresses(&nodes).unwrap(), "a:3,localhost:4");
+        assert!(plaintext_addresses(&nodes[2..]).is_err());
     }
 }

@@ -12,6 +12,7 @@ pub mod api;
 mod broker;
 pub mod cli;
 mod connections;
+mod deprecated;
 pub mod disks;
 mod fetch;
 #[cfg(feature = "fuzzing")]
@@ -31,7 +32,7 @@ mod testing;
 mod traffic;
 mod zookeeper;
 
-pub use milena_archive_io as archive;
+pub use deprecated::archive;
 pub use milena_mirror_io as mirrors;
 pub use milena_node::{advertised, auth, memory, metrics, node, peers};
 pub use temporary::{StartError, TemporaryBroker, start_temporary, start_temporary_with};

@@ -36,6 +36,7 @@ mod produce;
 mod quotas;
 mod reassignment;
 mod rebuild_throttle;
+mod released_api;
 mod replication;
 mod retention;
 mod share_fetch;

@@ -24,12 +24,12 @@ pub mod tiering;
 mod tokens;
 
 use std::{
-    any::Any,
     sync::{Arc, OnceLock, atomic::AtomicBool},
     time::Duration,
 };
 
 use backon::{BackoffBuilder as _, ExponentialBuilder, Retryable as _};
+use futures::future::BoxFuture;
 use milena_admin::BrokerCondition;
 use milena_archive::{
     bucket::{Bucket, BucketError, Gate, Ownership, Renewal, Scheme},
@@ -39,7 +39,7 @@ use milena_archive::{
 use milena_control::cluster::ClusterImage;
 use milena_node::{
     coordinators::Coordinators,
-    node::{Node, ObjectStorage},
+    node::{Node, ObjectStorage, StorageHandle},
     peers::Peers,
 };
 use parking_lot::Mutex;
@@ -55,6 +55,7 @@ pub use args::ObjectStorageArgs;
 pub use claimant::Claimant;
 pub use marks::answer_restore_point;
 pub use metrics::metrics_text;
+pub use milena_node::node::OriginTopic;
 pub use tokens::is_copy_of_bucket_owner;
 
 /// Delays between attempts at work that the bucket keeps failing.
@@ -120,20 +121,6 @@ struct Claimed {
     origin: Option<Bucket>,
 }
 
-/// The topic in another cluster from which a restored or copied topic gets its first records.
-pub struct OriginTopic {
-    /// The other cluster's bucket prefix, opened read-only.
-    pub bucket: Bucket,
-    /// The topic ID in the other cluster.
-    pub id: Uuid,
-    /// The time up to which records are restored, in milliseconds since the Unix epoch; `None` for all
-    /// records.
-    pub moment_ms: Option<i64>,
-    /// Sequence number of the consistent restore point to take the records from, if there is one. It takes
-    /// precedence over `moment_ms`.
-    pub sequence: Option<u64>,
-}
-
 impl ObjectStorage for Storage {
     fn is_restoring(&self) -> bool {
         Storage::is_restoring(self)
@@ -142,26 +129,30 @@ impl ObjectStorage for Storage {
     fn condition(&self) -> Option<BrokerCondition> {
         Storage::condition(self)
     }
+
+    fn origin_of(&self, name: &str, id: Uuid) -> Option<OriginTopic> {
+        self.find_origin(name, id, None)
+    }
+
+    fn is_copy(&self) -> bool {
+        Storage::is_copy(self)
+    }
+
+    fn delete_copy(&self) -> BoxFuture<'_, ()> {
+        Box::pin(Storage::delete_copy(self))
+    }
 }
 
 impl Storage {
     /// Returns the storage that [`open`] gave to the node, if the broker has a bucket.
     pub fn of(node: &Node) -> Option<&Storage> {
-        let storage: &dyn Any = node.object_storage.get()?.as_ref();
-        storage.downcast_ref()
+        node.object_storage.get()?.downcast_ref()
     }
 
     /// Returns the topic in another cluster that a restored partition gets its first records from. Returns
     /// `None` if the partition starts empty, or its topic was deleted and re-created.
     pub fn partition_origin(&self, name: &str, id: Uuid, partition: i32) -> Option<OriginTopic> {
         self.find_origin(name, id, Some(partition))
-    }
-
-    /// Returns the topic in another cluster that a restored topic gets its first records from. Returns `None`
-    /// if the topic was deleted and re-created.
-    #[deprecated(note = "use `partition_origin`, because some partitions of a restored topic begin empty")]
-    pub fn origin_of(&self, name: &str, id: Uuid) -> Option<OriginTopic> {
-        self.find_origin(name, id, None)
     }
 
     fn find_origin(&self, name: &str, id: Uuid, partition: Option<i32>) -> Option<OriginTopic> {
@@ -179,6 +170,7 @@ impl Storage {
         Some(OriginTopic {
             bucket: claimed.origin.clone()?,
             id: topic.origin_id,
+            partitions: topic.partitions,
             moment_ms: beginning.until_ms,
             sequence: topic.sequence,
         })
@@ -287,7 +279,7 @@ pub async fn open_with_sibling(
     let (bucket, gate) = ungated.owned_by(ownership.clone()).behind_gate();
     node.object_storage.get_or_init(|| {
         let (was_open, claimed, obstacle, restore_point_error, outlook, archive) = Default::default();
-        Arc::new(Storage {
+        let storage = Storage {
             restore_points: RestorePoints::new(bucket.clone()).into(),
             attempt: Mutex::default(),
             unreferenced_topics: Mutex::default(),
@@ -305,7 +297,8 @@ pub async fn open_with_sibling(
             restore_point_error,
             outlook,
             archive,
-        })
+        };
+        Arc::new(StorageHandle::new(storage.bucket.clone(), storage))
     });
     let storage = Storage::of(node).ok_or("this broker already has another object storage")?;
     let waits = match &remembered {
@@ -387,10 +380,4 @@ fn first_live_broker(image: &ClusterImage) -> Option<i32> {
 
 fn now_ms() -> i64 {
     k8s_openapi::jiff::Timestamp::now().as_millisecond()
-}
-
-/// The former name of [`write_final_restore_point`].
-#[deprecated(note = "renamed to `write_final_restore_point`")]
-pub async fn write_last_moment(broker: &Services) {
-    write_final_restore_point(broker).await;
 }

@@ -36,7 +36,7 @@ use crate::{
     throttle::Throttles,
 };
 
-pub use object_storage::ObjectStorage;
+pub use object_storage::{ObjectStorage, OriginTopic, StorageHandle};
 pub use schema_cache::{SchemaCache, SchemaSnapshot};
 pub use zones::ZoneLayout;
 
@@ -67,7 +67,7 @@ pub struct Node {
     /// Token buckets for client quotas.
     pub rates: QuotaBuckets,
     /// The cluster's object storage, if any. Set before the logs are opened.
-    pub object_storage: OnceLock<Arc<dyn ObjectStorage>>,
+    pub object_storage: OnceLock<Arc<StorageHandle>>,
     /// The schema registry, as far as this broker has read it.
     pub schemas: SchemaCache,
     /// The broker epoch, which counts starts (`leaseTransitions`).

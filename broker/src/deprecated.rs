@@ -1,0 +1,25 @@
+//! Former names and signatures of public items.
+
+/// Tiered storage, restore points and restores. See [`milena_archive_io`].
+pub mod archive {
+    use std::sync::Arc;
+
+    use tokio::sync::watch;
+
+    use crate::broker::Broker;
+
+    pub use milena_archive_io::*;
+    pub use milena_node::node::StorageHandle as Storage;
+
+    /// Calls [`milena_archive_io::start`] with the broker's services.
+    #[deprecated(note = "use `milena_archive_io::start`")]
+    pub fn start(broker: &Arc<Broker>, stop: watch::Receiver<bool>) {
+        milena_archive_io::start(broker.archive_services(), stop);
+    }
+
+    /// Calls [`milena_archive_io::write_final_restore_point`] with the broker's services.
+    #[deprecated(note = "use `milena_archive_io::write_final_restore_point`")]
+    pub async fn write_last_moment(broker: &Broker) {
+        milena_archive_io::write_final_restore_point(&broker.archive_services()).await;
+    }
+}

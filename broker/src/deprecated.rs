@@ -1,5 +1,28 @@
 //! Former names and signatures of public items.
 
+use std::time::Duration;
+
+use milena_control::{Refusal, quotas::Quota};
+
+use crate::api::Call;
+
+impl Call {
+    /// The former name of [`Self::record_quota_usage`].
+    #[deprecated(note = "renamed to `record_quota_usage`")]
+    pub fn pay(&self, used: &[(Quota, f64)]) -> Duration {
+        self.record_quota_usage(used)
+    }
+
+    /// The former name of [`Self::record_partition_mutations`].
+    ///
+    /// # Errors
+    /// See [`Self::record_partition_mutations`].
+    #[deprecated(note = "renamed to `record_partition_mutations`")]
+    pub fn pay_for_partitions(&self, count: i32) -> Result<(), Refusal> {
+        self.record_partition_mutations(count)
+    }
+}
+
 /// Tiered storage, restore points and restores. See [`milena_archive_io`].
 pub mod archive {
     use std::sync::Arc;

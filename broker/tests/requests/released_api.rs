@@ -28,3 +28,10 @@ async fn archive_tasks(running: &Running, stop: watch::Receiver<bool>) {
     archive::until_restored(running.broker().node.clone(), stop).await;
     archive::write_last_moment(running.broker()).await;
 }
+
+fn former_names() {
+    let _ = milena_broker::api::Call::pay;
+    let _ = milena_broker::api::Call::pay_for_partitions;
+    let _ = milena_node::coordinators::Coordinators::pass_on_through;
+    milena_system::unmap_program_pages();
+}

@@ -176,9 +176,8 @@ fn find(members: &[Member], broker: i32) -> Option<Generation> {
     members.iter().find(|member| member.broker == broker).map(|member| member.generation)
 }
 
-/// The former name of [`TransitionError`].
-#[deprecated(note = "renamed to `TransitionError`")]
-pub type NotPossible = TransitionError;
+#[doc(hidden)]
+pub use transition::TransitionError as NotPossible;
 
 /// The former name of [`IllegalTransition`].
 #[deprecated(note = "renamed to `IllegalTransition`")]

@@ -35,3 +35,11 @@ fn former_names() {
     let _ = milena_node::coordinators::Coordinators::pass_on_through;
     milena_system::unmap_program_pages();
 }
+
+/// Variants can be imported through a re-export, but not through a type alias.
+#[allow(unused_imports)]
+mod variants {
+    use milena_admin::{MirrorOrder::*, Place::*};
+    use milena_broker::{mirrors::coordinators::NotPassed::*, peers::Unanswered::*};
+    use milena_crds::partition::NotPossible::*;
+}

@@ -2,8 +2,8 @@
 
 use crate::{
     Acl, AclFilter, AssignedPartitions, Broker, Cluster, CommitCoverage, Connection, KafkaError, LagSummary,
-    MirrorSwitch, OffsetSpec, PendingRecord, PossiblyMissingRecords, QuotaEntity, Reassignment, Result,
-    Topic, UnhealthyPartition,
+    MirrorSwitch, PendingRecord, PossiblyMissingRecords, QuotaEntity, Reassignment, Result, Topic,
+    UnhealthyPartition,
 };
 
 /// The former name of [`UnhealthyPartition`].
@@ -22,9 +22,8 @@ pub type Kafka = KafkaError;
 #[deprecated(note = "renamed to `PossiblyMissingRecords`")]
 pub type MayBeMissing = PossiblyMissingRecords;
 
-/// The former name of [`MirrorSwitch`].
-#[deprecated(note = "renamed to `MirrorSwitch`")]
-pub type MirrorOrder = MirrorSwitch;
+#[doc(hidden)]
+pub use crate::MirrorSwitch as MirrorOrder;
 
 /// The former name of [`Reassignment`].
 #[deprecated(note = "renamed to `Reassignment`")]
@@ -34,9 +33,8 @@ pub type Move = Reassignment;
 #[deprecated(note = "renamed to `AssignedPartitions`")]
 pub type Owned = AssignedPartitions;
 
-/// The former name of [`OffsetSpec`].
-#[deprecated(note = "renamed to `OffsetSpec`")]
-pub type Place = OffsetSpec;
+#[doc(hidden)]
+pub use crate::OffsetSpec as Place;
 
 /// The former name of [`QuotaEntity`].
 #[deprecated(note = "renamed to `QuotaEntity`")]

@@ -41,9 +41,8 @@ pub(crate) mod coordinators {
     #[deprecated(note = "renamed to `CoordinatorProxy`")]
     pub type Relay = CoordinatorProxy;
 
-    /// Deprecated name of [`NotProxied`].
-    #[deprecated(note = "renamed to `NotProxied`")]
-    pub type NotPassed = NotProxied;
+    #[doc(hidden)]
+    pub use crate::coordinators::NotProxied as NotPassed;
 
     /// Deprecated name of [`proxied_response`].
     #[deprecated(note = "renamed to `proxied_response`")]

@@ -250,6 +250,5 @@ impl Replication {
     }
 }
 
-/// Former name of [`PeerRequestError`].
-#[deprecated(note = "renamed to `PeerRequestError`")]
-pub type Unanswered = PeerRequestError;
+#[doc(hidden)]
+pub use client::PeerRequestError as Unanswered;

@@ -172,12 +172,7 @@ mod tests {
             self.follower.keep_safe("g", &self.known, &mut changes, &|_| Some(end));
             for change in changes {
                 self.records += 1;
-                let committed = |value| CommittedOffset {
-                    value,
-                    record_offset: self.records,
-                    reached_ms: 0,
-                    interval_ms: 0,
-                };
+                let committed = |value| CommittedOffset { value, record_offset: self.records, reached_ms: 0 };
                 self.known = change.value.map(|value| (place(), committed(value))).into_iter().collect();
             }
         }

@@ -107,10 +107,12 @@ impl<R> Coordinator<R> {
     /// commits in milliseconds (0 if unknown).
     #[must_use]
     pub fn offsets_with_intervals(&self, group_id: &str) -> Vec<(String, i32, i64, i64, i64)> {
-        let offsets = self.groups.get(group_id).into_iter().flat_map(|slot| slot.offsets.iter());
-        offsets
+        let Some(slot) = self.groups.get(group_id) else { return Vec::new() };
+        slot.offsets
+            .iter()
             .map(|(topic, partition, at)| {
-                (topic.to_string(), partition, at.value.offset, at.reached_ms, at.interval_ms)
+                let interval_ms = slot.offsets.interval_ms(topic, partition);
+                (topic.to_string(), partition, at.value.offset, at.reached_ms, interval_ms)
             })
             .collect()
     }

@@ -18,16 +18,22 @@ pub struct CommittedOffset {
     /// When the group first committed this offset. It differs from the commit timestamp because stalled
     /// consumers commit the same offset repeatedly.
     pub reached_ms: i64,
-    /// The usual time between the group's commits for this partition, in milliseconds, or 0 after the first
-    /// commit.
-    pub interval_ms: i64,
 }
 
-impl CommittedOffset {
+/// A committed offset and its commit interval.
+#[derive(Debug)]
+struct Entry {
+    committed: CommittedOffset,
+    /// The usual time between the group's commits for this partition, in milliseconds, or 0 after the first
+    /// commit.
+    interval_ms: i64,
+}
+
+impl Entry {
     /// Returns the commit interval after another commit at `time_ms`. The estimate shrinks by at most a
     /// quarter per commit, so that an extra commit, such as that of a Flink savepoint, does not reset it.
     fn next_interval_ms(&self, time_ms: i64) -> i64 {
-        let gap = time_ms.saturating_sub(self.value.commit_timestamp_ms);
+        let gap = time_ms.saturating_sub(self.committed.value.commit_timestamp_ms);
         gap.max(self.interval_ms - self.interval_ms / 4).max(1)
     }
 }
@@ -37,7 +43,7 @@ impl CommittedOffset {
 pub(crate) struct Offsets {
     /// The committed offsets by topic and partition. They are boxed because a B-tree node allocates 11
     /// entries, and most groups have only a few.
-    committed: BTreeMap<Arc<str>, BTreeMap<i32, Box<CommittedOffset>>>,
+    committed: BTreeMap<Arc<str>, BTreeMap<i32, Box<Entry>>>,
     /// The number of records per partition that are being written or belong to an open transaction.
     in_flight: HashMap<(Arc<str>, i32), u32>,
     /// Estimated memory of the committed offsets without their topics, in bytes.
@@ -61,7 +67,8 @@ impl Offsets {
 
     /// Applies a record, unless a newer record for the partition is already applied.
     pub(crate) fn apply(&mut self, key: &OffsetKey, value: Option<OffsetValue>, record_offset: i64) {
-        let known = self.get(&key.topic, key.partition);
+        let entry = self.entry(&key.topic, key.partition);
+        let known = entry.map(|entry| &entry.committed);
         if known.is_some_and(|known| known.record_offset > record_offset) {
             return;
         }
@@ -72,9 +79,10 @@ impl Offsets {
             Some(value) => {
                 let unmoved = known.filter(|known| known.value.offset == value.offset);
                 let reached_ms = unmoved.map_or(value.commit_timestamp_ms, |known| known.reached_ms);
-                let interval_ms = known.map_or(0, |known| known.next_interval_ms(value.commit_timestamp_ms));
-                let committed = Box::new(CommittedOffset { value, record_offset, reached_ms, interval_ms });
-                self.committed.entry(key.topic.clone()).or_default().insert(key.partition, committed);
+                let interval_ms = entry.map_or(0, |entry| entry.next_interval_ms(value.commit_timestamp_ms));
+                let committed = CommittedOffset { value, record_offset, reached_ms };
+                let entry = Box::new(Entry { committed, interval_ms });
+                self.committed.entry(key.topic.clone()).or_default().insert(key.partition, entry);
             }
             None => {
                 if let Some(partitions) = self.committed.get_mut(&key.topic) {
@@ -88,8 +96,17 @@ impl Offsets {
         self.committed_bytes = committed_bytes;
     }
 
+    fn entry(&self, topic: &str, partition: i32) -> Option<&Entry> {
+        self.committed.get(topic)?.get(&partition).map(|entry| &**entry)
+    }
+
     pub(crate) fn get(&self, topic: &str, partition: i32) -> Option<&CommittedOffset> {
-        self.committed.get(topic)?.get(&partition).map(|committed| &**committed)
+        self.entry(topic, partition).map(|entry| &entry.committed)
+    }
+
+    /// Returns the usual time between commits for a partition, in milliseconds, or 0 if it is unknown.
+    pub(crate) fn interval_ms(&self, topic: &str, partition: i32) -> i64 {
+        self.entry(topic, partition).map_or(0, |entry| entry.interval_ms)
     }
 
     /// Registers a pending record for this offset.
@@ -133,12 +150,12 @@ impl Offsets {
 
     pub(crate) fn of_topic(&self, topic: &str) -> impl Iterator<Item = (i32, &CommittedOffset)> {
         let partitions = self.committed.get(topic).into_iter().flatten();
-        partitions.map(|(partition, offset)| (*partition, &**offset))
+        partitions.map(|(partition, entry)| (*partition, &entry.committed))
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Arc<str>, i32, &CommittedOffset)> {
         self.committed.iter().flat_map(|(topic, offsets)| {
-            offsets.iter().map(move |(partition, at)| (topic, *partition, &**at))
+            offsets.iter().map(move |(partition, entry)| (topic, *partition, &entry.committed))
         })
     }
 
@@ -157,14 +174,13 @@ impl Offsets {
 
     /// Returns all committed offsets.
     pub(crate) fn fetch_all(&self, require_stable: bool) -> Vec<FetchedTopic> {
-        let fetch_topic =
-            |(topic, offsets): (&Arc<str>, &BTreeMap<i32, Box<CommittedOffset>>)| FetchedTopic {
-                name: topic.to_string(),
-                partitions: offsets
-                    .keys()
-                    .map(|partition| self.fetch_one(topic, None, *partition, require_stable))
-                    .collect(),
-            };
+        let fetch_topic = |(topic, offsets): (&Arc<str>, &BTreeMap<i32, Box<Entry>>)| FetchedTopic {
+            name: topic.to_string(),
+            partitions: offsets
+                .keys()
+                .map(|partition| self.fetch_one(topic, None, *partition, require_stable))
+                .collect(),
+        };
         self.committed.iter().map(fetch_topic).collect()
     }
 
@@ -215,7 +231,7 @@ mod tests {
                 topic_id: None,
             };
             offsets.apply(&key, Some(value), time_ms);
-            offsets.get("orders", 0).unwrap().interval_ms
+            offsets.interval_ms("orders", 0)
         });
         assert_eq!(intervals, [0, 400, 300, 399]);
     }

@@ -47,7 +47,7 @@ impl From<kube::Error> for Failure {
 impl From<Failure> for Refusal {
     fn from(failure: Failure) -> Refusal {
         match failure {
-            // Clients retry this error, and it tells them that nothing was changed.
+            // Kafka clients retry NOT_CONTROLLER, and take it to mean that nothing was changed.
             Failure::Unreachable(why) => Refusal::new(
                 ResponseError::NotController,
                 format!("The Kubernetes API server cannot be reached: {why}"),

@@ -96,8 +96,8 @@ impl CatchUp {
     async fn wait_for_topic_config(&self, name: &str) -> Result<(), Refusal> {
         let claimant = || self.index.read().claims(name).map(str::to_owned);
         let before = claimant();
-        // Read the KafkaTopic first. If it was re-created, `wait_for_topics` then also waits for its new
-        // partitions.
+        // Catch up with the KafkaTopic before the partitions. If the KafkaTopic was re-created,
+        // `wait_for_topics` then also waits for the new topic's partitions.
         if let Some(object) = before.clone() {
             self.reach(Read::Topic(object)).await?;
         }

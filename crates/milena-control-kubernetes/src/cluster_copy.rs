@@ -45,8 +45,8 @@ pub struct CopyWatch {
 }
 
 impl Kubernetes {
-    /// Watches the named KafkaCluster for deletion, and makes it the owner of the topics and users that this
-    /// broker creates.
+    /// Watches the named KafkaCluster for deletion. If it is a disposable copy (`spec.copyOf`), it also
+    /// becomes the owner of the KafkaTopics and KafkaUsers that this broker creates.
     pub async fn watch_copy(&self, cluster: &str) -> CopyWatch {
         let api = Api::namespaced(self.client.clone(), &self.namespace);
         let mut events = events::<Guarded<KafkaCluster>>(
@@ -70,14 +70,15 @@ impl Kubernetes {
                 let fate = match before {
                     Some(DeletionState::Deleted) => DeletionState::Deleted,
                     _ if cluster.finalizers().iter().any(|name| name == "orphan") => DeletionState::Orphaned,
-                    // The brokers stay orphaned until another KafkaCluster with `spec.copyOf` adopts them.
+                    // After `kubectl delete --cascade=orphan`, the brokers stay orphaned until a new
+                    // KafkaCluster with `spec.copyOf` adopts them.
                     Some(DeletionState::Orphaned) if goes || !is_copy => DeletionState::Orphaned,
                     Some(DeletionState::Lives) if is_another => DeletionState::Deleted,
                     _ if goes => DeletionState::Deleted,
                     _ => DeletionState::Lives,
                 };
-                // Do not name an orphaning KafkaCluster as owner, because Kubernetes deletes an object whose
-                // owner is gone.
+                // A KafkaCluster that is being deleted with `--cascade=orphan` must not own new KafkaTopics
+                // and KafkaUsers, because Kubernetes would garbage-collect them once it is gone.
                 let owns = is_copy && !(goes && fate == DeletionState::Orphaned);
                 *owner.lock() = cluster.owner_ref(&()).filter(|_| owns);
                 verdict.send_replace(Some(fate));
@@ -94,15 +95,16 @@ impl Kubernetes {
 }
 
 impl CopyWatch {
-    /// Returns whether the KafkaCluster was deleted or its namespace is terminating, which deletes the pods
-    /// first. Returns false if in doubt.
+    /// Returns whether the KafkaCluster was deleted or its namespace is terminating. The namespace counts
+    /// because Kubernetes deletes its pods before its KafkaCluster. Returns false if the API server gives no
+    /// clear response.
     pub async fn is_deleted(&self) -> bool {
         let fate = *self.fate.borrow();
         if let Some(fate @ (DeletionState::Deleted | DeletionState::Orphaned)) = fate {
             return fate == DeletionState::Deleted;
         }
-        // Read the KafkaCluster directly, because the watch may have missed its deletion between two
-        // requests.
+        // Ask the API server directly, because the KafkaCluster may have been deleted while the watch was
+        // reconnecting.
         let clusters = Api::<KafkaCluster>::namespaced(self.client.clone(), &self.namespace);
         if let Ok(Ok(None)) = timeout(TIMEOUT, clusters.get_opt(&self.cluster)).await {
             return true;

@@ -127,7 +127,7 @@ impl ImageBuilder {
         self.assembler.image()
     }
 
-    /// Returns how far each watch has been applied to the image.
+    /// Returns, for each watched kind, the `resourceVersion` up to which the metadata image is current.
     pub fn versions(&self) -> Versions {
         self.versions
     }
@@ -137,8 +137,8 @@ impl ImageBuilder {
         self.lineage.subscribe()
     }
 
-    /// Returns whether the topic of the deleted KafkaTopic `uid` still awaits deletion and has not been
-    /// adopted by another object.
+    /// Returns whether the operator has yet to record the deletion of `topic`, whose KafkaTopic with this
+    /// `uid` was deleted. Returns false if another KafkaTopic has adopted the topic.
     pub fn is_leaving(&self, topic: Uuid, uid: Uuid) -> bool {
         let image = self.assembler.image();
         let is_back =
@@ -300,8 +300,9 @@ impl ImageBuilder {
         let difference = self.topics.write().apply(topic);
         self.forget_topic(difference.former);
         if difference.changed {
-            // Hide a new or internal topic until all its partitions have a state. An ordinary topic from
-            // before this broker's start is served even if its last partitions have none.
+            // Hide a topic from clients until all its partitions have a state. The exception is a
+            // non-internal topic from the watch's initial list: it already existed, so it is served even if
+            // its last partitions have no state.
             let must_be_whole = self.listed.topics || names::is_internal(topic.topic_name());
             let min_partitions = if must_be_whole { expected_partitions(topic) } else { 0 };
             self.assembler.apply_topic_expecting(topic, min_partitions);
@@ -427,7 +428,7 @@ fn credentials(secret: &Secret) -> impl Iterator<Item = UserCredentials> {
 /// Returns the broker that a Lease describes, or `None` if it has no valid endpoint.
 fn broker_info(lease: &Lease) -> Option<BrokerInfo> {
     let (host, port) = lease.annotations().get(names::ENDPOINT)?.rsplit_once(':')?;
-    // The zone that the operator read from the node applies if the broker has no rack.
+    // If the broker has no configured rack, use the zone that the operator read from the broker's node.
     let mut rack = [names::RACK, names::ZONE].iter().filter_map(|name| lease.annotations().get(*name));
     let rack = rack.find(|rack| !rack.is_empty());
     let offline = lease.annotations().get(names::OFFLINE_PARTITIONS).and_then(|text| text.parse().ok());

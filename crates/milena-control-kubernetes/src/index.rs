@@ -29,9 +29,11 @@ pub struct Entry {
     pub topic: Arc<str>,
     /// `metadata.generation`, which counts changes of the spec.
     generation: Option<i64>,
-    /// The result of [`expected_partitions`], which changes with the status.
+    /// The topic's partition count from [`expected_partitions`]. It depends on the status, so it can change
+    /// without a new `metadata.generation`.
     partitions: i32,
-    /// The mirror annotations, which can change without a new generation.
+    /// The KafkaMirror name and source topic from the annotations. They can change without a new
+    /// `metadata.generation`.
     mirrored: (Option<Arc<str>>, Option<Origin>),
 }
 
@@ -40,7 +42,7 @@ pub struct Entry {
 pub struct Difference {
     /// Whether the topic is new, or its spec or its number of partitions has changed. Other changes of the status do not count.
     pub changed: bool,
-    /// ID of the topic that the object described before, if it no longer does.
+    /// The KafkaTopic's previous topic ID, if the update changed or removed that ID.
     pub former: Option<Uuid>,
 }
 

@@ -60,7 +60,7 @@ impl Objects {
         self.keys.insert(name, keys);
     }
 
-    /// Removes an object.
+    /// Forgets the partitions of the KafkaPartitions object with this name.
     pub fn remove(&mut self, name: &str) {
         for key in self.keys.remove(name).unwrap_or_default() {
             if self.of.get(&key).is_some_and(|object| **object == *name) {
@@ -186,7 +186,8 @@ impl Isr {
         let Ok(operations) = serde_json::from_value(operations(changes)) else { return Outcome::Unknown };
         let patch: Patch<()> = Patch::Json(operations);
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-        // The watch delivers the object, so the response needs only metadata.
+        // Request only metadata in the response, because the watch delivers the updated KafkaPartitions
+        // object anyway.
         let answer = match self.patience.wait_for(self.api.patch_metadata(object, &parameters, &patch)).await
         {
             Some(answer) => answer.map(|_| ()).map_err(Failure::from),
@@ -206,7 +207,7 @@ impl Isr {
                     object,
                     code = status.code,
                     message = status.message,
-                    "ISR change rejected as a conflict"
+                    "the API server rejected an ISR change; treating it as a conflict"
                 );
                 Outcome::Conflict
             }
@@ -223,7 +224,8 @@ impl Isr {
 /// After a broker dies, all leaders write the same objects, and concurrent writes to one object make the API
 /// server retry. Each broker therefore starts at a different object.
 fn first_object_index(broker: i32, objects: usize) -> usize {
-    // Multiples of the golden ratio are spread evenly for any number of brokers.
+    // The fractional parts of `broker` times the golden ratio spread the starting points evenly, however many
+    // brokers there are.
     let turn = u64::from(broker.unsigned_abs()).wrapping_mul(0x9e37_79b9) & 0xffff_ffff;
     let objects = u64::try_from(objects).unwrap_or(0);
     usize::try_from(turn.saturating_mul(objects) >> 32).unwrap_or(0)

@@ -15,7 +15,7 @@ use milena_internal::{KeyPair, keys::NoKeyPair};
 use milena_storage::LogDirs;
 use tracing::warn;
 
-/// Name of the file in a log directory.
+/// Name of the file in each log directory that stores the broker's key pair.
 const NAME: &str = "internal-key";
 /// File mode: accessible to the owner only.
 const MODE: u32 = 0o600;

@@ -63,11 +63,12 @@ pub struct Registered {
 pub struct Reporter(watch::Sender<LeaseReport>);
 
 impl Reporter {
-    /// Records that the API server's states were compared with the cache after `restores` etcd restores, and
-    /// that the partitions in `older` are stale.
+    /// Reports that the API server's partition states were compared with this broker's metadata cache.
+    /// `older` lists the partitions whose state in the API server is older than the cached state. `restores`
+    /// is the number of etcd restores detected before the comparison.
     ///
     /// The Lease is neither acquired nor renewed before this call, so the operator cannot elect a broker that
-    /// has not reported its stale partitions yet.
+    /// has not reported these partitions yet.
     pub fn compared(&self, older: Offline, restores: u32) {
         self.0.send_if_modified(|report| {
             let new = LeaseReport { older, compared: Some(restores), ..report.clone() };
@@ -215,14 +216,16 @@ struct LeaseRenewer {
     leases: Api<Lease>,
     clusters: Api<KafkaCluster>,
     life: Incarnation,
-    /// The highest known broker epoch. After registration, it is this incarnation's broker epoch.
+    /// The highest broker epoch known to have been used. Once this process has acquired the Lease, it is this
+    /// process's broker epoch.
     remembered: i32,
     dirs: Vec<Arc<LogDir>>,
     found: StartupEvidence,
     states: watch::Sender<Registered>,
     /// The Lease as this incarnation last wrote it.
     held: Option<Lease>,
-    /// The annotations of the last successful write. Unlike `held`, they survive a failed attempt.
+    /// The Lease annotations that this process last wrote successfully. Unlike `held`, this field is not
+    /// cleared when a write fails.
     written: BTreeMap<String, String>,
     patience: WriteTimeout,
     /// The Lease as written by a process that superseded this one, and when that version was first seen.
@@ -315,7 +318,7 @@ impl LeaseRenewer {
             {
                 tracing::debug!(
                     error = status.message,
-                    "writing the Lease is forbidden; waiting for the Role"
+                    "writing the Lease is forbidden (403); waiting for the brokers' RBAC Role to take effect"
                 );
             }
             Err(failure) if !self.outage.begins() => {
@@ -391,10 +394,11 @@ impl LeaseRenewer {
         }
     }
 
-    /// Returns whether another process's Lease has not been renewed for a full duration, by the local clock.
+    /// Returns whether the newer process that took over this broker's Lease has stopped renewing it for a
+    /// full Lease duration, by the local clock.
     ///
-    /// Kubernetes considers the newer process of a pod the valid one, so this process must not compete with
-    /// it.
+    /// Until then this process must not take the Lease back, because Kubernetes considers the newer process
+    /// to be the pod.
     fn rival_is_gone(&mut self, lease: &Lease) -> bool {
         match &self.rival {
             Some((seen, since)) if seen.spec == lease.spec => since.elapsed() >= DURATION,
@@ -457,19 +461,25 @@ impl LeaseRenewer {
     /// Releases the Lease if this incarnation holds it.
     async fn release(mut self) {
         let Some(held) = self.held.take() else { return };
-        // Before releasing the Lease, remove the witness files, which record the log end offsets. If they
-        // stayed, the next process would trust them and could replicate while the Lease still looks released
-        // (rule 3).
+        // Before releasing the Lease, remove the witness files (copies of the log end offsets, kept outside
+        // the volume). Otherwise the next process would trust them and could acknowledge records without
+        // acquiring the Lease, while the released Lease still says that nothing was written since this
+        // shutdown (rule 3).
         if let Err(error) = self.dirs.iter().try_for_each(|dir| dir.remove_witness()) {
-            return warn!(%error, "cannot remove the witness file; leaving the Lease to expire");
+            return warn!(
+                %error,
+                "cannot remove the witness file that records the log end offsets; leaving the Lease to \
+                 expire instead of releasing it"
+            );
         }
         match timeout(ATTEMPT_TIMEOUT, self.write_release(held)).await {
             Ok(Ok(())) => info!(lease = self.life.place.pod, "released the Lease"),
             Ok(Err(error)) => {
                 warn!(%error, "failed to release the Lease; leaving it to expire");
                 if !matches!(api_error::Failure::from(error), api_error::Failure::Unknown(_)) {
-                    // The release certainly failed, so the Lease is still held. Resume recording the log end
-                    // offsets in the witness files.
+                    // The release certainly failed, so this process still holds the Lease. The next start
+                    // then needs the witness files to verify the data, so write the log end offsets to them
+                    // again.
                     self.dirs.iter().for_each(|dir| dir.start_witness(false));
                 }
             }
@@ -499,8 +509,8 @@ async fn read<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, Fa
     Ok(timeout(ATTEMPT_TIMEOUT, request).await.map_err(|_| Failure::Timeout)??)
 }
 
-/// Completes once the broker has stopped and a Lease write has used up its normal timeout, so that a slow
-/// write does not delay the shutdown.
+/// Completes once [`ATTEMPT_TIMEOUT`] has passed and the broker has stopped. The caller then abandons its
+/// Lease write, so that a slow write does not delay the shutdown.
 async fn until_stop_is_blocked(reports: &mut watch::Receiver<LeaseReport>) {
     sleep(ATTEMPT_TIMEOUT).await;
     // A closed channel also means that the broker has stopped.

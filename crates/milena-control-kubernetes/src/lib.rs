@@ -123,7 +123,8 @@ pub enum StartError {
     /// A thread cannot be started.
     #[error("cannot start a thread: {0}")]
     Thread(#[from] std::io::Error),
-    /// The data lacks, or may lack, the last records that the broker acknowledged.
+    /// The data directories lack, or may lack, the last records that the broker acknowledged, for example
+    /// because the volume was restored from a snapshot.
     #[error("{0}")]
     Outdated(Snapshot),
     /// The key pair for the internal protocol cannot be generated.
@@ -187,8 +188,9 @@ impl Kubernetes {
             ..api_server
         };
         let client = milena_kubeclient::client(&api_server, AGENT)?;
-        // This client is for essential writes, which must succeed however slow admission webhooks are. Each
-        // write has its own timeout, because an idle timeout would count from the previous response.
+        // A second client makes the writes that must succeed however slow admission webhooks are. It has no
+        // idle timeout, because that would count from the connection's previous response and could cut a slow
+        // write short. Each write has its own timeout instead.
         let api_server = Access { answer: Some(LONGEST_WRITE), silence: None, ..api_server };
         let patient = milena_kubeclient::client(&api_server, AGENT)?;
         let (memory, found) = (
@@ -197,7 +199,10 @@ impl Kubernetes {
         );
         let mut left = lease::read_previous_lease(&client, &place).await;
         if left.is_none() && found.has_past() && (found.is_copy() || memory.resume().is_none()) {
-            tracing::warn!("waiting for the API server: this broker cannot start from its cached metadata");
+            tracing::warn!(
+                "waiting for the API server: this broker cannot start without it, because its volume was \
+                 copied or its cached metadata is missing or cannot be trusted"
+            );
             while left.is_none() {
                 tokio::time::sleep(Duration::from_millis(500)).await;
                 left = lease::read_previous_lease(&client, &place).await;

@@ -197,7 +197,8 @@ mod tests {
         listeners.take(ObjectChange::Listed);
         assert_eq!(port(&listeners), Some(9094), "must not fall back to a plaintext port");
 
-        // The API server is down, and a failed watch changes nothing.
+        // The broker restarts while the API server is down. The watch fails, and the cached listeners stay in
+        // use.
         let mut again = Listeners::remembered(dir.path());
         again.take(ObjectChange::Broken);
         assert_eq!(port(&again), Some(9094));

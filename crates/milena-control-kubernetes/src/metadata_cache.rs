@@ -61,7 +61,7 @@ pub struct MetadataCache {
     shared: Arc<ArcSwap<CachedMetadata>>,
 }
 
-/// A topic that has left the image while its logs may still exist.
+/// A topic that disappeared from the cluster metadata without a recorded deletion. Its logs may still exist.
 #[derive(Clone)]
 struct Missing {
     topic: Arc<Topic>,
@@ -180,7 +180,7 @@ impl MetadataCache {
                 self.image.remove_topic(id);
             }
             Record::BrokerEpoch { epoch } => self.broker_epoch = epoch,
-            // Handled when the file is read.
+            // Sequence numbers are consumed while the file is read, and change no metadata.
             Record::Written { .. } => {}
         }
     }
@@ -213,7 +213,8 @@ impl MetadataCache {
         partitions.collect()
     }
 
-    /// Returns the shared snapshot, for responding to the operator's queries.
+    /// Returns a handle to the latest snapshot of the cache. The broker uses it to respond when the operator
+    /// asks for its last known state.
     pub fn shared(&self) -> Arc<ArcSwap<CachedMetadata>> {
         self.shared.clone()
     }
@@ -276,8 +277,9 @@ impl MetadataCache {
                 DiffItem::Remove(id, _) => records.push(Record::BrokerGone { id: *id }),
             }
         }
-        // If the volumes have moved to another KafkaCluster, remember all topics, including those without a
-        // replica on this broker. The brokers that host them may not have joined yet.
+        // A different cluster ID means that this volume was moved to a new KafkaCluster. In that case keep
+        // every vanished topic as missing, even a topic without a replica here, because the brokers that host
+        // it may not have joined the new cluster yet.
         let has_moved = !self.image.cluster_id.is_empty() && self.image.cluster_id != seen.cluster_id;
         let (mut topics, mut missing) = (Vec::new(), self.missing.clone());
         for item in self.image.topics.diff(&seen.topics) {
@@ -307,9 +309,9 @@ impl MetadataCache {
             records.push(Record::TopicGone { id });
         }
         for (id, known) in &missing.clone() {
-            // Forget soft deletions when the volumes move to another KafkaCluster. If a namespace is deleted
-            // by mistake, its topics are soft-deleted first, and the new cluster must still be able to adopt
-            // them.
+            // Forget that a topic was soft-deleted when the volume moves to a new KafkaCluster. Deleting a
+            // namespace by mistake soft-deletes all its topics, and the new cluster must still be able to
+            // adopt them by name.
             let deleted = seen.away.contains_key(id) || (known.deleted && !has_moved);
             if deleted != known.deleted {
                 missing.insert(*id, Missing { deleted, ..known.clone() });
@@ -381,8 +383,8 @@ impl MetadataCache {
     /// Returns the topic with the newest state ever seen of each partition.
     fn newest(&self, old: Option<&Topic>, new: &Topic) -> Topic {
         let mut newest = new.clone();
-        // Keep the cached partitions that `new` lacks, as after restoring a backup from before they were
-        // added.
+        // Keep the cached partitions that `new` lacks. That happens if etcd was restored from a backup that
+        // was taken before those partitions were added.
         let more = old.and_then(|old| old.partitions.get(new.partitions.len()..));
         newest.partitions.extend(more.unwrap_or_default().iter().cloned());
         for (partition, old) in newest.partitions.iter_mut().zip(old.iter().flat_map(|old| &old.partitions)) {
@@ -440,7 +442,10 @@ impl MetadataCache {
         match written {
             Ok(()) => {
                 if let Some(outage) = self.outage.ends() {
-                    info!(?outage, "writes to the metadata cache recovered");
+                    info!(
+                        ?outage,
+                        "the metadata cache can be written again; partition state changes are applied again"
+                    );
                 }
             }
             Err(error) if self.outage.begins() => {
@@ -461,7 +466,8 @@ fn everything(
     missing: &HashMap<Uuid, Missing>,
     epoch: i32,
 ) -> impl Iterator<Item = Record> {
-    // Missing topics come first, because another topic may have taken one of their names.
+    // Write missing topics before live topics. If a live topic has reused a missing topic's name, the later
+    // record wins when the file is read.
     let missing = missing.values().flat_map(|Missing { topic, deleted }| {
         [Record::of_topic(topic), Record::TopicMissing { id: topic.id, deleted: *deleted }]
     });

@@ -36,7 +36,8 @@ pub fn read(secret: &Secret) -> Option<MirrorPlans> {
     records.inspect_err(unreadable).ok().map(|records| plans_of(&records))
 }
 
-/// The mirror plans that this broker acts on, and their cache file.
+/// The operator's instructions for each KafkaMirror (mirror plans) that this broker acts on, and the file
+/// that caches them.
 pub struct MirrorPlanCache {
     file: PathBuf,
     shown: Arc<MirrorPlans>,
@@ -55,13 +56,14 @@ impl MirrorPlanCache {
         MirrorPlanCache { file, shown: Arc::new(shown), is_behind: false }
     }
 
-    /// Returns whether [`MirrorPlanCache::admit`] must be called again to retry a failed write.
+    /// Returns whether the last write of the cache file failed. The next call to [`MirrorPlanCache::admit`]
+    /// retries it.
     pub fn is_behind(&self) -> bool {
         self.is_behind
     }
 
-    /// Returns the metadata image with the mirror plans that the broker may act on. Blocks on disk I/O if
-    /// they changed.
+    /// Saves the metadata image's KafkaMirror instructions to disk, and returns the image with only those
+    /// instructions that the broker may act on yet. Blocks on disk I/O if they changed.
     pub fn admit(&mut self, image: Arc<ClusterImage>) -> Arc<ClusterImage> {
         if !image.from_memory && (self.is_behind || image.mirrors != self.shown) {
             let admit = |(name, plan): (&String, &MirrorPlan)| {
@@ -80,8 +82,9 @@ impl MirrorPlanCache {
         Arc::new(ClusterImage { mirrors: self.shown.clone(), ..image.as_ref().clone() })
     }
 
-    /// Writes the mirror plans to disk. If that fails, the broker takes no part in a cutover or failback,
-    /// because a restart could make it forget what it reported.
+    /// Writes the KafkaMirror instructions to disk and applies them. If the write fails, instructions that
+    /// start a cutover or failback are not applied, because after a restart the broker could accept writes
+    /// that it had reported as blocked.
     fn remember(&mut self, plans: MirrorPlans) {
         let written = write_file(&self.file, &plans);
         if let (Err(error), false) = (&written, self.is_behind) {
@@ -162,7 +165,7 @@ mod tests {
         assert_eq!(phase(&plans.admit(image(Phase::Returning, ""))), Phase::Returning);
         assert_eq!(phase(&plans.admit(image(Phase::Following, ""))), Phase::Returning);
         assert_eq!(fs::metadata(dir.path().join(FILE)).unwrap().permissions().mode() & 0o777, 0o600);
-        // The same holds after a restart without the API server.
+        // The broker also stays in the failback phase if it restarts while the API server is down.
         let mut plans = MirrorPlanCache::remembered(dir.path());
         let remembered = Arc::new(ClusterImage { from_memory: true, ..Default::default() });
         assert_eq!(phase(&plans.admit(remembered)), Phase::Returning);

@@ -54,8 +54,8 @@ impl Mirrors {
             self.client.request_text(self.path.list(&ours).map_err(kube::Error::BuildRequest)?).await
         };
         let text = match with_retries(Retry::Always, list).await {
-            // Brokers get the RBAC permission with the cluster's first KafkaMirror, and older CRDs lack this
-            // kind.
+            // 403 and 404 both mean that there are no KafkaMirrors: brokers may list them only once the
+            // cluster has one, and the CRDs of older releases lack this kind.
             Err(Failure::Refused(status)) if matches!(status.code, 403 | 404) => return Ok(Vec::new()),
             answer => answer?,
         };

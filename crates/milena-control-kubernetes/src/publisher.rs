@@ -63,9 +63,9 @@ pub struct ImagePublisher {
     /// What startup found on the volumes, if the check for a restored volume snapshot is still pending. That
     /// check needs the Lease, so it waits while the API server is down.
     pub unchecked: Option<StartupEvidence>,
-    /// Whether replicated partitions must wait until this process holds the Lease. Set if startup found no
-    /// witness file with the log end offsets. Only the Lease can then tell a later start that this process
-    /// may have acknowledged records (rule 3).
+    /// Whether the broker must acquire its Lease before it serves replicated partitions. Set if startup found
+    /// no witness file (a copy of the log end offsets, kept outside the volume). Without that file, only the
+    /// Lease can tell the next start that this process may have acknowledged records (rule 3).
     pub needs_lease: bool,
     /// Whether the KafkaCluster needs users and Secrets. The watches keep it up to date.
     pub needs_users: Arc<AtomicBool>,
@@ -134,8 +134,8 @@ impl ImagePublisher {
             if let Some(found) = self.unchecked {
                 let Some(left) = read_previous_lease(&client, &place).await else { continue };
                 if found.judge(left.as_ref(), Timestamp::now()).is_some() {
-                    // The data may be from a snapshot, so publish no image. The Lease thread detects the same
-                    // and stops the broker.
+                    // The volume may have been restored from a snapshot, so publish no metadata image. The
+                    // thread that renews the Lease makes the same check and stops the broker.
                     self.reporter.compared(self.memory.older(), restores);
                     continue;
                 }

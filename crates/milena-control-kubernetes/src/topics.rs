@@ -78,7 +78,8 @@ impl Topics {
         }
         let claimant = self.index.read().claims(&topic.name).map(str::to_owned);
         if let Some(object) = claimant {
-            // The index keeps a deleted object for a moment, and a client may re-create its topic at once.
+            // Ask the API server whether the KafkaTopic still exists. The local index lags behind deletions,
+            // and a client may re-create a topic right after deleting it.
             self.check_free(&object, &topic.name).await?;
         }
         let former = topic.earlier.as_ref().and_then(|earlier| earlier.object.clone());
@@ -112,7 +113,8 @@ impl Topics {
         }
     }
 
-    /// Restores a deleted topic, with its spec and annotations, into the KafkaTopic of the topic `replaced`.
+    /// Restores a soft-deleted topic in place of the existing topic `replaced`, by overwriting the spec and
+    /// annotations of that topic's KafkaTopic.
     async fn replace(
         &self,
         replaced: Uuid,
@@ -240,7 +242,8 @@ impl Topics {
                 PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
             match with_retries(Retry::Always, || self.api.patch(&name, &parameters, &patch)).await {
                 Ok(changed) => {
-                    // The change is stored, so the client's request has succeeded in any case.
+                    // The patch has succeeded, so a failure to clean up `managedFields` must not fail the
+                    // client's request.
                     if let Err(failure) = self.release_fields(&topic, changed).await {
                         warn!(
                             object = name,
@@ -258,9 +261,9 @@ impl Topics {
         Err(last.map_or_else(|| gone(id), Refusal::from))
     }
 
-    /// Removes the broker from `managedFields` for the fields that differ between `before` and `after`. This
-    /// takes a second write, because the API server makes the writer the manager of each field that it
-    /// changes.
+    /// Gives up the broker's server-side apply ownership (`managedFields`) of the fields that differ between
+    /// `before` and `after`. This takes a second write, because the API server makes the writer the manager
+    /// of each field that it changes.
     async fn release_fields(&self, before: &KafkaTopic, mut after: KafkaTopic) -> Result<(), Failure> {
         let name = before.name_any();
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
@@ -314,7 +317,7 @@ pub(super) enum Merge {
     Spec(Value),
     /// Patches the annotations.
     Annotations(Value),
-    /// Patches both.
+    /// Patches both the annotations and the spec.
     Both {
         /// The patch for the annotations.
         annotations: Value,
@@ -335,7 +338,7 @@ fn parameters() -> PostParams {
 pub(super) enum Retry {
     /// After any transient failure, because the request is idempotent.
     Always,
-    /// Only if it certainly had no effect.
+    /// Only after a failure that certainly had no effect, because the request is not idempotent.
     IfNotApplied,
 }
 
@@ -351,7 +354,8 @@ where
             Ok(Ok(done)) => return Ok(done),
             Ok(Err(error)) => Failure::from(error),
             Err(_) => {
-                // For an idempotent request, the outcome of the interrupted attempt does not matter.
+                // The deadline interrupted this attempt, so its outcome is unknown. For an idempotent request
+                // that does not matter, so report the previous attempt's failure instead.
                 let known = last.filter(|_| repeat == Retry::Always);
                 let silence = || Failure::Unknown(format!("no response within {TOPIC_REQUEST_TIMEOUT:?}"));
                 return Err(known.unwrap_or_else(silence));

@@ -50,7 +50,7 @@ const CRD_CHECK_DELAY: Duration = Duration::from_secs(1);
 /// The events of one watch.
 type Events<K> = BoxStream<'static, watcher::Result<Event<Guarded<K>>>>;
 
-/// A change of any of the objects.
+/// An event from one of the broker's watches, by the kind of object watched.
 #[derive(Debug)]
 pub enum Change {
     /// The KafkaCluster.
@@ -173,7 +173,7 @@ where
     K: Resource<DynamicType = ()> + Send + 'static,
 {
     let registered = registered.clone();
-    // Each watch starts with a list and ends when etcd is restored. The next one then takes over.
+    // Restart the watch, with a fresh list, whenever an etcd restore is detected.
     let watches = stream::repeat_with(move || {
         let mut registered = registered.clone();
         let restores = registered.borrow().restores;
@@ -274,15 +274,16 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
             Ok(event) => event,
             Err(error) => return self.handle_error(&error),
         };
-        // `Init` is emitted before the API server has responded.
+        // kube emits `Init` before the API server has responded, so that event does not prove that the watch
+        // works again.
         if !matches!(event, Event::Init) {
             self.forbidden.clear();
             if let Some(outage) = self.outage.ends() {
                 info!(kind = %K::kind(&()), ?outage, "watch recovered");
             }
         }
-        // A list is sorted by name, not by resourceVersion, so its highest version counts as reached only
-        // when it is complete.
+        // A list is sorted by name, not by resourceVersion. The watch has therefore reached the highest
+        // listed resourceVersion only once the whole list has arrived.
         let reached = match &event {
             Event::Apply(object) | Event::Delete(object) => version_of(object),
             Event::InitDone => self.listed_version,

@@ -258,8 +258,8 @@ impl Assembler {
         }
     }
 
-    /// Updates which partitions of a KafkaPartitions object have records in the bucket, and adds the affected
-    /// topics to `touched`.
+    /// Applies a KafkaPartitions object's changed `remote` entries, which say whether a partition has records
+    /// in object storage. Adds the affected topics to `touched`.
     fn update_remote(
         &mut self,
         old: &BTreeMap<String, String>,

@@ -160,9 +160,9 @@ impl Embedded {
         Adoption::find(dirs, store.kafka_position(), store.is_fresh())
     }
 
-    /// Creates KafkaTopics for the topics found in Apache Kafka's data directories, and restores directories
-    /// that Kafka marked as stray. Returns the ids of the new topics. [`Embedded::decide_adopted`] creates
-    /// their partitions.
+    /// Creates KafkaTopics for the topics found in Apache Kafka's data directories, and restores the
+    /// partition directories that Kafka renamed as stray (unknown to its metadata). Returns the ids of the
+    /// new topics. Call [`Embedded::decide_adopted`] next to create their partitions.
     ///
     /// # Errors
     /// An object cannot be written, or a directory cannot be renamed.

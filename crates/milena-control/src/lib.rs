@@ -143,7 +143,7 @@ pub trait ControlPlane: Send + Sync {
     /// former leader are ignored, so a change counts only once the image shows it. The default implementation
     /// refuses, so no segment is uploaded or moved off the local disks.
     fn change_remote(&self, _changes: Vec<RemoteChange>) -> BoxFuture<'_, Result<(), Refusal>> {
-        let message = "This control plane cannot record which partitions have records in the bucket.";
+        let message = "This control plane cannot record which partitions have records in object storage.";
         Box::pin(std::future::ready(Err(Refusal::new(ResponseError::PolicyViolation, message))))
     }
 
@@ -266,7 +266,8 @@ pub struct TopicRestore {
     pub replaces: Option<Uuid>,
     /// Name of the topic's former KafkaTopic, if that name can be reused.
     pub object: Option<String>,
-    /// Annotations for the restored topic's KafkaTopic, including the topic id.
+    /// Annotations to put on the restored topic's KafkaTopic. They include the annotation that holds the
+    /// topic id.
     pub annotations: BTreeMap<String, String>,
 }
 
@@ -290,7 +291,7 @@ impl NewTopic {
 pub struct Refusal {
     /// Kafka's error code.
     pub code: ResponseError,
-    /// What was wrong, including the offending value.
+    /// Description of the problem, including the offending value.
     pub message: String,
 }
 

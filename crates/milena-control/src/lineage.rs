@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
-/// The identity of a cluster's objects as a broker last saw them.
+/// The uids and bucket ownership tokens that distinguish this cluster from a copy restored from its backup,
+/// as a broker last saw them.
 #[derive(Clone, Debug, Default)]
 pub struct Lineage {
     /// The uid of the KafkaCluster.

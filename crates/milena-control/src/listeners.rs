@@ -1,4 +1,5 @@
-//! The client listeners that brokers serve, from the operator's listener document or from standalone mode.
+//! The client listeners that brokers serve. In Kubernetes the operator publishes them as `listeners.json` in
+//! a Secret; in standalone mode they are set in-process.
 
 use std::{collections::BTreeSet, sync::Arc};
 

@@ -6,7 +6,8 @@ use kube::ResourceExt as _;
 use milena_crds::{KafkaTopic, names};
 use uuid::Uuid;
 
-/// Annotation of a mirror's KafkaTopic: the source's cluster id, the topic's id there and the KafkaMirror's uid, with slashes between them.
+/// Annotation of a mirrored topic's KafkaTopic that names its source: `<source cluster id>/<source topic
+/// id>/<KafkaMirror uid>`.
 pub const MIRROR_OF: &str = names::MIRROR_OF;
 /// Name prefix of a mirror's KafkaUsers.
 const USER_PREFIX: &str = "mirror.";

@@ -73,7 +73,8 @@ impl Quota {
 
     /// Returns this quota's value in `quotas`.
     pub fn of(self, quotas: &Quotas) -> Option<f64> {
-        // Kafka's protocol carries byte rates as floats, so very large values lose precision.
+        // Byte rates are stored as integers, but Kafka's protocol carries them as floats. Very large values
+        // lose precision in this conversion.
         let whole = |value: Option<i64>| value.and_then(|value| value.to_string().parse().ok());
         match self {
             Quota::ProducerByteRate => whole(quotas.producer_byte_rate),
@@ -126,7 +127,8 @@ pub fn change_own(spec: &mut KafkaUserSpec, client: Option<&QuotaSubject>, chang
     }
 }
 
-/// Changes shared quotas. If `of_users` is true, they apply to each user separately.
+/// Changes quotas that belong to no named user. `of_users` selects the quotas of the default user, which
+/// apply to each user separately, instead of the quotas for a client id alone.
 pub fn change_shared(
     shared: &mut SharedQuotas,
     of_users: bool,

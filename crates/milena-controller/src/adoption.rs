@@ -80,8 +80,9 @@ impl DiskTopics {
         self.listings.iter().filter_map(move |(broker, listing)| Some((*broker, listing.topics.get(&id)?)))
     }
 
-    /// Returns whether a replica that was in sync and still has its disk no longer has the topic. That means
-    /// that the topic was deleted and the other brokers missed the deletion.
+    /// Returns whether a topic that was found on disk had in fact been deleted, and some brokers missed the
+    /// deletion. The evidence is a broker that was in the ISR and still has the same disk, but no longer has
+    /// the topic.
     fn was_deleted(&self, id: Uuid) -> bool {
         let lacks = |(broker, disk): (&i32, &u32)| {
             let listing = self.listings.get(broker);

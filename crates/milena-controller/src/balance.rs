@@ -23,11 +23,11 @@ pub(crate) type Hosts<'a> = BTreeMap<i32, Location<'a>>;
 /// The reasons why brokers cannot be drained.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DrainBlockers {
-    /// KafkaTopics that have more replicas than there are remaining brokers.
+    /// KafkaTopics whose replication factor exceeds the number of brokers that remain after the drain.
     pub(crate) stuck: BTreeSet<String>,
     /// KafkaTopics that are paused.
     pub(crate) left_alone: BTreeSet<String>,
-    /// Remaining brokers that are down. Replicas that must move to them wait.
+    /// Brokers that should receive the drained replicas but are down. Those moves wait for them.
     pub(crate) away: BTreeSet<i32>,
 }
 
@@ -112,8 +112,8 @@ impl Controller {
                 evacuation.obstacles.left_alone.extend(owners());
                 continue;
             }
-            // Count brokers that are down too: a topic is blocked only if it cannot fit even after they
-            // return.
+            // A topic blocks the drain only if its replicas do not fit on the remaining brokers, including
+            // brokers that are down now.
             if replace(&target, leaving, &all_hosts, writes.load()).is_none() {
                 evacuation.obstacles.stuck.extend(owners());
                 continue;

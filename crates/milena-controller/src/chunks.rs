@@ -55,7 +55,7 @@ impl Counts {
 /// Partition counts of the whole cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// All partitions.
+    /// Total number of partitions.
     pub partitions: usize,
     /// Partitions without a leader.
     pub offline: usize,
@@ -258,13 +258,15 @@ impl ChunkAllocator {
         Self { used }
     }
 
-    /// Assigns a topic's `new` partitions to KafkaPartitions objects, in runs of up to [`RUN`] consecutive
-    /// partitions. Returns the object index and the partitions of each run.
+    /// Assigns a topic's `new` partitions to KafkaPartitions objects, in runs: groups of up to [`RUN`]
+    /// consecutive partitions that share an object. Returns the object index and the partitions of each run.
     ///
-    /// `last` is the object with the topic's last partitions, and their number. The last run grows while its
-    /// object has free space. Each further run goes into the first object that can hold all of it, but never
-    /// into an earlier object than the previous new run. Writing the objects in ascending order therefore
-    /// stores a new topic's partitions in order.
+    /// `last` is the index of the object that holds the topic's last existing partitions, and how many of
+    /// them it holds. That run is extended first, while its object has free space.
+    ///
+    /// Each further run goes into the first object that can hold all of it, but never into an earlier object
+    /// than the previous new run. Writing the objects in ascending order therefore stores a new topic's
+    /// partitions in order.
     pub fn assign(&mut self, new: Range<i32>, last: Option<(u32, usize)>) -> Vec<(u32, Range<i32>)> {
         let mut runs = Vec::new();
         let mut next = new.start;

@@ -35,8 +35,8 @@ impl Controller {
         self.claims.get(topic).into_iter().flatten().cloned().collect()
     }
 
-    /// Returns whether a topic exists and every KafkaTopic that claims it is a delegate for a KafkaTopic in
-    /// `namespace`.
+    /// Returns whether a Kafka topic belongs to `namespace`: at least one KafkaTopic has this topic name, and
+    /// the operator created every such KafkaTopic on behalf of a KafkaTopic in `namespace`.
     #[must_use]
     pub fn is_topic_of(&self, topic: &str, namespace: &str) -> bool {
         let of =

@@ -30,7 +30,8 @@ use crate::restore::Restores;
 use crate::stale_states::StaleStateReports;
 use crate::startup::StartupWait;
 
-/// Maximum number of deleted topic ids to remember in case their partitions appear later.
+/// Maximum number of deleted KafkaTopics whose topic ids are remembered. If their partitions show up later,
+/// those are deleted too instead of being reported as missing.
 const MAX_OBSERVED_DELETIONS: usize = 16_384;
 
 /// The controller for the topics and partitions of one KafkaCluster.
@@ -115,7 +116,8 @@ pub(crate) struct CachedTopic {
 pub enum Removal {
     /// A watch event reported the deletion.
     Seen,
-    /// The resource was missing from a list. It may have been deleted, or a backup may have been restored.
+    /// The KafkaTopic was absent when all KafkaTopics were listed again. It may have been deleted, or etcd
+    /// may have been restored from a backup.
     FoundMissing,
 }
 
@@ -176,7 +178,8 @@ impl Controller {
                     .map(|cluster| (cluster.config.clone(), cluster.usual.clone(), cluster.restored.clone()))
             };
             if counts(&self.cluster) != counts(&cluster) {
-                // Elections depend on the config and on a declared restore.
+                // Check all partitions for elections again, because elections depend on the cluster config
+                // and on whether an etcd restore is declared.
                 self.dirty_chunks.extend(self.chunks.objects().keys());
             }
         }
@@ -184,8 +187,8 @@ impl Controller {
         self.update_default_min_in_sync();
         if self.cluster.is_none() {
             self.disks = DiskTopics::default();
-            // The absent KafkaPartitions objects were deleted together with the cluster, so do not re-create
-            // them.
+            // KafkaPartitions objects that have disappeared were deleted together with the KafkaCluster, so
+            // forget them instead of re-creating them.
             for chunk in std::mem::take(&mut self.absent) {
                 self.forget_chunk(chunk);
             }
@@ -218,7 +221,8 @@ impl Controller {
         if known == broker.as_ref() {
             return;
         }
-        // A change in the list of permanently deleted topics affects no election.
+        // Skip the election check below if only the broker's list of topics to delete permanently has
+        // changed.
         let is_minor = known.zip(broker.as_ref()).is_some_and(|(known, broker)| {
             *known == Broker { deleted_for_good: known.deleted_for_good.clone(), ..broker.clone() }
         });
@@ -229,8 +233,8 @@ impl Controller {
         if is_minor {
             return;
         }
-        // Check every KafkaPartitions object for elections, because finding those that involve this broker
-        // would cost as much.
+        // Check every KafkaPartitions object for elections. Searching for the objects that involve this
+        // broker would take as long as checking all of them.
         self.dirty_chunks.extend(self.chunks.objects().keys());
         self.dirty.extend(self.waiting.iter().cloned());
     }
@@ -258,7 +262,8 @@ impl Controller {
                 if known.object.spec.config != object.spec.config
                     && let Some(id) = object.topic_id()
                 {
-                    // Elections depend on the topic config.
+                    // Check the topic's partitions for elections again, because its config may now allow an
+                    // election, such as an unclean one.
                     self.dirty_chunks.extend(self.chunks.chunks_of(id));
                 }
             } else {
@@ -292,7 +297,8 @@ impl Controller {
         let Some(entry) = self.forget(name) else { return };
         self.dirty.remove(name);
         self.waiting.remove(name);
-        // Another KafkaTopic that was waiting for this name or id may get it now.
+        // Reconcile the other KafkaTopics that ask for the same topic name or id, because one of them may get
+        // it now.
         let heirs = self.claims.get(entry.object.topic_name()).cloned().unwrap_or_default();
         self.dirty.extend(heirs);
         let Some(id) = entry.object.topic_id() else { return };
@@ -339,8 +345,8 @@ impl Controller {
         }
     }
 
-    /// Handles a KafkaTopic that changed its topic id. The previous topic is soft-deleted if possible, and
-    /// otherwise counts as missing (data without a KafkaTopic).
+    /// Handles the topic that a KafkaTopic leaves behind when its topic id changes. That topic is
+    /// soft-deleted if possible. Otherwise its data is kept and reported as having no KafkaTopic.
     fn leave(&mut self, former: &Arc<KafkaTopic>) {
         let Some(id) = former.topic_id() else { return };
         let has_data = self.chunks.chunks_of(id).next().is_some();
@@ -466,8 +472,8 @@ impl Controller {
             self.pending_deletions.remove(&id);
             self.deleted_objects.remove(&id);
         } else if self.ids.contains_key(&id) {
-            // A pending deletion proceeds even if another KafkaTopic has claimed the id since. A restored
-            // topic no longer counts as deleted.
+            // A KafkaTopic has this id. If the earlier KafkaTopic's deletion has yet to be recorded, that
+            // still happens. Otherwise the topic was restored, so forget that it was ever deleted.
             self.orphans.remove(&id);
             if !self.pending_deletions.contains(&id) {
                 self.forget_deletion(id);

@@ -59,8 +59,8 @@ impl SoftDeletedTopics {
                 .topics
                 .entry(id)
                 .or_insert(SoftDeletedTopic { topic: topic.clone(), chunks: BTreeMap::new() });
-            // Keep the latest deletion time. After an etcd restore, it is reset in one KafkaPartitions object
-            // at a time.
+            // The topic's KafkaPartitions objects can disagree on its deletion time, because an etcd restore
+            // resets that time in one object after another. Use the latest time.
             if topic.deleted.0 > away.topic.deleted.0 {
                 away.topic = topic;
             }
@@ -226,7 +226,7 @@ impl Controller {
 
 /// The result of restoring a soft-deleted topic.
 pub(crate) enum Undelete {
-    /// The restored partitions are among the writes that are being planned.
+    /// The topic is restored by the writes of the current call to [`Controller::plan`].
     Now,
     /// The KafkaTopic is paused.
     Paused,

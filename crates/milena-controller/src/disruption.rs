@@ -10,13 +10,14 @@ use crate::controller::Controller;
 /// The brokers that may be evicted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Evictable {
-    /// Any broker, one at a time.
+    /// Any broker may be evicted, one at a time.
     #[default]
     Any,
-    /// Only unready brokers may be evicted, because partitions depend on the ready brokers.
+    /// Only unready brokers may be evicted, because evicting a ready broker would leave a partition with too
+    /// few in-sync replicas.
     Unready,
-    /// No broker may be evicted. Some partition depends even on an unready broker, which is still catching up
-    /// on other partitions.
+    /// No broker may be evicted, not even an unready broker. It may be unready because it is catching up on
+    /// some partitions, while another partition needs its in-sync replica.
     None,
 }
 
@@ -27,9 +28,10 @@ pub(crate) struct BlockingPartition {
     /// Number of replicas on other brokers that are in sync and running. `least` is the required number.
     pub(crate) others: usize,
     pub(crate) least: usize,
-    /// The other replicas that are out of sync or down.
+    /// The brokers, other than the broker to restart, whose replicas of the partition are out of sync or
+    /// down.
     pub(crate) missing: Vec<i32>,
-    /// Whether the partition accepts `acks=all` while the broker that it depends on is running.
+    /// Whether the partition accepts `acks=all` writes now, before the broker is restarted.
     pub(crate) is_writable: bool,
 }
 
@@ -68,8 +70,8 @@ impl Controller {
             return None;
         }
         let asked = state.needed_in_sync(self.min_in_sync(key, state));
-        // Require at most all replicas but one. If `min.insync.replicas` needs them all, every restart blocks
-        // writes, so waiting would not help.
+        // Never require more in-sync replicas than the other brokers can provide. If `min.insync.replicas`
+        // equals the replication factor, every restart blocks writes, so waiting would not help.
         let most = state.replicas.len().saturating_sub(state.adding.len()).saturating_sub(1);
         let (others, least) = (self.others_in_sync(broker, state), asked.min(most));
         if others >= least {

@@ -173,8 +173,9 @@ impl Election<'_> {
         Some((self.state.elect(broker).ok()?, why))
     }
 
-    /// Runs a recovery election (rule 8) for a partition whose only ISR or ELR member is back with its disk.
-    /// There are no logs to compare.
+    /// Re-elects a partition's only ISR or ELR member after it has restarted with its disk but possibly
+    /// without its unsynced records. With a single member there are no logs to compare, so it leads at once
+    /// (rule 8).
     fn recover_alone(&self) -> Option<PartitionState> {
         let mut members = self.state.isr.iter().chain(&self.state.elr);
         let (Some(only), None) = (members.next(), members.next()) else { return None };

@@ -57,8 +57,8 @@ impl Controller {
                 .into_iter()
                 .find_map(|to| view.best(to, movable().map(|(key, (_, state))| (*key, state))));
             let Some((key, next)) = best else { break };
-            // Move each partition at most once in this loop, because the next iteration would not see its new
-            // state.
+            // Remove the partition from the candidates once it has moved, because `found` still has its old
+            // replica list.
             let Some((there, state)) = found.remove(&key) else { break };
             moved |= reassign(&there, key, &state, &next, writes) == Ok(true);
         }
@@ -123,10 +123,11 @@ impl View<'_> {
         difference(replicas, to.replicas).max(0) + difference(leaders, to.leaders).max(0)
     }
 
-    /// Returns the gain and the new replica list of a partition's best move to broker `to`.
+    /// Finds the best way to give broker `to` a replica or the preferred leadership of a partition. Returns
+    /// how much the balance improves, and the new replica list.
     ///
-    /// The gain is the reduction in the sum of the brokers' squared replica and leader counts, so two moves
-    /// never undo each other.
+    /// Balance is measured as the sum of the squares of each broker's replica and leader counts. Every move
+    /// lowers that sum, so two moves never undo each other.
     fn improve(&self, state: &PartitionState, to: i32) -> Option<(i64, Vec<i32>)> {
         let target = state.target();
         let first = *target.first()?;
@@ -162,16 +163,18 @@ impl View<'_> {
         best
     }
 
-    /// Returns how much the balance improves if `to` replaces `first` as the preferred leader, or `None` if
-    /// `to` already has its share of leaders.
+    /// Returns how much the balance of leaders improves if broker `to` replaces broker `first` as a
+    /// partition's preferred leader, or `None` if `to` already has its share of leaders.
     fn leads(&self, first: i32, to: i32) -> Option<i64> {
         let (first, to) = (self.load.share(first), self.load.share(to));
         (to.leaders < self.share.leaders).then(|| difference(first.leaders, to.leaders))
     }
 
-    /// Returns how much the balance improves if broker `id` becomes the preferred leader of a partition with
-    /// the new replicas `next`. The candidates for `id` are the previous preferred leader `first` and the
-    /// joining broker `to`. If `first` loses its replica, every replica is a candidate.
+    /// Returns how much the balance of leaders improves if broker `id` becomes the preferred leader of a
+    /// partition whose replicas change to `next`, or `None` if `id` is not a candidate.
+    ///
+    /// The candidates are the previous preferred leader `first` and the joining broker `to`. If `first` is
+    /// not in `next`, every replica is a candidate.
     fn leads_after(&self, first: i32, id: i32, next: &[i32], to: i32) -> Option<i64> {
         match id {
             id if id == first => Some(0),
@@ -181,7 +184,8 @@ impl View<'_> {
         }
     }
 
-    /// Returns the failure domain that one replica shares with the others.
+    /// Returns the smallest failure domain (node or rack) that broker `id` shares with the other brokers in
+    /// `replicas`.
     fn shared_site(&self, id: i32, replicas: &[i32]) -> Option<FailureDomain> {
         let others =
             replicas.iter().filter(|other| **other != id).filter_map(|id| self.hosts.get(id).copied());

@@ -26,24 +26,24 @@ struct LeaseState {
     /// Time of the last renewal. `renewed_late` is the time of the last late renewal.
     renewed: Instant,
     renewed_late: Option<Instant>,
-    /// Time of the first probe since the last sign of life.
+    /// When the operator first probed the broker after its last Lease renewal or probe response.
     asked: Option<Instant>,
     /// Whether the Lease has changed since the watch last failed, which proves that it is being renewed.
     changed: bool,
-    /// Set if a signal other than Lease expiry, such as a terminated container, shows that the broker's
-    /// process is gone. Counts the Lease changes since that signal.
+    /// `Some` if the broker's process is known to be gone before its Lease has expired, for example because
+    /// its container terminated. The number counts Lease changes since then; see [`CHANGES_TO_OVERRULE`].
     gone: Option<u32>,
 }
 
-/// Number of Lease changes that overrule a signal that a broker's process is gone. The first change may
-/// already have been in flight.
+/// Number of Lease changes after which a broker that was reported gone counts as alive again. One change is
+/// not enough, because that renewal may have been in flight when the process died.
 const CHANGES_TO_OVERRULE: u32 = 2;
 /// Time since a broker's last Lease renewal or probe response after which the operator probes it. The broker
 /// can respond until its Lease expires.
 const OVERDUE: Duration = Duration::from_millis(1500);
 /// Minimum time that a broker gets to respond to a probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Interval between two Lease renewals at which the second counts as late.
+/// A Lease renewal counts as late if it comes at least this long after the previous renewal.
 const LATE: Duration = Duration::from_secs(2);
 /// Time for which a late renewal is remembered. It covers a write that an admission webhook delays, plus the
 /// backoff after it.
@@ -137,8 +137,8 @@ impl Leases {
         }
     }
 
-    /// Returns the brokers whose renewal is overdue, and marks them as probed. Pass their responses to
-    /// [`Leases::runs`].
+    /// Returns the brokers that the caller must probe directly because their Lease renewal is overdue, and
+    /// records the time of the probe. Call [`Leases::runs`] for each broker that responds.
     pub fn begin_asking(&mut self, now: Instant) -> Vec<i32> {
         let ask = |(id, seen): (&i32, &mut LeaseState)| {
             let is_overdue = seen.counts(now) && now.saturating_sub(seen.since) >= OVERDUE;
@@ -182,8 +182,9 @@ impl Leases {
             return;
         }
         (seen.since, seen.asked) = (now, None);
-        // A broker delays its first Lease renewal until it has checked its last known partition states (rule
-        // 13). While other brokers can renew, do not let a probe response stand in for that renewal.
+        // A broker delays its first Lease renewal until it has checked the stored partition states against
+        // its own (rule 13), and must not be elected before that. A probe response therefore replaces that
+        // first renewal only if the other brokers cannot renew their Leases either.
         seen.changed |= others_are_stuck && seen.is_stuck(now);
     }
 
@@ -214,7 +215,8 @@ impl Leases {
         let expired =
             |(id, seen): (&i32, &LeaseState)| (seen.gone.is_none() && seen.expired(now)).then_some(*id);
         let together: Vec<i32> = self.seen.iter().filter_map(expired).collect();
-        // One expired Lease out of one or two is consistent with a single broker failure.
+        // Suspect the API server if most Leases expired together. That takes at least two, because a single
+        // expired Lease is an ordinary broker failure even in a tiny cluster.
         if together.len() > 1 && together.len() * 2 > candidates {
             return Verdict::Suspicious(together);
         }
@@ -245,7 +247,8 @@ impl LeaseState {
             && self.renewed_late.is_none_or(|at| now.saturating_sub(at) >= LATE_RENEWAL_MEMORY)
     }
 
-    /// Returns whether the Lease would have expired without probe responses.
+    /// Returns whether the Lease has gone unrenewed for its whole duration, even if the broker still responds
+    /// to probes.
     fn is_stuck(&self, now: Instant) -> bool {
         self.unrenewed(now) >= self.duration
     }

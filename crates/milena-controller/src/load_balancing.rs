@@ -66,7 +66,8 @@ pub(crate) struct LoadBalancer {
     poll: Poll,
     samples: Samples,
     under_way: Vec<Move>,
-    /// The brokers that partitions have left, as a replica or as the leader. Oldest first.
+    /// Recent moves, oldest first: when a partition's replica or leadership was moved, and off which broker.
+    /// Used to enforce [`NO_RETURN`].
     departures: VecDeque<(Timestamp, PartitionKey, i32)>,
     /// The current balancing status and the time at which it was set.
     standing: Option<(BalanceStatus, Timestamp)>,
@@ -91,7 +92,8 @@ enum Poll {
 #[derive(Debug)]
 struct Move {
     choice: SelectedMove,
-    /// The Event to publish once the move is stored in the partition's state.
+    /// The Event that describes the move. It is published, and this field cleared, once the partition's
+    /// stored state shows the new replica list.
     note: Option<Note>,
     elections_left: u8,
 }
@@ -100,7 +102,8 @@ impl LoadBalancer {
     /// Returns when [`Controller::plan`] must run again even if nothing changes.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
         if self.under_way.iter().any(|one| one.note.is_some()) {
-            // A leader-only move may write nothing, so no watch event would trigger the next plan.
+            // Plan again immediately to follow up on a move that has just started. A move that changes only
+            // the leader may write nothing, so no watch event would trigger that.
             return Some(Timestamp::UNIX_EPOCH);
         }
         match self.poll {
@@ -218,7 +221,8 @@ impl Controller {
             Some(cluster) => self.sample_and_balance(&mut load_balancer, cluster, chunks, writes, now),
             None => load_balancer = LoadBalancer::default(),
         }
-        // Even with balancing disabled, brokers may be polled for their producers' zones.
+        // With load balancing disabled, brokers may still be polled in order to move leaders to their
+        // producers' zones. The status must say that balancing is off nonetheless.
         if load_balancer.standing.is_some()
             && self.cluster.as_ref().is_some_and(|cluster| !cluster.balance.enabled)
         {
@@ -283,7 +287,8 @@ impl Controller {
         }
     }
 
-    /// Returns the reason why the brokers' load cannot be compared, if any. Measuring starts over afterward.
+    /// Returns the reason why the brokers' load cannot be compared now, if any. The caller then discards all
+    /// load samples.
     fn blocker(&self, cluster: &Cluster, chunks: &Chunks) -> Option<Blocker> {
         let those = |wanted: &dyn Fn(i32) -> bool| {
             Some(cluster.staying().filter(|id| wanted(*id)).collect::<Vec<_>>()).filter(|ids| !ids.is_empty())
@@ -426,8 +431,8 @@ impl Controller {
     ) -> Option<PartitionState> {
         let object = self.object_of(key)?;
         let annotations = object.metadata.annotations.as_ref();
-        // Partitions that a user assigns through an annotation are about to be pinned, so move no partition
-        // of that topic.
+        // Move no partition of a topic with a pending manual assignment, because the assigned partitions are
+        // about to be excluded from load balancing (`milena.dev/pinned`).
         let is_being_placed = annotations
             .is_some_and(|all| all.contains_key(names::REASSIGN) || all.contains_key(names::ASSIGN));
         let stays = is_being_placed
@@ -455,8 +460,9 @@ fn after(now: Timestamp, wait: SignedDuration) -> Timestamp {
     now.checked_add(wait).unwrap_or(Timestamp::MAX)
 }
 
-/// Attributes each partition's traffic to its preferred leader. The automatic leader rebalance will move that
-/// traffic anyway, so no other move is needed.
+/// Counts each partition's traffic toward its preferred leader instead of its current leader.
+/// `auto.leader.rebalance.enable` will move the leadership back anyway, so load balancing must not correct
+/// that imbalance too.
 fn count_for_preferred_leaders(answers: &mut BTreeMap<i32, Response>, chunks: &Chunks) {
     let willing: BTreeSet<i32> = answers.values().filter(|one| !one.full).map(|one| one.broker).collect();
     let mut returning = Vec::new();

@@ -20,7 +20,6 @@ pub(crate) struct MinInSync {
     own: HashMap<Uuid, usize>,
 }
 
-/// The config key.
 const NAME: &str = "min.insync.replicas";
 
 fn value(topic: &Config, cluster: &Config) -> usize {

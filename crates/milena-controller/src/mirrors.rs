@@ -76,9 +76,9 @@ pub struct MirrorNote {
 pub struct MirrorStep {
     /// The state of all mirrors, which the caller must persist.
     pub records: MirrorRecords,
-    /// The partitions that start or stop following their source, as input for
-    /// [`Controller::permit_switches`]. Pass it only after `records` has been written, or has been read again
-    /// after this step.
+    /// The partitions that must start or stop following their source cluster. Pass them to
+    /// [`Controller::permit_switches`] only after `records` has been stored, or has been read again after
+    /// this step and found unchanged.
     pub switches: Vec<Switch>,
     /// The status of each KafkaMirror, by name.
     pub statuses: BTreeMap<String, KafkaMirrorStatus>,
@@ -142,7 +142,8 @@ impl Mirrors {
         step
     }
 
-    /// Returns the mirrors' statuses without advancing them, for use when no step is possible.
+    /// Returns the KafkaMirrors' statuses without advancing any cutover or failback. The operator uses this
+    /// to report why it cannot apply their specs.
     #[must_use]
     pub fn statuses(
         controller: &Controller,

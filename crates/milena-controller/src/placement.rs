@@ -25,7 +25,7 @@ pub struct Share {
 }
 
 impl Load {
-    /// Returns a broker's counts.
+    /// Returns a broker's replica and leader counts.
     #[must_use]
     pub fn share(&self, broker: i32) -> Share {
         self.of.get(&broker).copied().unwrap_or_default()
@@ -177,8 +177,8 @@ fn choose_more<'a>(
         let rank = |(id, site): &&(i32, Location<'_>)| {
             let share = load.share(*id);
             let first = if chosen.is_empty() { share.leaders } else { 0 };
-            // On a tie, make the broker with more leaders a follower, so that the other stays available as a
-            // leader.
+            // Among brokers with equally many replicas, choose the broker with the most leaders as follower.
+            // That leaves the brokers with fewer leaders free to lead the next partitions.
             (site.shared_with(sites.iter().copied()), first, share.replicas, Reverse(share.leaders), *id)
         };
         let free = candidates.iter().filter(|(id, _)| !chosen.contains(id));

@@ -42,8 +42,9 @@ const MAX_STUCK: usize = 10;
 pub struct Plan {
     /// Complete KafkaPartitions objects to create, or to update with the last seen `resourceVersion`.
     pub chunks: Vec<ChunkWrite>,
-    /// The new partitions of topics whose new partitions span several KafkaPartitions objects, in partition
-    /// order. Unless all objects are stored atomically, write these objects one at a time, and call
+    /// For each topic whose new partitions span several KafkaPartitions objects: which partitions go into
+    /// which object, in partition order. A topic must never have a gap in its partition numbers. Unless all
+    /// objects are stored atomically, write these objects one at a time, and call
     /// [`Controller::remove_runs_after_gaps`] before each write.
     pub runs: Vec<PartitionRun>,
     /// KafkaTopic statuses to write.
@@ -81,9 +82,9 @@ pub struct ChunkWrite {
 pub struct PartitionRun {
     /// Index of the KafkaPartitions object.
     pub chunk: u32,
-    /// The topic.
+    /// Id of the topic that the partitions belong to.
     pub topic_id: Uuid,
-    /// The partitions.
+    /// The partition numbers.
     pub partitions: Range<i32>,
 }
 
@@ -173,7 +174,8 @@ pub struct Summary {
     pub settled: BTreeSet<i32>,
     /// Number of partitions on hold after an etcd restore.
     pub held: usize,
-    /// Brokers that must report their last known states before the partitions on hold can be recovered.
+    /// Brokers that have yet to report their last known partition states after an etcd restore. The affected
+    /// partitions have no leader until they do.
     pub awaited: BTreeSet<i32>,
     /// The brokers that may be evicted.
     pub evictable: Evictable,
@@ -272,7 +274,7 @@ impl Controller {
         for id in there {
             self.dirty.extend(self.ids.get(&id).into_iter().flatten().cloned());
         }
-        // Retry soft deletions too.
+        // The failed write may have included soft deletions, so plan those again too.
         let deleted_objects = self
             .deleted_objects
             .keys()
@@ -370,9 +372,9 @@ impl Controller {
             if new {
                 notes.push(missing_note(*id));
             }
-            // After an etcd restore, the time at which the topic went missing comes from the backup too, so
-            // restart its retention period. Do that at most once per hour, because each change is a status
-            // write.
+            // After an etcd restore, the time at which the topic went missing comes from the backup, so its
+            // data could expire at once. Restart the retention period, but at most once per hour, because
+            // each restart causes a status write.
             if cluster.restored.is_some() && now.duration_since(since.0).as_hours() > 0 {
                 *since = Time(now);
             }
@@ -434,8 +436,8 @@ impl Controller {
                     writes.replace(chunk, name, &next);
                 }
                 if state.leader.is_none() {
-                    // The topic's status gives the reason why there is no leader, and that reason may have
-                    // changed.
+                    // Reconcile the KafkaTopic, because its status explains why the partition has no leader
+                    // and that reason may have changed.
                     self.dirty.extend(self.ids.get(&key.topic_id).into_iter().flatten().cloned());
                 }
                 continue;

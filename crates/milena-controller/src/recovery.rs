@@ -83,8 +83,8 @@ impl Election<'_> {
         for member in &recovery.members {
             let (id, known) = (member.broker, self.brokers.get(&member.broker)?);
             let report = recovery.reports.get(&id)?;
-            // A replica that still has the log generation recorded in the ISR or ELR has lost no records. It
-            // can be elected normally once its Lease shows that generation.
+            // Do not compare logs if a replica still has the log generation recorded in the ISR or ELR. It
+            // has lost no records, and is elected normally once its Lease shows that generation.
             if report.generation == member.generation || report.generation != known.generation {
                 return None;
             }

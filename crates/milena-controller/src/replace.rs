@@ -22,7 +22,8 @@ pub struct Claim {
 pub enum Step {
     /// The replacement cannot proceed, for this reason.
     Blocked(String),
-    /// Save this record of the disks to replace before deleting anything.
+    /// Persist this list of the broker's old PersistentVolumeClaims before deleting anything, so that they
+    /// can later be told from the new ones.
     Remember(Replacing),
     /// Delete these PersistentVolumeClaims and the pod that uses them.
     Delete(Vec<Claim>),
@@ -33,10 +34,10 @@ pub enum Step {
 }
 
 impl Controller {
-    /// Returns the next step in replacing the disks of a broker that has the PersistentVolumeClaims `claims`.
+    /// Returns the next step in replacing a broker's disks. `claims` are its current PersistentVolumeClaims.
     ///
-    /// `known` is the record saved by [`Step::Remember`]. `lost_node` is set if the disks were lost together
-    /// with that node.
+    /// `known` is what the caller persisted for [`Step::Remember`], if anything. `lost_node` names the
+    /// Kubernetes node if the disks were lost together with it.
     #[must_use]
     pub fn replace(
         &self,
@@ -124,8 +125,8 @@ impl Controller {
             ));
         }
         let others = self.others_in_sync(broker, state);
-        // Require at most all replicas but one. If `min.insync.replicas` needs them all, writes are blocked
-        // during the replacement, as during any restart.
+        // Never require more in-sync replicas than the other brokers can provide. If `min.insync.replicas`
+        // equals the replication factor, writes are blocked during the replacement, as during any restart.
         let most = state.original().len().saturating_sub(1).max(1);
         let needed = self.min_in_sync(key, state).clamp(1, most);
         (others < needed).then(|| {

@@ -27,9 +27,9 @@ use crate::status::TopicReadiness;
 use crate::tally::ElectionTally;
 use crate::writes::Writes;
 
-/// Assumed upper bound on a partition's elections between a backup and its restore. The restored leader epoch
-/// skips this many, because the partition's manifest in the bucket may have a later epoch and would fence a
-/// leader with a lower epoch (rule 16).
+/// Assumed upper bound on a partition's elections between a backup and its restore. A restored partition's
+/// leader epoch is raised by this much. Otherwise its tiered storage manifest could name a higher epoch from
+/// after the backup, which would fence the new leader (rule 16).
 const EPOCHS_SINCE_BACKUP: i32 = 10_000;
 
 /// The reason for putting a partition on hold if its topic was created with an earlier topic's id.
@@ -47,11 +47,11 @@ pub(crate) struct Restore {
     heard: BTreeMap<i32, (Generation, RememberedState)>,
     /// Brokers that have not reported their last known state yet.
     missing: BTreeSet<i32>,
-    /// Whether the KafkaPartitions object was created from a backup copy, which may be older or newer than
-    /// the volumes.
+    /// Whether the KafkaPartitions object was re-created from a backup of Kubernetes resources. That backup
+    /// may be older or newer than the data on the brokers' volumes.
     is_copy: bool,
-    /// Number of leader epochs above the stored epoch that may have been used even though no broker knows
-    /// them.
+    /// Amount by which the recovered leader epoch must exceed the stored epoch, to skip epochs that may have
+    /// been used although no broker remembers them.
     skipped_epochs: i32,
 }
 
@@ -59,7 +59,8 @@ pub(crate) struct Restore {
 #[derive(Debug, Default)]
 pub(crate) struct Held {
     pub(crate) partitions: BTreeSet<PartitionKey>,
-    /// The leaders of the partitions on hold, in the stored or recovered states.
+    /// The brokers that lead these partitions according to the stored state, or to the recovered state if
+    /// there is one.
     pub(crate) leaders: BTreeSet<i32>,
 }
 
@@ -82,10 +83,10 @@ impl Restore {
     fn newest<'a>(&'a self, stored: &'a PartitionState) -> &'a PartitionState {
         let remembered = self.heard.values().filter_map(|(_, heard)| heard.state.as_ref());
         let newest = remembered.max_by_key(|state| state.epochs());
-        // Volumes restored from snapshots may be older than the backup copy of the KafkaPartitions object. In
-        // that case, prefer the brokers' older state, because it names the replicas that have the records.
-        // All their log generations have changed, so a recovery election (rule 8) follows and reports the
-        // loss.
+        // The stored state normally wins over an older state from a broker. The exception is a
+        // KafkaPartitions object from a backup that is newer than the volume snapshots. The brokers' older
+        // state is then right, because it names the replicas that have the records. All those replicas have
+        // new log generations, so the longest log is elected and the loss is reported (rule 8).
         let is_of_volumes = |newest| self.is_copy && self.has_lost_logs(stored) && self.has_lost_logs(newest);
         newest.filter(|newest| !stored.is_successor_of(newest) || is_of_volumes(newest)).unwrap_or(stored)
     }
@@ -97,7 +98,8 @@ impl Restore {
         members.all(|member| self.heard.get(&member.broker).is_none_or(|(now, _)| *now != member.generation))
     }
 
-    /// Returns the latest state with higher epochs than any that were reported, after electing its leader.
+    /// Builds the recovered partition state: the newest known state, with epochs above all that brokers
+    /// reported, and with a leader elected if possible.
     fn put_back(&self, ballot: &Election<'_>) -> Option<(PartitionState, ElectionReason)> {
         let named = self.heard.values().flat_map(|(_, heard)| {
             let state = heard.state.as_ref().map(PartitionState::epochs);
@@ -146,7 +148,8 @@ impl Controller {
         for name in object.not_settled(declared.as_deref()) {
             let Some((key, state)) = parse(object, name) else { continue };
             held.partitions.insert(key);
-            // Brokers report their last known state only after they see that the partition is on hold.
+            // Ask brokers for their last known state only after the restore is recorded in the
+            // KafkaPartitions object, because they respond only once they see that the partition is on hold.
             let next = (is_noted || declared.is_none()).then(|| {
                 let known = before.remove(&key).filter(|restore| restore.stored == state.epochs());
                 let mut restore = known.unwrap_or_else(|| Restore::new(&state));
@@ -311,16 +314,16 @@ impl Controller {
         }
     }
 
-    /// Returns the value of the restore annotation once every KafkaPartitions object has recorded the restore
-    /// and no partition is on hold.
+    /// Returns the value of the KafkaCluster's `milena.dev/restored` annotation once it can be removed: every
+    /// KafkaPartitions object has recorded the etcd restore, and all partition states are recovered.
     pub(crate) fn restore_is_over(&self, chunks: &Chunks) -> Option<String> {
         let declared = self.cluster.as_ref()?.restored.as_ref()?;
         let done = |object: &KafkaPartitionsSpec| object.restored == declared.id && object.held.is_empty();
         chunks.objects().values().all(done).then(|| declared.text.clone())
     }
 
-    /// Forgets the observed deletions of the topics in a KafkaPartitions object that was created from a
-    /// backup copy. Their KafkaTopics are restored next.
+    /// Cancels the deletion of the topics in a KafkaPartitions object that was re-created from a backup.
+    /// Their KafkaTopics were seen being deleted, but are about to be restored from the same backup.
     pub fn forget_deletions(&mut self, copy: &KafkaPartitionsSpec) {
         for key in copy.partitions.keys().filter_map(|key| key.parse::<PartitionKey>().ok()) {
             self.pending_deletions.remove(&key.topic_id);

@@ -129,8 +129,9 @@ impl Controller {
         }
     }
 
-    /// Returns whether waiting will not help a partition, so that the restart may be the fix: the partition
-    /// already rejects `acks=all`, or all of its out-of-sync brokers are running.
+    /// Returns whether a stuck rolling restart should proceed despite this partition, because waiting will
+    /// not help and the restart may be the fix. That is so if the partition already rejects `acks=all`, or if
+    /// all its out-of-sync replicas are on running brokers.
     fn waiting_cannot_help(&self, need: &BlockingPartition) -> bool {
         !need.is_writable || !need.missing.iter().any(|id| self.is_down(*id))
     }

@@ -20,7 +20,7 @@ pub(crate) type StaleStateReports = BTreeMap<PartitionKey, Report>;
 pub(crate) struct Report {
     chunk: u32,
     stored: PartitionState,
-    /// By broker: whether its last known state is newer than `stored`.
+    /// For each broker that has responded: whether it knows a newer partition state than `stored`.
     newer: BTreeMap<i32, bool>,
 }
 
@@ -71,8 +71,9 @@ impl Controller {
         (!is_pending).then_some(older)
     }
 
-    /// Returns the requests for last known states to send to the brokers that reported an outdated state and
-    /// have not responded yet.
+    /// Returns, by broker, the partitions whose last known state must be requested from it. These are the
+    /// partitions whose stored state the broker has reported as outdated, if it has not sent its own state
+    /// yet.
     pub(crate) fn stale_state_requests(&self) -> BTreeMap<i32, Vec<(PartitionKey, PartitionRequest)>> {
         let mut wanted: BTreeMap<i32, Vec<(PartitionKey, PartitionRequest)>> = BTreeMap::new();
         for (key, report) in &self.reported {

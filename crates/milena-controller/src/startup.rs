@@ -17,8 +17,9 @@ pub(crate) struct StartupWait {
 }
 
 impl StartupWait {
-    /// Returns the wait for starting brokers, updated to the current time. `wanted` lists the desired broker
-    /// ids, and `empty` is whether the cluster has no partitions.
+    /// Decides whether a new cluster's first topics must still wait for brokers to start, and returns the
+    /// updated state. `wanted` lists the desired broker ids, and `empty` is whether the cluster has no
+    /// partitions.
     pub(crate) fn update(
         &self,
         brokers: &Brokers,

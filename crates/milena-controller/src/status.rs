@@ -103,7 +103,8 @@ pub(crate) fn of_paused() -> TopicReadiness {
     )
 }
 
-/// Returns a reason and a message if the annotation that pins partitions is invalid.
+/// Returns a condition reason and message if the `milena.dev/pinned` annotation, which excludes partitions
+/// from load balancing, is invalid.
 fn unreadable_pins(object: &KafkaTopic) -> Option<(&'static str, String)> {
     let error = object.metadata.annotations.as_ref()?.get(names::PINNED)?.parse::<Pinned>().err()?;
     Some((
@@ -145,7 +146,8 @@ pub(crate) fn of_topic(
     });
     let states = || found.iter().filter_map(|found| found.state.as_ref());
     let count = |wanted: fn(&PartitionState) -> bool| size(states().filter(|state| wanted(state)).count());
-    // Keep counting partitions whose state was lost, so that they are not re-created.
+    // If a partition's state was lost, keep the previous `status.partitions`. A lower count would make the
+    // partition look new, and it would be re-created with reset epochs.
     let lost = standing.reason == "StateLost";
     let known = there.filter(|_| lost).map_or(0, |status| status.partitions);
     KafkaTopicStatus {

@@ -36,8 +36,8 @@ impl Controller {
         (writes.collect(), done)
     }
 
-    /// Applies changes to the partitions' tiered storage entries, and returns the KafkaPartitions objects to
-    /// write.
+    /// Records whether partitions have records in object storage, as their leaders report. Returns the
+    /// KafkaPartitions objects to write.
     #[must_use]
     pub fn change_remote(&self, changes: &[RemoteChange]) -> Vec<ChunkWrite> {
         let mut objects: BTreeMap<u32, KafkaPartitionsSpec> = BTreeMap::new();

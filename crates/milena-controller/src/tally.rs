@@ -18,9 +18,9 @@ pub(crate) struct ElectionTally {
     counts: BTreeMap<&'static str, usize>,
     /// By topic and reason: partitions that may have lost records, with their leaders.
     losses: BTreeMap<(Uuid, &'static str), Vec<(i32, i32)>>,
-    /// Number of partitions put on hold by a declared etcd restore. `found_older` counts those for which a
-    /// broker knows a newer state.
+    /// Number of partitions put on hold because an administrator declared an etcd restore.
     pub(crate) declared: usize,
+    /// Number of partitions put on hold because a broker knows a newer state than the stored state.
     pub(crate) found_older: usize,
     /// Every partition that changed.
     pub(crate) changed: Vec<PartitionKey>,

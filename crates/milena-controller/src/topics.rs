@@ -39,8 +39,8 @@ impl Controller {
         let Some(entry) = self.topics.get(name) else { return };
         let object = Arc::clone(&entry.object);
         let id = object.topic_id();
-        // A soft-deleted topic is restored one KafkaPartitions object at a time. Until the last write
-        // succeeds, it counts as not restored.
+        // Restoring a soft-deleted topic takes one write per KafkaPartitions object. Ignore the topic's
+        // partitions until the last of these writes has succeeded.
         let live_id = id.filter(|id| writes.deleted(*id).is_none());
         let found = live_id.map(|id| chunks.partitions(id)).unwrap_or_default();
         let refused = self.refuse(name, &object, id, &found, chunks, writes);
@@ -107,7 +107,8 @@ impl Controller {
         self.refuse_claim(name, object, id, chunks, writes).or_else(|| refuse_spec(object, id, found))
     }
 
-    /// Returns the reason why a KafkaTopic cannot have the name or id that it claims, if there is one.
+    /// Returns the reason why a KafkaTopic cannot use its Kafka topic name or topic id, such as an invalid
+    /// name or another KafkaTopic that has it.
     fn refuse_claim(
         &self,
         name: &str,
@@ -228,13 +229,15 @@ impl Controller {
             let together = found.iter().rev().take_while(|other| other.chunk == last.chunk).count();
             (last.chunk, together)
         });
-        // Store an internal topic's partitions in one write. Brokers of older releases map groups to the
-        // partitions that they see so far, and would choose wrong coordinators if some were missing.
+        // Store all partitions of an internal topic in one write. Brokers of older releases hash group ids
+        // over the partitions that they have seen so far, and would choose the wrong coordinators if some
+        // were missing.
         let is_hashed = found.is_empty() && names::is_internal(object.topic_name());
         let together = is_hashed.then(|| writes.room().assign_together(new.clone())).flatten();
         let runs = together.unwrap_or_else(|| writes.room().assign(new, last));
-        // A topic with an earlier topic's id may have states that only the brokers know (rule 13). This does
-        // not apply to a mirrored topic that merely shares its id with the source.
+        // If the KafkaTopic takes over an earlier topic's id, brokers may remember partition states that must
+        // be recovered first (rule 13). A mirrored topic only reuses its source's id, so that applies to it
+        // only if a broker has the id on disk.
         let adopts = object.own_id() != Some(id) && (object.mirror().is_none() || self.disks.know(id));
         let mirror = self.mirror_of_new_partitions(object, found);
         if runs.iter().any(|(chunk, _)| runs.first().is_some_and(|(first, _)| first != chunk)) {
@@ -336,7 +339,7 @@ fn refuse_replicas(replicas: i32) -> Option<TopicReadiness> {
 enum Created {
     /// No partitions were created.
     Nothing,
-    /// New partitions are among the writes that are being planned.
+    /// The current call to [`Controller::plan`] writes new partitions.
     Some,
     /// The partitions cannot be created yet, for this reason.
     Wait(TopicReadiness),
@@ -357,8 +360,8 @@ fn lost_partition(object: &KafkaTopic, id: Uuid, found: &[StoredPartition]) -> O
     (0..known.max(last)).find(|partition| !readable(partition))
 }
 
-/// Adds the topic's status to the plan if it differs from the stored status or the status in flight. Also
-/// adds the topic id annotation once the topic has partitions.
+/// Plans a write of the KafkaTopic's status if it differs from the stored status, or from the status that is
+/// being written. Once the topic has partitions, also plans the annotation that records its topic id.
 fn write_status(
     name: &str,
     entry: &mut CachedTopic,

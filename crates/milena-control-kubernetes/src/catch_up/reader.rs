@@ -37,8 +37,8 @@ const PAGE_SIZE: u32 = 500;
 /// Time after which the API server counts as unresponsive.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The objects whose highest resourceVersion is needed. Each selection is covered by one of the broker's
-/// watches.
+/// Selects the objects whose current resourceVersion is read from the API server. The broker also watches all
+/// of these objects, so its watches eventually reach that version.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Read {
     /// The KafkaCluster.
@@ -94,7 +94,8 @@ impl Reader {
         }
     }
 
-    /// Answers the requests, and returns how many objects it listed.
+    /// Reads the requested resourceVersions from the API server and sends the replies. Returns the number of
+    /// objects listed, which counts toward the rate limit.
     async fn run_round(&mut self, mut requests: Vec<Request>) -> usize {
         let is_single_topic = |read: &Read| matches!(read, Read::Topic(_));
         let distinct = |requests: &[Request]| -> BTreeSet<Read> {
@@ -137,7 +138,7 @@ impl Reader {
                 Some(request) = self.queue.recv() => reject(request),
             }
         }
-        info!("requests that need current metadata are sent to the API server again");
+        info!("the API server responds again; resuming requests that need current metadata");
     }
 }
 

@@ -386,7 +386,7 @@ fn no_broker_is_dead_because_writes_are_slow() {
     }
     scene.second(&[0, 1]);
     for second in 0..30 {
-        // Each write takes four seconds, and no two end together.
+        // Each Lease renewal takes 4 s, and the brokers' renewals complete in different seconds.
         scene.second([&[][..], &[2], &[0], &[1]][second % 4]);
         assert_eq!(scene.alive(), [0, 1, 2], "after {second} s");
     }

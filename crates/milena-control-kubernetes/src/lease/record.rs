@@ -63,13 +63,16 @@ pub struct LeaseReport {
     pub deleted_for_good: PermanentDeletions,
     /// Bytes that newly added replicas still have to copy from this leader.
     pub to_send: u64,
-    /// The state of bucket access, if a bucket is configured.
+    /// Whether this broker can access the object storage bucket: `Ready`, or `Reason: message`. `None` if no
+    /// bucket is configured.
     pub object_storage: Option<String>,
-    /// This broker's tokens that prove the cluster's ownership of its bucket prefix. If the list is empty,
-    /// the Lease keeps the tokens of the previous process, whose volume may be gone.
+    /// The random tokens with which this broker proves that its cluster owns the bucket prefix (rule 22). If
+    /// the list is empty, the Lease keeps the previous process's tokens, because they may have been lost with
+    /// that process's volume.
     pub owner_tokens: Vec<Uuid>,
-    /// Number of etcd restores that had been seen when the API server's partition states were last compared
-    /// with the cache; `None` before the first comparison.
+    /// The count of detected etcd restores at the time when the API server's partition states were last
+    /// compared with the metadata cache; `None` before the first comparison. The Lease is not renewed until
+    /// this equals the current count.
     pub compared: Option<u32>,
 }
 
@@ -154,15 +157,15 @@ impl Incarnation {
     }
 }
 
-/// Labels the Lease as a plain renewal if only its renewal time changes. Other brokers' watches exclude that
-/// label.
+/// Adds the label `milena.dev/renewal` to the Lease if only its renewal time changes. Other brokers do not
+/// watch Leases with that label, so they are spared the renewals.
 ///
 /// `before` is the Lease being replaced, and `written` has the annotations that this process last wrote. If
-/// another writer changed the Lease while it had the label, brokers have not seen that change, so the label
-/// is omitted.
+/// another writer changed the Lease while it had the label, the other brokers missed that change. The label
+/// is then omitted, so that they receive it now.
 pub fn label_renewal(lease: &mut Lease, before: &Lease, written: &BTreeMap<String, String>) {
     let say_the_same = |one: &BTreeMap<String, String>, other: &BTreeMap<String, String>| {
-        // Only the operator reads this annotation, and it changes constantly.
+        // Ignore `milena.dev/bytes-to-send`, because it changes constantly and only the operator reads it.
         let is_for_brokers = |(name, _): &(&String, &String)| *name != names::BYTES_TO_SEND;
         one.iter().filter(is_for_brokers).eq(other.iter().filter(is_for_brokers))
     };

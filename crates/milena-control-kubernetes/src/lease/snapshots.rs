@@ -1,5 +1,5 @@
-//! Detects data that was restored from a snapshot, by comparing its record of the previous incarnation with
-//! the Lease (rule 3).
+//! Detects that a broker's volume was restored from a snapshot, by comparing what the volume recorded about
+//! the previous broker process with what the Lease says (rule 3).
 
 use std::{fmt, sync::Arc};
 
@@ -34,8 +34,8 @@ pub struct StartupEvidence {
 /// broker needs a new log generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// The highest broker epoch, `log-mark` counter and count of unclean starts that the broker may have used
-    /// after the snapshot was taken.
+    /// What is known about the broker processes that ran after the volume snapshot was taken. The broker must
+    /// not reuse their epochs and counters.
     pub since: SnapshotRestore,
     evidence: Evidence,
 }
@@ -43,10 +43,10 @@ pub struct Snapshot {
 /// Why a broker's data needs a new log generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Evidence {
-    /// The Lease or the witness file, which records the log ends outside the volume, shows that the broker
-    /// wrote newer data.
+    /// The volume is older than what the broker last wrote, according to the Lease or to the witness file (a
+    /// copy of the log end offsets, kept outside the volume).
     Older,
-    /// No Lease shows that the data is the newest.
+    /// The volume may have been restored, and no Lease confirms that it has the broker's latest writes.
     Unconfirmed,
     /// The data matches the Lease, but the Lease was not released and the witness file with the log ends is
     /// gone. This happens when a killed broker restarts in a new pod.
@@ -54,8 +54,8 @@ enum Evidence {
 }
 
 impl Snapshot {
-    /// Gives the broker a new log generation at its next start, so that no ISR or ELR entry vouches for its
-    /// possibly stale data.
+    /// Gives the broker a new log generation at its next start. Existing ISR and ELR entries name the old
+    /// generation, so the broker cannot be elected with data that may be stale.
     ///
     /// # Errors
     /// A file cannot be written.
@@ -77,7 +77,8 @@ impl fmt::Display for Snapshot {
             ),
             Evidence::Unwitnessed => write!(
                 f,
-                "the data may be incomplete: broker epoch {epoch} did not release its Lease and left no witness file in this pod"
+                "the data may be incomplete: the previous process (broker epoch {epoch}) did not release its \
+                 Lease, and this pod has no witness file to check the log end offsets against"
             ),
             Evidence::Unconfirmed => write!(
                 f,
@@ -87,8 +88,8 @@ impl fmt::Display for Snapshot {
     }
 }
 
-/// The parsed `milena.dev/log-mark` annotation. It is valid only for the Lease's current broker epoch,
-/// because earlier releases do not update it.
+/// The parsed `milena.dev/log-mark` annotation of a Lease. An annotation that names another broker epoch than
+/// the Lease is ignored, because older Milena releases renew the Lease without updating it.
 struct LeaseMark {
     mark: u64,
     /// Whether the annotation was written to a Lease with another UID, which means that this Lease was
@@ -142,7 +143,7 @@ impl StartupEvidence {
         self.has_past() && self.witness == WitnessCheck::Complete
     }
 
-    /// Returns whether a broker was registered with this data before.
+    /// Returns whether an earlier broker process has recorded its broker epoch in these data directories.
     pub fn has_past(&self) -> bool {
         self.last.epoch > 0
     }
@@ -163,29 +164,30 @@ impl StartupEvidence {
         let later = lease.and_then(|lease| later_incarnation(lease, last_epoch));
         let is_older = later.is_some() || (is_of_last_life && mark > Some(last_mark));
         let own = lease.filter(|_| !noted.as_ref().is_some_and(|noted| noted.is_restored));
-        // A killed process may have raised the `log-mark` counter on disk without publishing it in the Lease.
-        // The two values therefore have to match only after a clean shutdown.
+        // The Lease confirms the data if it belongs to the last process that used these directories. After a
+        // clean shutdown, its `log-mark` counter must also equal the counter on disk. A killed process may
+        // have raised the counter on disk without publishing it.
         let vouches =
             own.is_some() && is_of_last_life && (!clean || mark.is_none_or(|mark| mark == last_mark));
         let is_doubtful = match whereabouts {
             VolumeContinuity::Stayed => false,
             VolumeContinuity::Unknown => !vouches,
-            // After an unclean stop, the files may have been copied during the last second, which the Lease
-            // does not cover.
+            // If the files were copied and the broker did not shut down cleanly, the copy may lack writes
+            // made after the last Lease renewal. The Lease cannot reveal that.
             VolumeContinuity::Copied => !vouches || !clean,
         };
         let named =
             own.and_then(|lease| annotation(lease, names::LOG_GENERATION)?.parse::<Generation>().ok());
         let named = named.filter(|named| named.disk == self.generation.disk);
         let is_current = own.is_some() && is_of_last_life;
-        // A log generation above the one in the Lease is already new, because no partition state can refer to
-        // it yet.
+        // If the log generation on disk is higher than the Lease's, it was never published, so no ISR or ELR
+        // names it yet. It need not be raised again.
         let is_renewed =
             is_current && named.is_some_and(|named| named.unclean_starts < self.generation.unclean_starts);
-        // Without a witness file of the log end offsets, the data may lack writes that the Lease does not
-        // show: the last appends, or those of a process that never reached the API server. Only a released
-        // Lease rules out both, because a broker does not replicate after a release until it has acquired the
-        // Lease again.
+        // Without a witness file (a copy of the log end offsets, kept outside the volume), two kinds of lost
+        // writes would go unnoticed: appends after the last Lease renewal, and all writes of a process that
+        // never reached the API server. Only a released Lease rules out both, because a broker does not
+        // replicate after a release until it has acquired the Lease again.
         let is_unwitnessed = self.witness != WitnessCheck::Complete
             && !is_renewed
             && if is_current { !(vouches && own.is_some_and(is_released)) } else { !clean };
@@ -201,9 +203,9 @@ impl StartupEvidence {
         };
         let unclean_starts = match named.filter(|_| is_older || vouches) {
             Some(named) => named.unclean_starts,
-            // The new log generation needs a count of unclean starts that no later incarnation has used, even
-            // one started from this same snapshot. No count grows by one per second, so the seconds since
-            // `COUNTED_FROM` exceed all earlier counts.
+            // The new log generation needs an unclean start count that no other process has used, even a
+            // process that started from this same snapshot. No broker restarts as often as once per second,
+            // so the number of seconds since `COUNTED_FROM` exceeds every earlier count.
             None => now
                 .as_second()
                 .saturating_sub(COUNTED_FROM)
@@ -236,15 +238,16 @@ mod tests {
         with_mark(lease, mark)
     }
 
-    /// Returns startup evidence with broker epoch 4 and log mark 10.
+    /// Returns the evidence from data directories that recorded broker epoch 4 and a `log-mark` counter of
+    /// 10.
     fn found(clean: bool, whereabouts: VolumeContinuity) -> StartupEvidence {
         let last = LastIncarnation { epoch: 4, mark: 10, clean, whereabouts };
         let generation = Generation { disk: 10, unclean_starts: 5 };
         StartupEvidence { last, generation, is_distrusted: false, witness: WitnessCheck::Complete }
     }
 
-    /// Returns whether the data is certainly stale, and the count of unclean starts that the new log
-    /// generation must exceed.
+    /// Returns `None` if the data is trusted. Otherwise returns whether it is certainly stale, and the
+    /// unclean start count that its new log generation must exceed.
     fn judge(found: StartupEvidence, lease: Option<&Lease>) -> Option<(bool, u32)> {
         let now = Timestamp::from_second(COUNTED_FROM + i64::from(SECONDS)).unwrap();
         found

@@ -70,11 +70,11 @@ pub struct Copies {
 }
 
 impl Copies {
-    /// Reads all copies and returns their contents, newest first. An unreadable copy takes its directory
-    /// offline, if another copy is readable.
+    /// Reads the metadata cache file of each log directory and returns their contents, newest first. If one
+    /// file is unreadable but another is readable, the unreadable file's log directory is taken offline.
     ///
     /// # Errors
-    /// No copy is readable, or one has an unknown format.
+    /// No file is readable, or a file has an unknown format.
     pub fn open(
         homes: Vec<CacheLocation>,
         generation: Generation,
@@ -131,7 +131,7 @@ impl Copies {
                 Ok(()) => {
                     kept += 1;
                     if let Some(outage) = copy.outage.ends() {
-                        info!(file = %copy.home.file.display(), ?outage, "writes to a copy of the metadata cache recovered");
+                        info!(file = %copy.home.file.display(), ?outage, "this copy of the metadata cache is up to date again");
                     }
                 }
                 Err(error) => failures.push((copy, error)),

@@ -42,9 +42,9 @@ pub enum FileError {
     /// An I/O operation failed.
     #[error("cannot {action} {path}: {source}")]
     Io {
-        /// The operation.
+        /// The operation that failed, such as `open`.
         action: &'static str,
-        /// The file.
+        /// Path of the metadata cache file.
         path: PathBuf,
         /// The operating system's error.
         source: io::Error,
@@ -54,7 +54,7 @@ pub enum FileError {
         "{path} has format {version}, and this version of Milena reads {VERSION}: move the file away to start with an empty metadata cache"
     )]
     Version {
-        /// The file.
+        /// Path of the metadata cache file.
         path: PathBuf,
         /// The file's format version.
         version: u32,
@@ -84,7 +84,7 @@ pub enum Record {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         authorization: Option<Authorization>,
     },
-    /// A broker.
+    /// A broker's addresses, rack and features.
     Broker {
         /// Broker id.
         id: i32,
@@ -146,10 +146,10 @@ pub enum Record {
     },
     /// The broker epoch of the incarnation that wrote the file.
     BrokerEpoch {
-        /// The Lease's `leaseTransitions`.
+        /// The broker epoch, which Kubernetes stores as `leaseTransitions` in the broker's Lease.
         epoch: i32,
     },
-    /// The end of a write.
+    /// Marks the end of the records that were written together.
     Written {
         /// The sequence number, which increases with each write.
         number: u64,
@@ -198,7 +198,7 @@ impl File {
         Ok((File { path, generation, open: None, whole: 0, length: 0 }, content))
     }
 
-    /// Redirects appends to `as_in`, so that they fail like writes to that file.
+    /// Makes later appends fail in tests, by sending them to the file `as_in`, such as `/dev/full`.
     #[cfg(test)]
     pub(super) fn let_writes_fail(&mut self, as_in: &str) {
         self.open = Some(OpenOptions::new().write(true).open(as_in).unwrap());

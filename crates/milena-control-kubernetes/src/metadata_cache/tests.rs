@@ -91,7 +91,8 @@ fn the_cache_survives_a_restart() {
     assert_eq!(known.cluster_id, second.cluster_id);
 }
 
-/// The brokers that host these topics may not have joined the new cluster yet.
+/// When a volume moves to a new cluster, its broker remembers even the topics that it does not host, because
+/// the brokers that host them may not have joined yet.
 #[test]
 fn topics_of_the_cluster_that_the_volumes_come_from_stay_known() {
     let dir = tempfile::tempdir().unwrap();
@@ -105,7 +106,8 @@ fn topics_of_the_cluster_that_the_volumes_come_from_stay_known() {
         all.sort_by_key(|topic| topic.id);
         all
     };
-    // Within one cluster, a broker forgets a vanished topic that it does not host.
+    // While the cluster ID stays the same, the broker forgets a topic that disappears if it hosts no replica
+    // of it.
     memory.remember(&image(&topics[..1]));
     assert_eq!(missing(&memory), []);
     memory.remember(&image(&topics));
@@ -160,7 +162,8 @@ fn a_new_log_generation_cannot_start_from_the_cache() {
         MetadataCache::open(vec![CacheLocation::file(dir.path().join("memory"))], 0, LOST).unwrap();
     assert!(again.resume().is_none());
     assert_eq!(again.broker_epoch(), 7);
-    // The cached epochs are still enforced.
+    // Although the broker cannot start from the cache, it still rejects partition states older than the
+    // cached states.
     let shown = again.remember(&image(&[topic(1, "a", &[Some(state(3, 9))])]));
     assert_eq!(shown.topic("a").unwrap().partitions, [None]);
 }

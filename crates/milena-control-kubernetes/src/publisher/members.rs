@@ -28,7 +28,8 @@ pub struct Members {
     /// The addresses and keys from the KafkaPartitions object `<cluster>-members`; `None` until that object
     /// has been seen.
     named: Option<members::Members>,
-    /// The last input and output of `confirm`: the brokers according to the Leases, and the verified brokers.
+    /// Caches the last call to `confirm`: the brokers as their Leases describe them, and the same brokers
+    /// after verification against their registered addresses and keys.
     shown: Option<(Brokers, Brokers)>,
 }
 
@@ -208,7 +209,8 @@ mod tests {
         assert_eq!(shown.brokers[&2].features, Features::default());
         assert_eq!(known(0).2, told('0').internal, "a broker trusts its own endpoint");
         assert!(members.confirm(seen.clone()).brokers.ptr_eq(&shown.brokers), "nothing is new");
-        // Neither another object nor a changed Lease has any effect.
+        // A registration in any object but the members object is ignored, and so is a different key in a
+        // broker's Lease.
         name(&mut members, "demo-0", &[("broker-3", format!("epoch=1 port=9091 key={}", key('3')))]);
         let seen = image(&[(0, told('0')), (1, told('d'))]);
         assert_eq!(members.confirm(seen).brokers[&1].internal, endpoint);

@@ -58,9 +58,9 @@ impl Registrar {
                 PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
             match PATIENCE.wait_for(api.patch_metadata(&object, &parameters, &Patch::Merge(patch))).await {
                 Some(Ok(_)) => info!(object, %registration, "registered as a cluster member"),
-                // The operator re-creates the object.
+                // No warning is needed, because the operator re-creates a missing members object.
                 Some(Err(kube::Error::Api(status))) if status.code == 404 => {
-                    debug!(object, "members object not found")
+                    debug!(object, "cannot register as a cluster member: the members object is missing")
                 }
                 Some(Err(error)) => {
                     warn!(object, %error, "failed to register as a cluster member; retrying");

@@ -1,10 +1,12 @@
-//! Watches the brokers' Leases without their renewals, whose traffic would grow with the square of the broker
-//! count.
+//! Watches the brokers' Leases, but skips routine renewals. If every broker received every renewal, the
+//! traffic would grow with the square of the broker count.
 //!
-//! A renewal that changes nothing else carries a label that this watch excludes. The operator sees all writes
-//! and marks the Leases of dead brokers. Operator 0.1.0 leaves the label on when it does so, and therefore
-//! all writes are watched until the KafkaCluster shows that a later operator is running. Brokers of
-//! version 0.1.0 set no label and watch all writes.
+//! A broker labels its Lease when a write changes only the renewal time, and this watch excludes that label.
+//! The operator sees all writes. When a broker dies, the operator marks its Lease as dead and removes the
+//! label, so the other brokers see that.
+//!
+//! Operator 0.1.0 does not remove the label, so all writes are watched until the KafkaCluster shows that a
+//! later operator is running. Brokers of version 0.1.0 set no label and watch all writes.
 
 use std::time::Duration;
 
@@ -32,8 +34,8 @@ const LIST_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Returns whether the operator is new enough to remove the renewal label when it marks a Lease as dead.
 /// Brokers then need not watch each other's renewals.
 pub fn operator_detects_failures(cluster: &KafkaCluster) -> bool {
-    // Older operators drop the `Members` condition with their first status update, so the condition proves
-    // that a newer operator is running.
+    // Only newer operators set the KafkaCluster's `Members` condition, and an older operator removes it with
+    // its first status update. The condition therefore proves that a newer operator is running.
     members::are_known(cluster)
 }
 
@@ -76,7 +78,7 @@ impl Leases {
         let mut judges = self.operator_detects_failures.subscribe();
         let now = judges.wait_for(Option::is_some).await.ok().and_then(|now| *now);
         let is_over = async move {
-            // The sender lives as long as the watches.
+            // This cannot fail, because the channel's sender outlives the Lease watches.
             let _ = judges.changed().await;
         };
         let events = match now {
@@ -92,20 +94,22 @@ impl Leases {
         events.take_until(Box::pin(is_over)).boxed()
     }
 
-    /// Translates an event of the watch that excludes renewals into events about all Leases.
+    /// Translates an event of the filtered watch, which omits Leases with the renewal label, into the events
+    /// that a watch of all Leases would produce.
     async fn widen(
         self,
         event: watcher::Result<Event<Guarded<Lease>>>,
     ) -> Vec<watcher::Result<Event<Guarded<Lease>>>> {
         match event {
             Ok(Event::Init | Event::InitApply(_)) => Vec::new(),
-            // The watch resumes from a version before this list, so it misses no later change.
+            // The filtered list omits Leases with the renewal label, so list all Leases instead. The watch
+            // continues from the earlier, filtered list, so no later change is missed.
             Ok(Event::InitDone) => {
                 let all = self.list_all().await.into_iter().map(Event::InitApply);
                 [Event::Init].into_iter().chain(all).chain([Event::InitDone]).map(Ok).collect()
             }
-            // The watch reports a Lease that got the renewal label as deleted, so ignore the event. If the
-            // Lease was really deleted, its broker re-creates it.
+            // When a Lease gets the renewal label, it stops matching the selector and the watch reports it as
+            // deleted. Ignore that. If a live broker's Lease was really deleted, the broker re-creates it.
             Ok(Event::Delete(Guarded(Ok(lease)))) if !record::is_holder_gone(&lease) => Vec::new(),
             event => vec![event],
         }

@@ -45,11 +45,12 @@ fn objects_deleted_with_their_crd_keep_their_state() {
     assert!(seen(&mut objects, vec![Event::Delete(topic("a")), Event::Delete(topic("b"))]).is_empty());
     assert!(objects.settle(None).is_empty() && objects.crd_check_at.is_some(), "the check is repeated");
     assert!(objects.settle(Some(false)).is_empty() && objects.crd_check_at.is_none());
-    // The CRD is back, and so is one of the objects.
+    // The deleted CRD is installed again, and only topic `a` has been re-created so far.
     let again = vec![Event::Init, Event::InitApply(topic("a")), Event::InitDone];
     assert_eq!(seen(&mut objects, again), ["applied a", "listed"]);
     assert!(objects.settle(Some(true)).is_empty(), "the other object may be re-created soon");
-    // A deliberate deletion is reported, unless the object is re-created before the check.
+    // While the CRD exists, a deletion is reported, unless the object is re-created before the CRD check
+    // runs.
     seen(&mut objects, vec![Event::Delete(topic("a")), Event::Delete(topic("b")), Event::Apply(topic("a"))]);
     assert_eq!(objects.settle(Some(true)).into_iter().map(show).collect::<Vec<_>>(), ["gone b"]);
 }

@@ -119,7 +119,8 @@ fn held_partitions_have_no_state() {
         (sample.partition(0).is_some(), sample.partition(1).is_some(), sample.partition_count(), held)
     };
     assert_eq!(known(&assembler), (true, true, 2, 0));
-    // An etcd restore is declared, and the KafkaPartitions object has not acknowledged it.
+    // An administrator declares an etcd restore. Until the operator records it in the KafkaPartitions object,
+    // all partition states are hidden.
     assembler.set_declared(Some("true".to_owned()));
     assert_eq!(known(&assembler), (false, false, 2, 2));
     object.spec.restored = "true".to_owned();
@@ -130,7 +131,7 @@ fn held_partitions_have_no_state() {
     assembler.apply_partitions(&object);
     assembler.set_declared(None);
     assert_eq!(known(&assembler), (true, true, 2, 0));
-    // The partition is on hold because a broker reported a newer state.
+    // The operator puts partition 0 on hold, because broker 2 knows a newer state than the stored state.
     object.spec.held = [(key(ID, 0), "broker 2".to_owned())].into();
     assembler.apply_partitions(&object);
     assert_eq!(known(&assembler), (false, true, 2, 1));

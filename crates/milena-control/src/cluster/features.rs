@@ -19,7 +19,8 @@ pub const SHARE_VERSION: &str = "share.version";
 /// The feature that enables Streams groups.
 pub const STREAMS_VERSION: &str = "streams.version";
 
-/// Lets followers serve consumers that did not request follower fetching. Not advertised to clients.
+/// The feature of a broker that, as a follower, can serve consumers that did not request follower fetching.
+/// It is not listed in ApiVersions responses.
 pub const NEARBY_READS: &str = "milena.nearby.reads.version";
 
 /// The feature of a broker that reads its cluster's bucket. Tiered records are removed from local disks only

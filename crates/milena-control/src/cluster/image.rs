@@ -62,11 +62,11 @@ pub struct ClusterImage {
 /// The entity that a config belongs to, as in `kafka-configs.sh`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Entity<'a> {
-    /// All brokers.
+    /// The cluster-wide default for all brokers.
     AllBrokers,
-    /// One broker.
+    /// The broker with this id.
     Broker(i32),
-    /// One group.
+    /// The group with this group id.
     Group(&'a str),
 }
 
@@ -79,7 +79,7 @@ impl From<Option<i32>> for Entity<'_> {
 /// The stored config of brokers and groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
-    /// Config of all brokers.
+    /// Cluster-wide config, which applies to every broker without an override.
     pub all: Config,
     /// Per-broker overrides, by broker id.
     #[serde(default)]
@@ -90,7 +90,7 @@ pub struct Settings {
     /// The cluster's own defaults, for config keys that are set nowhere else.
     #[serde(default)]
     pub usual: Config,
-    /// Desired number of brokers, or 0 if unknown.
+    /// Number of brokers that the KafkaCluster's spec asks for, or 0 if unknown.
     #[serde(default)]
     pub brokers: i32,
 }

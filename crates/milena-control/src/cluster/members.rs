@@ -26,8 +26,9 @@ impl ClusterImage {
         self.brokers.values().any(|broker| broker.alive && broker.is_first_release_at(from))
     }
 
-    /// Returns whether the operator was rolled back to Milena's first release, which does not authenticate
-    /// with a key. This is assumed if a first-release broker has no operator key in its Lease.
+    /// Returns whether the operator appears to run Milena's first release (0.1.0), which does not
+    /// authenticate with a key. This is assumed if a broker of that release has no operator key in its Lease,
+    /// as after a rollback.
     pub fn has_first_operator(&self) -> bool {
         self.brokers.values().any(|broker| broker.is_first_release() && broker.operator.is_none())
     }

@@ -28,9 +28,9 @@ pub enum FileError {
     /// An I/O operation failed.
     #[error("cannot {action} {path}: {source}")]
     Io {
-        /// The operation.
+        /// The operation that failed, as a verb for the message.
         action: &'static str,
-        /// The file.
+        /// Path of the file or directory on which the operation failed.
         path: PathBuf,
         /// The operating system's error.
         source: io::Error,
@@ -40,9 +40,9 @@ pub enum FileError {
         "{path} is not a valid object: {reason}. Milena wrote this file; restore it from a backup or move it elsewhere"
     )]
     Content {
-        /// The file.
+        /// Path of the invalid file.
         path: PathBuf,
-        /// Why it is invalid.
+        /// Why the file's content is invalid.
         reason: String,
     },
 }

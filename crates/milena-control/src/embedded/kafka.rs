@@ -102,7 +102,8 @@ impl OnDisk {
         let me = dirs.opened().first().map(|dir| dir.node_id());
         let mut adoption = Adoption { topics: Vec::new(), position: Some(position) };
         for (id, topic) in quorum.topics {
-            // All of the topic's data may be in an unavailable log directory.
+            // Adopt a topic without local logs too if it has a replica on this broker and a log directory is
+            // unavailable, because its logs may be in that directory.
             let may_be_away = || {
                 let mut partitions = topic.partitions.values();
                 dirs.has_unavailable_dirs()

@@ -46,7 +46,7 @@ pub enum Manifest {
     Topic(Box<KafkaTopic>),
     /// A user.
     User(Box<KafkaUser>),
-    /// Another cluster to follow.
+    /// A KafkaMirror, which copies topics from another Kafka cluster.
     Mirror(Box<KafkaMirror>),
     /// A schema to register. It is stored in the registry, not in a file.
     Schema(Box<KafkaSchema>),
@@ -58,7 +58,7 @@ pub enum Manifest {
 #[derive(Debug, thiserror::Error)]
 #[error("{}:{line}: {field}{message}", file.display())]
 pub struct ManifestError {
-    /// The file.
+    /// Path of the manifest file that has the error.
     pub file: PathBuf,
     /// Line number, starting at 1.
     pub line: usize,
@@ -213,7 +213,7 @@ impl Document<'_> {
             let hint =
                 if is_text { "; put strings that look like numbers or booleans in quotes" } else { "" };
             let message = match value.get("kind").and_then(Value::as_str) {
-                // The value may be a password.
+                // Omit the offending value from the message for these kinds, because it may be a password.
                 Some("Secret" | "KafkaUser" | "KafkaMirror") => yaml::without_value(&message),
                 _ => message,
             };
@@ -255,7 +255,7 @@ impl Document<'_> {
         self.check_name(file, cluster.metadata.name.as_deref())?;
         if !(1..=100).contains(&cluster.spec.brokers) {
             let message =
-                format!("{} is out of range; allowed in one process: 1 to 100", cluster.spec.brokers);
+                format!("{} is out of range; allowed in standalone mode: 1 to 100", cluster.spec.brokers);
             return Err(self.wrong(file, &["spec", "brokers"], &message));
         }
         self.check_config(file, &["spec", "config"], &cluster.spec.config, settings::check_broker)?;
@@ -308,7 +308,7 @@ impl Document<'_> {
     fn check_user(&self, file: &Path, user: &KafkaUser) -> Result<(), ManifestError> {
         self.check_name(file, user.metadata.name.as_deref())?;
         if user.spec.user_name.as_ref().is_some_and(|name| name.is_empty() || name.starts_with("User:")) {
-            let message = "allowed: Kafka's name of the user, without the User: prefix";
+            let message = "invalid user name; allowed: a non-empty Kafka user name without the User: prefix";
             return Err(self.wrong(file, &["spec", "userName"], message));
         }
         self.check_quotas(file, &["spec", "quotas"], user.spec.quotas.as_ref())?;

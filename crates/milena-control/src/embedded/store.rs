@@ -76,8 +76,8 @@ pub struct Store {
     epochs: BTreeMap<i32, i64>,
     /// Current state of the brokers in this process.
     brokers: BTreeMap<i32, (BrokerInfo, Broker)>,
-    /// Ids of all brokers, or only the first id, from which the others are numbered. The first id is 0 unless
-    /// the data directory has another.
+    /// The brokers' ids. If the set has only one id, the other brokers are numbered consecutively from it.
+    /// That id is 0 unless the data directory was created with another broker id.
     broker_ids: BTreeSet<i32>,
     /// Whether this process created the KafkaCluster.
     fresh: bool,
@@ -181,7 +181,8 @@ impl Store {
         Ok(())
     }
 
-    /// Names the cluster. This is possible only once, because KafkaPartitions names include it.
+    /// Renames the default KafkaCluster. This works only once and only before any topic exists, because the
+    /// names of KafkaPartitions objects include the cluster name.
     pub fn rename_cluster(&mut self, name: &str) -> Result<(), Refusal> {
         let old = self.cluster.metadata.name.clone().unwrap_or_default();
         if old == name {
@@ -234,8 +235,8 @@ impl Store {
         self.epochs.get(&broker).copied()
     }
 
-    /// Increments a broker's epoch. If the disk is full, the broker still serves its data in its previous
-    /// leader epochs.
+    /// Increments, stores and returns a broker's epoch. A failure to store it is only logged, so that a
+    /// broker with a full disk can still start and serve its data in its previous leader epochs.
     pub fn next_epoch(&mut self, broker: i32) -> i64 {
         let epoch = self.epochs.get(&broker).copied().unwrap_or(0).saturating_add(1);
         if let Err(error) = self.files.put(BROKERS, &broker.to_string(), &BrokerRecord { broker, epoch }) {
@@ -404,7 +405,10 @@ impl Store {
                 self.cluster = cluster;
                 self.controller.settle(settled);
             }
-            Err(error) => warn!(%error, "cannot store which brokers have their share of partitions"),
+            Err(error) => warn!(
+                %error,
+                "cannot store the list of brokers that have received their share of partitions"
+            ),
         }
     }
 
@@ -445,8 +449,8 @@ impl Store {
             ..Cluster::from(&self.cluster)
         };
         if !others.is_empty() {
-            // Broker IDs may have gaps, and only pools can have arbitrary IDs. So treat all brokers after the
-            // first as members of a pool.
+            // The broker ids may have gaps. The controller numbers ordinary brokers consecutively and allows
+            // arbitrary ids only in broker pools, so present all brokers after the first as pool members.
             (cluster.brokers, cluster.pooled) = (1, others);
         }
         self.controller.apply_cluster(Some(cluster));

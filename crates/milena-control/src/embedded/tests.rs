@@ -205,7 +205,8 @@ fn applying_twice_changes_nothing() {
     assert!(error.contains("cannot shrink from 2 to 1"), "{error}");
     std::fs::write(&file, text.replace("partitions: 2", "partitions: 3")).unwrap();
     assert_eq!(embedded.apply(&manifest::read(&file).unwrap()).unwrap(), ["kafkatopic/sample configured"]);
-    // The cluster may be named with a namespace, as from an application's namespace.
+    // `spec.cluster` may have the form `namespace/name`, as in manifests written for another Kubernetes
+    // namespace.
     let of = |cluster: &str| {
         std::fs::write(&file, text.replace("demo, partitions: 2", &format!("{cluster}, partitions: 3")))
             .unwrap();

@@ -51,7 +51,8 @@ pub fn without_value(message: &str) -> String {
 pub fn object<T: DeserializeOwned>(value: &Value) -> Result<T, String> {
     serde_json::from_str(&value.to_string()).map_err(|error| {
         let message = error.to_string();
-        // The position in the intermediate JSON would be misleading.
+        // Drop the line and column from serde's message. They refer to the intermediate JSON, not to the
+        // user's YAML.
         message.rsplit_once(" at line ").map_or(message.clone(), |(what, _)| what.to_owned())
     })
 }

@@ -94,7 +94,7 @@ enum MoveKind {
     Replica,
     /// Reduces traffic by moving leadership to an existing replica.
     Leader,
-    /// Reduces traffic by moving leadership to a new replica.
+    /// Reduces traffic by creating a replica on another broker and making that replica the leader.
     LeaderOnNewReplica,
 }
 
@@ -197,8 +197,8 @@ impl<'a> MovePlanner<'a> {
         self.hosts.iter().filter(|(_, host)| !host.is_full).map(move |(id, host)| (*id, host.level(resource)))
     }
 
-    /// Selects moves off the overloaded brokers in `due`, up to the concurrency limit, and applies their
-    /// effect to the simulated load.
+    /// Selects moves that relieve the overloaded brokers in `due`, up to the limit of concurrent moves. Each
+    /// selected move updates the planner's copy of the brokers' load, so later moves take it into account.
     pub(super) fn choose(
         &mut self,
         due: &[(Resource, i32)],
@@ -261,7 +261,8 @@ impl<'a> MovePlanner<'a> {
         (fits && self.exceeds(resource, high.1, low.1, 2)).then(|| fall.saturating_mul(2 * gap - fall - rise))
     }
 
-    /// Builds a move of the given kind between two brokers, if it is allowed.
+    /// Builds a move of the given kind from the overloaded broker in `why` to the less loaded broker. Returns
+    /// `None` if zones, racks or disk space do not allow it.
     fn arrange(
         &self,
         way: MoveKind,
@@ -283,7 +284,8 @@ impl<'a> MovePlanner<'a> {
         let gone = match way {
             MoveKind::Leader => None,
             MoveKind::Replica => Some(Some(from).filter(may_replace)?),
-            // If the new replica shares a rack with a follower, it replaces that follower.
+            // The new replica normally replaces the old leader's replica. If that is not allowed, for example
+            // because a follower is in the new replica's rack, it replaces a follower.
             MoveKind::LeaderOnNewReplica => {
                 let mut all = std::iter::once(from).chain(replicas.iter().copied());
                 Some(all.find(|gone| may_replace(gone) && self.keeps_disks_even(*gone, to, weight.size))?)

@@ -66,8 +66,8 @@ impl Samples {
         self.last_move = Some(now);
     }
 
-    /// Adds the usage from one poll of the brokers. An imbalance calls for moves once it has appeared in more
-    /// than `needed` samples.
+    /// Adds one sample: the disk usage and traffic from one poll of all brokers. Partitions move off a broker
+    /// once it has been overloaded in more than `needed` samples.
     pub(super) fn add(
         &mut self,
         answers: BTreeMap<i32, Response>,
@@ -92,8 +92,8 @@ impl Samples {
         for (resource, id) in planner.all() {
             let overloaded_samples = self.overloaded_samples.entry((resource, id)).or_default();
             *overloaded_samples = match *overloaded_samples > needed {
-                // Keep moving until the imbalance is half the tolerance. Otherwise the next small change
-                // would start moves again.
+                // Once moves have started, the broker counts as overloaded until its imbalance is down to
+                // half the tolerance. Otherwise the next small change in load would start moves again.
                 true if planner.is_worth_moves(resource, id) => *overloaded_samples,
                 true => 0,
                 false if planner.difference(resource, id).is_some() => *overloaded_samples + 1,
@@ -155,7 +155,8 @@ impl BrokerSamples {
         let mut latest = BrokerLoad::of(answer);
         let mut other = latest.used.saturating_sub(latest.logs);
         if let Some(before) = before.as_ref().filter(|before| is_after_move && before.other < other) {
-            // Ignore moved logs that await deletion, or they would cause further moves off this broker.
+            // The logs of partitions that just moved away stay on disk for a while and look like other data.
+            // Ignore that growth, or it would cause further moves off this broker.
             other = before.other;
             latest.used = latest.logs.saturating_add(other);
         }

@@ -48,8 +48,9 @@ pub(super) fn admit(
     }
     let mut record = known.cloned().unwrap_or_else(|| first_record(mirror, snapshot));
     let uid = mirror.object.metadata.uid.clone().unwrap_or_default();
-    // A re-created KafkaMirror inherits the persisted state of the deleted KafkaMirror. If the cutover was
-    // already decided, the new spec's `serving: Source` must not count as a failback request.
+    // A re-created KafkaMirror (new uid) inherits the persisted state of its predecessor. If the cutover
+    // already happened or can no longer be aborted, the new spec's `serving: Source` is probably an old
+    // manifest, and must not start a failback.
     record.has_stale_spec |= record.plan.uid != uid && (record.decided || record.plan.phase == Phase::Here);
     let annotations = mirror.object.metadata.annotations.as_ref();
     let annotation = |key: &str| annotations.and_then(|all| all.get(key)).map_or("", |value| value.trim());
@@ -78,7 +79,8 @@ fn first_record(mirror: &WantedMirror, snapshot: &MirrorSnapshot<'_>) -> MirrorR
         true => status.is_some_and(|status| status.phase == Phase::Here),
         false => snapshot.following().next().is_none(),
     };
-    // Start with a higher round number than any cutover or failback attempt that brokers may still be in.
+    // Cutover and failback attempts are numbered. Start above the highest number that any broker reports, so
+    // that a report on an old attempt is not mistaken for a current one.
     let round = snapshot.reports().map(|report| report.round.saturating_add(1)).max().unwrap_or_default();
     let may_be_missing =
         status.filter(|_| was_cut).map(|status| status.may_be_missing.clone()).unwrap_or_default();

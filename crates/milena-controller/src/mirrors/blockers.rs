@@ -13,8 +13,8 @@ const MAX_STORED: usize = 200;
 /// condition.
 const MAX_LISTED: usize = 1_500;
 
-/// Stores the failed checks that concern a topic's data in the mirror's record, because the reporting broker
-/// forgets them when it restarts. A stored check is removed when its topic is deleted or cut over.
+/// Persists the failed cutover checks that concern a topic's data, because the broker that reported them
+/// forgets them when it restarts. A stored failure is removed when its topic is deleted or cut over.
 pub(super) fn store_topic_blockers(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
     let MirrorRecord { plan, topic_blockers: stored, .. } = record;
     for blocker in snapshot.blockers(plan).filter(|blocker| blocker.topic_id.is_some()) {

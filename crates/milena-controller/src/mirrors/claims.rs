@@ -1,10 +1,13 @@
-//! Lets a mirror claim topics that already exist in this cluster, so that they start following the source
-//! (rule 15).
+//! Lets a mirror take over ("claim") topics that already exist in this cluster, so that they start following
+//! the source (rule 15).
 //!
-//! 1. The plan lists the topics, and brokers block writes to them.
+//! 1. The operator lists the topics in the mirror plan, its instructions to the brokers. Brokers block writes
+//!    to them.
 //! 2. Each leader compares its log with the source's.
-//! 3. Topics that match in all partitions are recorded as decided. The others leave the plan, which unblocks them.
-//! 4. The partitions get `mirror=` by compare-and-swap. A topic leaves the plan once all its leaders have applied that.
+//! 3. The operator records the decision to claim the topics that match in all partitions. It removes the
+//!    other topics from the list, which unblocks them.
+//! 4. The operator sets `mirror=` in the partition states, by compare-and-swap. It removes a topic from the
+//!    list once all the topic's leaders have seen that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +26,8 @@ const MAX_TOPICS: usize = 200;
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay after an attempt in which a topic could not be claimed for the mirror.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
-/// Minimum and maximum interval between broker polls while a mirror is claiming topics.
+/// Minimum and maximum interval between requests for the brokers' progress while a mirror is taking over
+/// existing topics.
 const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
 
 /// The partitions of each topic that the mirror is claiming, with the results of their leaders' comparisons
@@ -88,14 +92,15 @@ impl Claimer {
         if now < self.retry_at || !snapshot.too_old.is_empty() {
             return;
         }
-        // Skip the topics that already follow the mirror. A broker's report may be too old to reflect that.
+        // Skip the topics that already follow the mirror, because an outdated broker report may still list
+        // them as candidates for a takeover.
         let claimed: BTreeSet<Uuid> = snapshot.fully_following_topics();
         let reports = || snapshot.reports().map(|report| &report.found.topics);
         let candidates = reports().flat_map(|report| &report.candidates).filter(|id| !claimed.contains(*id));
         let topics: BTreeSet<Uuid> = candidates.take(MAX_TOPICS).copied().collect();
         if !topics.is_empty() {
-            // Give this takeover attempt a higher number than any that brokers report, because the mirror's
-            // persisted state may have a lower number after it was re-created or restored.
+            // Number this takeover attempt above every attempt that brokers report. The persisted number
+            // alone may be too low if the mirror's state was re-created or restored from a backup.
             let last = reports().map(|report| report.claim_round).fold(claims.round, i64::max);
             *claims = Claims { round: last.saturating_add(1), topics, decided: false };
         }
@@ -138,9 +143,9 @@ fn differs(partitions: &[(&Partition<'_>, Option<ClaimOutcome>)]) -> bool {
     partitions.iter().any(|(_, outcome)| *outcome == Some(ClaimOutcome::Differs))
 }
 
-/// Returns whether writes to a topic that the mirror is taking over no longer need to be blocked by the
-/// mirror plan. That is the case if a log differs from the source's, or if all leaders have seen `mirror=` in
-/// the partition state. A leader that got the new mirror plan before that state would accept writes in
+/// Returns whether brokers can stop blocking writes to a topic that the mirror is taking over. They can if a
+/// log differs from the source's, so that the takeover has failed, or if all leaders have seen `mirror=` in
+/// their partition state. A leader that was unblocked before it saw `mirror=` would accept client writes in
 /// between.
 fn is_finished(partitions: &[(&Partition<'_>, Option<ClaimOutcome>)]) -> bool {
     differs(partitions) || partitions.iter().all(|(_, outcome)| *outcome == Some(ClaimOutcome::Follows))

@@ -32,7 +32,8 @@ pub(super) fn list(snapshot: &MirrorSnapshot<'_>, round: i64, now: Timestamp) ->
         let offsets = by_topic.get(topic).into_iter().flatten().map(offset).collect::<Vec<_>>().join(",");
         let from_offsets = if offsets.len() <= room { offsets } else { String::new() };
         room = room.saturating_sub(from_offsets.len());
-        // Subtract 2 s, because the lag is rounded down and the report is slightly out of date.
+        // Estimate the time after which source records may be missing. Go back 2 s more than the lag, because
+        // the lag is rounded down and the broker's report is slightly out of date.
         let since = lag.and_then(|lag| {
             Timestamp::from_second(now.as_second().saturating_sub(lag.seconds).saturating_sub(2))
                 .ok()

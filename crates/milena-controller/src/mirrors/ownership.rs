@@ -1,5 +1,6 @@
-//! Corrects a mirror's persisted record from the states of its partitions. After an etcd restore, the
-//! partition states are newer than the record (rule 13), so they determine which cluster serves (rule 15).
+//! Corrects a mirror's persisted cutover state from the states of its partitions. An etcd restore rolls the
+//! persisted state back, whereas partition states are recovered from the brokers (rule 13). The partition
+//! states therefore determine which cluster serves clients (rule 15).
 
 use milena_crds::KafkaMirrorSpec;
 use milena_crds::mirror::{MirrorRecord, PartitionSet, Phase, Serving};
@@ -7,8 +8,8 @@ use milena_crds::mirror::{MirrorRecord, PartitionSet, Phase, Serving};
 use super::MirrorNote;
 use super::snapshot::MirrorSnapshot;
 
-/// Maximum number of topics with diverged partitions in a mirror plan. All mirror plans of a cluster share
-/// one Secret.
+/// Maximum number of topics that a mirror lists as diverged from the source. The limit bounds the size of the
+/// Secret that holds the state of all mirrors.
 const MAX_DIVERGED_TOPICS: usize = 5_000;
 
 /// Corrects the mirror's record from its partition states before the next cutover or failback step. Returns
@@ -21,15 +22,15 @@ pub(super) fn reconcile(
     let note = detect_cutover(record, snapshot);
     resume_failback(record, snapshot);
     track_diverged(record, snapshot);
-    // A spec that predates the cutover must not trigger a failback. Once a spec without a failback request
-    // has been seen, any later request is deliberate, so clear the flag that blocks it.
+    // `has_stale_spec` keeps a spec from before the cutover from starting a failback. Clear it once the spec
+    // stops asking for a failback, because any later request is deliberate.
     record.has_stale_spec &= spec.serving == Serving::Source && spec.keep_source_in_step;
     note
 }
 
-/// Records a cutover if no partition follows the source although the mirror's persisted state says that the
-/// source serves. A broker has to confirm the cutover, because this operator may not have seen a recent
-/// failback in the partition states yet.
+/// Detects a cutover that the mirror's persisted state has forgotten, as after an etcd restore: the state
+/// says that the source serves clients, but no partition follows the source. A broker must confirm this,
+/// because the operator's partition states may merely lag behind a recent failback.
 fn detect_cutover(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) -> Option<MirrorNote> {
     let plan = &mut record.plan;
     let is_before_cutover = !matches!(plan.phase, Phase::Here | Phase::Returning) && !record.decided;
@@ -45,8 +46,8 @@ fn detect_cutover(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) -> O
     Some(MirrorNote { mirror, warning: true, reason, message: message.to_owned() })
 }
 
-/// Returns to the failback phase if a topic joined the mirror just before the failback ended. Brokers stay in
-/// that phase until the topic follows the source too.
+/// Reopens a completed failback if a topic joined the mirror just before it ended and does not follow the
+/// source yet. Brokers stay in the failback phase until that topic follows the source too.
 fn resume_failback(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
     let round = record.plan.round;
     if record.plan.phase == Phase::Following
@@ -64,8 +65,8 @@ fn resume_failback(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
 /// empty its log.
 fn track_diverged(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
     let plan = &mut record.plan;
-    // Do not change the mirror plan during a cutover or failback, because brokers would restart their work on
-    // it.
+    // Leave the list of diverged partitions unchanged during a cutover or failback, because any change of the
+    // brokers' instructions makes them restart their work on the current phase.
     if !matches!(plan.phase, Phase::Following | Phase::Here) {
         return;
     }

@@ -26,7 +26,8 @@ pub struct Switch {
     pub mirror: Option<Arc<str>>,
 }
 
-/// The mirror state that [`Controller::plan`] needs.
+/// What [`Controller::plan`] needs to know about KafkaMirrors: which cluster serves each mirror's topics, and
+/// which partitions must start or stop following their source.
 #[derive(Debug, Default)]
 pub(crate) struct Mirrored {
     /// For each mirror name, whether the source cluster still serves the mirror's topics. `None` until the
@@ -42,8 +43,9 @@ impl Mirrored {
 }
 
 impl Controller {
-    /// Applies the mirrors' persisted records and the names of all KafkaMirrors. The names are needed because
-    /// brokers may see a mirror's first mirror plan before the operator gets the response to its write.
+    /// Applies the mirrors' persisted state and the names of all KafkaMirrors. A KafkaMirror without
+    /// persisted state counts as following its source, because brokers may act on its first write before the
+    /// operator gets the response.
     pub fn apply_mirrors<'a>(&mut self, records: &MirrorRecords, objects: impl Iterator<Item = &'a str>) {
         let mut all: BTreeMap<String, bool> = objects.map(|name| (name.to_owned(), true)).collect();
         for (name, record) in records {
@@ -56,7 +58,8 @@ impl Controller {
             all.insert(name.clone(), source_serves);
         }
         if self.mirrored.source_serves.as_ref().is_none_or(|known| !known.keys().eq(all.keys())) {
-            // A topic's status reports whether its mirror is missing.
+            // The set of mirrors changed. Reconcile all mirrored topics, because their status reports whether
+            // their KafkaMirror is missing.
             let mirrored = self.topics.iter().filter(|(_, entry)| entry.object.mirror().is_some());
             self.dirty.extend(mirrored.map(|(name, _)| name.clone()));
         }
@@ -93,8 +96,8 @@ impl Controller {
             return followed(found).cloned();
         }
         let name = object.mirror()?;
-        // If in doubt, make the partition follow the mirror. It then rejects writes, which can be corrected
-        // later.
+        // If the mirrors' persisted state has not been read yet, assume that the source still serves the
+        // topic. At worst the new partition rejects writes until that is corrected.
         let source_serves =
             self.mirrored.source_serves.as_ref().is_none_or(|all| all.get(name) == Some(&true));
         source_serves.then(|| name.into()).filter(|_| !name.contains([' ', '=']))

@@ -40,7 +40,7 @@ const FEW_RECORDS: i64 = 1_000;
 const MANY_RECORDS: i64 = 1_000_000;
 const FEW_SECONDS: i64 = 2;
 
-/// The timers of one mirror.
+/// The timeouts and retry backoff of one mirror's cutover or failback.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     /// The mirror's last seen phase, attempt number and `spec.serving`. `since` is the time at which they
@@ -64,7 +64,7 @@ pub(super) struct Outcome {
     pub(super) is_hurried: bool,
 }
 
-/// The inputs and the mutable state of one step of one mirror.
+/// Everything that one call to `Mirrors::step` needs to advance the cutover or failback of one KafkaMirror.
 pub(super) struct Round<'a> {
     pub(super) object: &'a KafkaMirror,
     pub(super) snapshot: &'a MirrorSnapshot<'a>,
@@ -131,8 +131,8 @@ impl Round<'_> {
         self.now.monotonic.saturating_sub(self.progress.since)
     }
 
-    /// Returns the partitions to switch between mirrored and local, because their `mirror=` field does not
-    /// match the mirror's record.
+    /// Returns the partitions that must start or stop following the source, because the `mirror=` field in
+    /// their state does not match the mirror's cutover or failback decision yet.
     fn switches(&self) -> Vec<Switch> {
         let (plan, snapshot) = (&self.record.plan, self.snapshot);
         let name = Arc::from(plan.name.as_str());
@@ -152,7 +152,8 @@ impl Round<'_> {
                     .map(|one| one.switch(Some(&name)))
                     .collect()
             }
-            // Outside a failback, `mirror=` is only set when the mirror claims an existing topic.
+            // In the other phases, only the takeover of an existing topic makes partitions follow the source,
+            // and `claims` handles that.
             _ => Vec::new(),
         }
     }
@@ -295,7 +296,8 @@ impl Round<'_> {
             );
             return self.enter(Phase::Following);
         }
-        // The source may have become unavailable during the failback.
+        // Allow a forced cutover in the middle of a failback, because the source cluster may have become
+        // unavailable.
         if self.object.spec.serving == Serving::Here && self.may_force_cutover() {
             return self.begin_forced_cutover();
         }
@@ -354,7 +356,7 @@ impl Round<'_> {
 
     fn extent(&self) -> String {
         let took = self.now.monotonic.saturating_sub(self.progress.round_begun).as_millis();
-        format!("{} partitions; the round took {took} ms", self.snapshot.partitions.len())
+        format!("{} partitions; the switchover took {took} ms", self.snapshot.partitions.len())
     }
 
     fn note(&mut self, warning: bool, reason: &str, message: String) {

@@ -35,8 +35,8 @@ impl Partition<'_> {
         Switch { key: self.key, partition_epoch: self.partition_epoch, mirror: mirror.cloned() }
     }
 
-    /// Returns the leader, and the key under which it reports the result of comparing its log with the
-    /// source's in the current partition epoch.
+    /// Returns the partition's leader, and the key (topic id, partition, partition epoch) under which the
+    /// leader reports whether its log matches the source's.
     pub(super) fn leadership(&self) -> Option<(i32, ComparedPartition)> {
         Some((self.leader?, ComparedPartition(self.key.topic_id, self.key.partition, self.partition_epoch)))
     }
@@ -85,8 +85,8 @@ impl<'a> MirrorSnapshot<'a> {
     ) -> Self {
         let live = controller.brokers.iter().filter(|(_, broker)| broker.liveness != Liveness::Dead);
         let report = |id: &i32| reports.get(id)?.iter().find(|report| report.name == name);
-        // A desired broker that is down still counts as too old for mirrors, because it will return with the
-        // same release.
+        // Check the release of brokers that are down too, if they are still in the spec, because they will
+        // come back with the same release.
         let counts =
             |id: i32| controller.is_alive(id) || controller.cluster.iter().any(|cluster| cluster.wants(id));
         let too_old =
@@ -182,7 +182,8 @@ impl<'a> MirrorSnapshot<'a> {
         self.reports().filter(counts).flat_map(|report| &report.found.troubles)
     }
 
-    /// Returns the failed checks that brokers report. Cutover blockers do not carry over to a failback.
+    /// Returns the failed checks that brokers report against a cutover or failback. After a cutover, reports
+    /// from earlier phases are ignored, so that they do not block a failback.
     pub(super) fn blockers(&self, plan: &MirrorPlan) -> impl Iterator<Item = &'a Blocker> {
         let counts = move |report: &&MirrorReport| plan.phase != Phase::Here || is_current(report, plan);
         self.reports().filter(counts).flat_map(|report| &report.found.blockers)
@@ -209,7 +210,7 @@ impl<'a> MirrorSnapshot<'a> {
 
     /// Returns what the next cutover or failback phase has to wait for, according to the brokers.
     pub(super) fn awaited(&self) -> Option<&'a str> {
-        let claims = (!self.claimed.is_empty()).then_some("existing topics are being claimed");
+        let claims = (!self.claimed.is_empty()).then_some("the mirror is still taking over existing topics");
         self.reports().find_map(|report| report.found.waits_for.first()).map(String::as_str).or(claims)
     }
 
@@ -243,7 +244,8 @@ impl<'a> MirrorSnapshot<'a> {
             return Some(awaited.to_owned());
         }
         let ready = self.ready(plan);
-        // A cutover does not wait for partitions that an earlier cutover made local.
+        // A cutover waits only for partitions that still follow the source, not for those that an earlier
+        // cutover already switched to this cluster.
         let mirrored = self.partitions.iter().filter(|partition| match plan.phase {
             Phase::Draining => false,
             Phase::Holding => partition.follows,

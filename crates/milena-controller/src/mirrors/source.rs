@@ -20,7 +20,8 @@ const SETTINGS: [(&str, &str); 8] = [
 ];
 /// The Secret key that holds a whole properties file.
 const PROPERTIES: &str = "client.properties";
-/// Maximum total size of the configuration, in bytes. All mirror plans of a cluster share one Secret.
+/// Maximum total size of a mirror's client configuration, in bytes. It is limited because the configurations
+/// of all mirrors must fit in one Secret.
 const MAX_BYTES: usize = 400 * 1024;
 
 /// Returns the client configuration for connecting to the source cluster.
@@ -66,7 +67,8 @@ pub fn refuse_files(client: ClientProperties) -> Result<ClientProperties, String
     let names_file = |(name, value): &(&String, &String)| {
         name.ends_with(".location")
             || name.ends_with(".endpoint.url")
-            // Match the option's name, because its value can be obscured by escapes.
+            // This JAAS option can hold a `file:` URL. Look for the option's name instead of the URL, because
+            // escapes can disguise the URL.
             || *name == "sasl.jaas.config" && value.contains("oauth.token.endpoint.uri")
     };
     match client.0.iter().find(names_file).map(|(name, _)| name) {

@@ -147,8 +147,8 @@ fn condition(
     }
 }
 
-/// Returns Events for the problems that are new in a status. Skips transient reasons, and reasons for which
-/// cutovers and failbacks publish their own Events.
+/// Returns an Event for each problem condition that is in the KafkaMirror status `new` but not in `old`.
+/// Skips transient problems, and those that a cutover or failback already reports in its own Events.
 #[must_use]
 pub fn new_troubles(
     mirror: &str,

@@ -161,7 +161,7 @@ fn wait_for_unresponsive_broker_times_out() {
 fn topic_waits_for_absent_broker_that_may_have_its_logs() {
     let mut world = moved(2, 1);
     make(&mut world);
-    // Broker 0 has no logs of the topic but knows that it existed.
+    // Broker 0 has no logs of the topic, but lists it because it remembers the topic's metadata.
     let remembered = DiskTopic { in_sync: BTreeMap::new(), ..records(&world, &[], &[]) };
     lists(&mut world, 0, [(OLD, remembered)]);
     world.now += SignedDuration::from_hours(1);

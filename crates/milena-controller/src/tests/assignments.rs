@@ -68,7 +68,8 @@ fn invalid_assignment_is_reported_until_corrected() {
     annotate(&mut world, "a", &[(names::ASSIGN, "0=2,0")]);
     world.settle();
     assert_eq!((replicas(&world), world.reason("a").as_str()), (vec![vec![2, 0]], "Ready"));
-    // If there are no partitions to create, the annotation is reported and removed.
+    // An assignment annotation that comes after all partitions exist is removed, with an `InvalidAssignment`
+    // Event.
     world.notes.clear();
     for late in ["all of it", "1=0,1"] {
         annotate(&mut world, "a", &[(names::ASSIGN, late)]);

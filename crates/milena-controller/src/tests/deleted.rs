@@ -123,7 +123,8 @@ fn restored_large_topic_keeps_its_replicas_and_objects() {
     let (before, objects) = (world.states("large"), world.objects_of("large"));
     let id = delete(&mut world, "large");
     assert!(records(&world).iter().all(|record| record.count == 2 || record.count == 300));
-    // Other topics do not take the soft-deleted topic's space in the KafkaPartitions objects.
+    // A soft-deleted topic's space in the KafkaPartitions objects stays reserved, so it returns to the same
+    // objects although another topic was created meanwhile.
     world.create("other", 300);
     world.settle();
     world.create_with("large", World::spec(300), Some(id));
@@ -233,7 +234,8 @@ fn earlier_client_deletion_does_not_make_kubectl_deletion_permanent() {
     let id = delete(&mut world, "a");
     world.create_with("a", three_replicas(2), Some(id));
     world.settle();
-    // The report refers to the uid of the previous KafkaTopic.
+    // A broker still requests the permanent deletion of the previous KafkaTopic. The restored KafkaTopic has
+    // another uid, so it is unaffected.
     deletes_for_a_client(&mut world, id, id);
     world.settle();
     assert_eq!(world.states("a").len(), 2);

@@ -15,7 +15,7 @@ fn a_restarted_leader_leads_again_in_a_new_epoch() {
     for state in world.states("a") {
         assert_eq!((state.leader, state.leader_epoch, state.partition_epoch), (Some(0), 1, 1));
     }
-    // The leader epoch also rises if the broker restarts while no operator is running.
+    // A leader's restart raises the leader epoch even if no operator was running at the time.
     world.start(0, true);
     world.restart_controller();
     world.settle();

@@ -100,7 +100,8 @@ fn no_recovery_election_while_a_member_is_down() {
     world.kill(2);
     world.settle();
     assert_eq!((asked(&world), &world.states("a")[0]), (vec![], &before));
-    // Broker 2 is asked after it restarts. So is broker 1, which has restarted since it responded.
+    // After both restart, broker 2 is asked for its log end offset. Broker 1 is asked again, because the
+    // restart invalidates its earlier response.
     world.start(1, false);
     world.start(2, false);
     world.settle();
@@ -117,7 +118,8 @@ fn member_with_intact_log_is_elected_normally() {
     world.settle();
     answer(&mut world, 0, 1, 1);
     answer(&mut world, 1, 1, 1);
-    // Broker 2's Lease was stale. It still has the generation that its ISR entry names.
+    // Broker 2 reports the log generation that is recorded in the ISR, so it has lost nothing. The different
+    // generation in its Lease was stale.
     for (key, epoch) in world.controller.wanted_log_ends().remove(&2).unwrap() {
         let kept = Report { generation: before.in_isr(2).unwrap(), ..report(&world, 2, 1, 1, epoch) };
         world.controller.apply_log_end(2, key, kept);

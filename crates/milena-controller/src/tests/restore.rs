@@ -130,7 +130,7 @@ fn reported_newer_state_is_verified_first() {
     world.kill(0);
     world.settle();
     assert_eq!(world.states("a")[0], stored);
-    // The broker had only seen a stale event and knows no newer state.
+    // False alarm: broker 2 responds with the stored state. It had only received a stale watch event.
     answer(&mut world, 2, Some(&stored));
     assert_ne!(world.states("a")[0], stored);
     assert!(world.chunks.values().all(|object| object.held.is_empty()));

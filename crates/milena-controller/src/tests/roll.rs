@@ -122,7 +122,8 @@ fn outdated_broker_that_is_down_restarts_immediately() {
     let down = old(Stage::Unready);
     assert_eq!(next(&world, &[down; 3]), Next::Restart(2));
     assert_eq!(next(&world, &[down, down, old(Stage::Ending)]), Next::Restart(1));
-    // A broker that only stalled briefly recovers faster than it could restart.
+    // Brokers 0 and 1 count as dead but their pods are still ready, so they have only stalled briefly.
+    // Waiting for them is faster than restarting them.
     assert!(matches!(next(&world, &[OLD, OLD, old(Stage::Ending)]), Next::Wait(_)));
     // Liveness is unknown because the operator has just started.
     (0..3).for_each(|id| world.set_liveness(id, Liveness::Unknown));
@@ -144,7 +145,8 @@ fn unavoidable_unavailability_does_not_block_restarts() {
 
 #[test]
 fn stalled_restart_proceeds_if_lagging_brokers_are_running() {
-    // The config that the rolling restart corrects may be the reason why brokers do not catch up.
+    // Brokers may be failing to catch up because of the very config that the rolling restart corrects, so the
+    // restart must not wait for them forever.
     let mut world = world(3, 3, 2);
     leave_in_sync(&mut world, &[0]);
     assert_eq!(next(&world, &[OLD, OLD, OLD]), Next::Restart(2), "broker 2 is in no ISR");
@@ -322,7 +324,7 @@ proptest! {
             if next == Next::Nothing && fault.is_none() {
                 return Ok(());
             }
-            // One unavailable broker advances by one step.
+            // Move one broker that is not ready a step toward ready: re-create its pod, or start its process.
             let away = all.by_broker.iter().find(|(_, pod)| pod.stage != Stage::Ready).map(|(id, pod)| (*id, *pod));
             if let Some((broker, pod)) = away {
                 if pod.stage == Stage::Unready {

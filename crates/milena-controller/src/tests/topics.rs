@@ -373,7 +373,8 @@ fn conflict_on_one_object_leaves_no_gap_in_a_new_or_growing_topic() {
             } else {
                 world.create("a", 530);
             }
-            // A new topic's first 64 partitions do not fit into KafkaPartitions object 0.
+            // A new topic starts in KafkaPartitions object 1, because its first 64 partitions do not fit into
+            // object 0. Shift the failing object accordingly.
             world.step_with_conflict(failing + u32::from(initial == 0));
             if restarts {
                 world.restart_controller();

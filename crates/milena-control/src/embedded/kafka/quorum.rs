@@ -79,7 +79,7 @@ pub fn read(dir: &Path) -> Result<Quorum, String> {
     Ok(reading.finish())
 }
 
-/// The files of the log's folder, by offset.
+/// The snapshot and segment files of the KRaft metadata log, by the offset in their names.
 #[derive(Default)]
 struct Files {
     snapshots: BTreeMap<i64, PathBuf>,

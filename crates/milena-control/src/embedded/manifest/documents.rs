@@ -17,7 +17,8 @@ pub fn documents(text: &str) -> Vec<Document<'_>> {
             && (rest.is_empty() || rest.starts_with(char::is_whitespace))
         {
             ends.push(position);
-            // A document may start on the same line.
+            // The next document begins right after `---`, because YAML allows content on the separator's
+            // line.
             starts.push((number, position + 3));
         }
         position += line.len();

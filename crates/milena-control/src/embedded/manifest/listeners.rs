@@ -1,4 +1,5 @@
-//! Validates `spec.listeners` as Kubernetes does, apart from their authentication config.
+//! Validates `spec.listeners` in standalone mode as the API server would. The listeners' authentication
+//! config is checked separately, by `crate::listeners::check`.
 
 use milena_crds::listeners::Listener;
 

@@ -39,7 +39,8 @@ impl Store {
         if self.topics.values().any(|object| object.topic_name() == topic.name) {
             warn!(
                 topic = topic.name, topic_id = %topic.id,
-                "not adopting a topic because another one has the same name; delete one of the two"
+                "not adopting a topic from Apache Kafka, because a Milena topic has the same name; delete \
+                 one of the two"
             );
             return Ok(false);
         }
@@ -70,7 +71,7 @@ impl Store {
             topic = topic.name,
             partitions = changed.spec.partitions,
             settings = topic.settings(),
-            "topic was changed by Apache Kafka"
+            "updating an adopted topic whose config or partition count was changed in Apache Kafka"
         );
         changed.metadata.generation = changed.metadata.generation.map(|generation| generation + 1);
         self.put_topic(changed)
@@ -92,7 +93,7 @@ impl Store {
             .map(|(name, _)| name.clone())
             .collect();
         for name in objects {
-            info!(object = name, "topic was deleted by Apache Kafka");
+            info!(object = name, "deleting an adopted topic that was deleted in Apache Kafka");
             self.forget(&name)?;
         }
         Ok(())
@@ -111,10 +112,12 @@ impl Store {
         Ok(())
     }
 
-    /// Makes the broker that has the logs the leader of the partitions adopted from Apache Kafka, in a leader
-    /// epoch no lower than the epoch on disk. Call it after the controller has run. No client has seen the
-    /// topics in `new`, so they keep exactly the epoch on disk. If Kafka runs again, its next epoch is then
-    /// higher.
+    /// Makes broker `me`, which has the logs, the leader of the partitions adopted from Apache Kafka. Call it
+    /// after the controller has run.
+    ///
+    /// The leader epoch is never lower than the epoch on disk. The newly adopted topics in `new` get exactly
+    /// the epoch on disk, which is safe because no client has seen them yet. If Kafka later runs on these
+    /// directories again, its next epoch is then higher than Milena's.
     pub fn pin(
         &mut self,
         adoption: &Adoption,

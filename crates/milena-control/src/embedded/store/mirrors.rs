@@ -20,7 +20,7 @@ use uuid::Uuid;
 use super::Store;
 use crate::{Refusal, embedded::files::FileError, mirrors::no_such_mirror};
 
-/// Directory names. All of them may contain passwords.
+/// Names of the directories that store mirror state. The files in all three may contain passwords.
 const OBJECTS: &str = "kafkamirrors";
 const APPLIED: &str = "applied-mirrors";
 const RECORDS: &str = "mirrors";
@@ -38,7 +38,7 @@ pub struct StoredMirrors {
 }
 
 struct StoredMirror {
-    /// The object with its latest status.
+    /// The KafkaMirror with its latest status.
     object: Arc<KafkaMirror>,
     applied: Applied,
     /// The status in the file, and when it was written.
@@ -111,7 +111,8 @@ impl Store {
             Some(_) => "configured",
             None => "created",
         };
-        // Write the object first, so that the manifest is applied again if the second write is lost.
+        // Write the KafkaMirror before the record of what was last applied. If the process stops in between,
+        // the manifest still counts as changed and is applied again.
         self.files.put_secret(OBJECTS, &name, &object)?;
         self.files.put_secret(APPLIED, &name, &applied)?;
         self.mirrors.all.insert(name, StoredMirror { object: Arc::new(object), applied, written: None });
@@ -141,8 +142,8 @@ impl Store {
         !self.mirrors.all.is_empty() || !self.mirrors.records.is_empty()
     }
 
-    /// Advances each mirror and returns the time until the next step. [`Store::decide`] switches the
-    /// partitions.
+    /// Advances each mirror's cutover or failback, and returns the time until the next call is due. The next
+    /// [`Store::decide`] makes partitions start or stop following their source.
     pub fn step_mirrors(&mut self, reports: &Reports) -> Result<Duration, FileError> {
         let StoredMirrors { all, records, rounds, begun } = &mut self.mirrors;
         let wanted = |mirror: &StoredMirror| WantedMirror {

@@ -17,7 +17,8 @@ impl Store {
         let is_restored = topic.earlier.is_some();
         let (id, object_name) = self.add(topic)?;
         if let Err(error) = self.decide() {
-            // Roll back, because a topic without partitions is unusable.
+            // The partitions could not be stored, so remove the new KafkaTopic again. A topic without
+            // partitions is unusable.
             if is_restored {
                 self.remove(&object_name)?;
             } else {

@@ -41,8 +41,8 @@ fn build_fixture(cluster: &Cluster) -> Fixture {
     fixture
 }
 
-/// Advances one minute. Checks that moves keep the rack spread, fill no disk, and return to no broker in
-/// `left`.
+/// Advances one minute. Checks that moves keep each partition spread over racks and fill no disk, and that no
+/// partition returns to a broker that it has left. `left` collects those (partition, broker) pairs.
 fn pass_checked(fixture: &mut Fixture, left: &mut BTreeSet<(usize, i32)>) {
     let (before, filled) = (fixture.states(), fixture.percentages());
     fixture.pass(1);
@@ -90,7 +90,8 @@ proptest! {
     fn balancing_converges_across_operator_restarts(cluster in cluster()) {
         let mut fixture = build_fixture(&cluster);
         converge(&mut fixture);
-        // Partitions may now return to brokers that they left.
+        // Skip ahead 8 days at a time, so that partitions may return to brokers that they left. Balancing
+        // must still come to rest.
         let rests = (0..4).any(|_| {
             fixture.world.now += SignedDuration::from_hours(8 * 24);
             fixture.world.restart_controller();

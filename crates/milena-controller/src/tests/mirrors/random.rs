@@ -29,8 +29,8 @@ struct Run {
     operators: [Operator; 2],
     /// The mirror plan that each broker acts on.
     plans: [MirrorPlan; 2],
-    /// Partitions with a record that the other cluster lacks, and whether each followed the source when that
-    /// record was written.
+    /// Partitions that have a record in only one of the two clusters. The value is whether the partition was
+    /// following the source when that record was written.
     unshared: BTreeMap<PartitionKey, bool>,
     random: u64,
 }
@@ -86,7 +86,8 @@ impl Run {
         let now = self.fixture.now();
         if !self.operators[index].permitted.is_empty() {
             let mut permitted = std::mem::take(&mut self.operators[index].permitted);
-            // KafkaPartitions objects are written one at a time, so only some partitions may be switched.
+            // Switch only some of the partitions, as when the operator pauses between its writes of
+            // KafkaPartitions objects.
             permitted.truncate(1 + self.below(3));
             self.fixture.world.controller.permit_switches(permitted);
             self.fixture.world.settle();
@@ -179,7 +180,8 @@ fn cutover_and_failback_lose_no_records() {
     for seed in 0..24 {
         let (mut run, mut sleeper) = (Run::new(seed), 0);
         for _ in 0..1_000 {
-            // The worst time for an operator to pause is just before it switches partitions.
+            // Make an operator likely to pause just before it switches partitions between mirrored and local,
+            // because a late switch is the most dangerous case.
             let is_permitted = run.operators.each_ref().map(|operator| !operator.permitted.is_empty());
             if run.below(if is_permitted[1 - sleeper] && !is_permitted[sleeper] { 2 } else { 200 }) == 0 {
                 sleeper = 1 - sleeper;

@@ -58,7 +58,7 @@ impl Index {
     /// Adds or updates an object.
     pub fn apply(&mut self, object: &KafkaTopic) -> Difference {
         let name = object.name_any();
-        let Some(id) = object.topic_id().filter(|id| self.may_have(object, &name, *id)) else {
+        let Some(id) = object.topic_id().filter(|id| self.may_use_id(object, &name, *id)) else {
             return Difference { changed: false, former: self.remove(&name) };
         };
         let topic = Arc::from(object.topic_name());
@@ -83,7 +83,7 @@ impl Index {
 
     /// Returns whether `object` may use the topic ID `id`. If another KafkaTopic has that ID, `object` may be
     /// a copy of it, so the operator must first confirm the ID in the status.
-    fn may_have(&self, object: &KafkaTopic, name: &str, id: Uuid) -> bool {
+    fn may_use_id(&self, object: &KafkaTopic, name: &str, id: Uuid) -> bool {
         let served = object.status.as_ref().filter(|status| {
             let mut reasons = status.conditions.iter().map(|one| one.reason.as_str());
             status.partitions > 0 && !reasons.any(|reason| matches!(reason, "NameTaken" | "InvalidName"))

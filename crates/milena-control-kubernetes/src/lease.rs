@@ -286,7 +286,7 @@ impl LeaseRenewer {
             let began = Instant::now();
             let done = tokio::select! {
                 done = self.renew_or_acquire(&report) => done,
-                () = until_stop_is_blocked(&mut stops) => Err(Failure::Timeout),
+                () = until_write_delays_shutdown(&mut stops) => Err(Failure::Timeout),
             };
             let took = if done.is_ok() { began.elapsed() } else { Duration::ZERO };
             // Pause after two slow renewals in a row. Otherwise a renewal would always be in flight, and the
@@ -511,7 +511,7 @@ async fn read<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, Fa
 
 /// Completes once [`ATTEMPT_TIMEOUT`] has passed and the broker has stopped. The caller then abandons its
 /// Lease write, so that a slow write does not delay the shutdown.
-async fn until_stop_is_blocked(reports: &mut watch::Receiver<LeaseReport>) {
+async fn until_write_delays_shutdown(reports: &mut watch::Receiver<LeaseReport>) {
     sleep(ATTEMPT_TIMEOUT).await;
     // A closed channel also means that the broker has stopped.
     let _ = reports.wait_for(|report| report.phase == Phase::Stopped).await;

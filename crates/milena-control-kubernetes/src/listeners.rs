@@ -79,7 +79,7 @@ impl Listeners {
                     && !self.seen
                     && self.wanted.borrow().served.is_some()
                 {
-                    self.seen = is_wanted(client, place).await;
+                    self.seen = has_custom_listeners(client, place).await;
                 }
                 self.take(change);
                 if is_answer {
@@ -142,7 +142,7 @@ impl Listeners {
 
 /// Returns whether the KafkaCluster has custom listeners. Returns true if the read fails, so that the
 /// listeners are kept.
-async fn is_wanted(client: &Client, place: &BrokerIdentity) -> bool {
+async fn has_custom_listeners(client: &Client, place: &BrokerIdentity) -> bool {
     let clusters: Api<KafkaCluster> = Api::namespaced(client.clone(), &place.namespace);
     let found = clusters.get_opt(&place.cluster).await;
     found.map_or(true, |cluster| cluster.is_some_and(|cluster| cluster.spec.listeners.is_some()))

@@ -336,7 +336,7 @@ impl MetadataCache {
             if newest.partitions == new.partitions {
                 self.refused.retain(|(id, _)| *id != new.id);
             } else {
-                shown.put_topic(Arc::new(self.without_older(&newest, &new)));
+                shown.put_topic(Arc::new(self.without_stale_states(&newest, &new)));
                 remembered.put_topic(newest.clone());
             }
             // A missing topic that returns needs a new record in the cache file even if its partition states
@@ -360,14 +360,14 @@ impl MetadataCache {
         shown.unkept = true;
         for (name, old) in own {
             if let Some(new) = shown.topic(&name).cloned() {
-                shown.put_topic(Arc::new(self.as_remembered(&new, old.as_deref())));
+                shown.put_topic(Arc::new(self.with_cached_local_states(&new, old.as_deref())));
             }
         }
         Arc::new(shown)
     }
 
     /// Returns `new` with this broker's own partitions reset to their states in `old`.
-    fn as_remembered(&self, new: &Topic, old: Option<&Topic>) -> Topic {
+    fn with_cached_local_states(&self, new: &Topic, old: Option<&Topic>) -> Topic {
         let mut topic = new.clone();
         for (index, state) in topic.partitions.iter_mut().enumerate() {
             let was = old.and_then(|old| old.partitions.get(index)).cloned().flatten();
@@ -397,7 +397,7 @@ impl MetadataCache {
     }
 
     /// Returns the topic without its stale partition states, and logs each stale partition once.
-    fn without_older(&mut self, newest: &Topic, new: &Topic) -> Topic {
+    fn without_stale_states(&mut self, newest: &Topic, new: &Topic) -> Topic {
         let mut shown = new.clone();
         for (index, (partition, newest)) in shown.partitions.iter_mut().zip(&newest.partitions).enumerate() {
             if partition == newest {
@@ -435,7 +435,7 @@ impl MetadataCache {
         if records.is_empty() && !self.rewrite {
             return true;
         }
-        let all = || everything(image, missing, self.broker_epoch);
+        let all = || all_records(image, missing, self.broker_epoch);
         let written = self.copies.write(records, durable, all);
         self.rewrite = written.is_err();
         let done = written.is_ok();
@@ -461,7 +461,7 @@ impl MetadataCache {
     }
 }
 
-fn everything(
+fn all_records(
     image: &ClusterImage,
     missing: &HashMap<Uuid, Missing>,
     epoch: i32,

@@ -80,7 +80,7 @@ impl Topics {
         if let Some(object) = claimant {
             // Ask the API server whether the KafkaTopic still exists. The local index lags behind deletions,
             // and a client may re-create a topic right after deleting it.
-            self.check_free(&object, &topic.name).await?;
+            self.check_topic_absent(&object, &topic.name).await?;
         }
         let former = topic.earlier.as_ref().and_then(|earlier| earlier.object.clone());
         let new = [names::object_name(&topic.name), names::object_name_in(&self.cluster, &topic.name)];
@@ -92,7 +92,7 @@ impl Topics {
                 Err(Failure::Refused(status)) if status.code == 409 => {}
                 Err(failure) => return Err(failure.into()),
             }
-            self.check_free(&name, &topic.name).await?;
+            self.check_topic_absent(&name, &topic.name).await?;
             // The object describes another topic, for example one of another cluster in this namespace.
         }
         let message = format!(
@@ -104,7 +104,7 @@ impl Topics {
     }
 
     /// Fails with TOPIC_ALREADY_EXISTS if the API server has a KafkaTopic named `object` that describes `topic`.
-    async fn check_free(&self, object: &str, topic: &str) -> Result<(), Refusal> {
+    async fn check_topic_absent(&self, object: &str, topic: &str) -> Result<(), Refusal> {
         let found = with_retries(Retry::Always, || self.api.get_opt(object)).await.map_err(Refusal::from)?;
         if found.is_some_and(|found| self.is_topic(&found, topic)) {
             Err(exists(topic, object))

@@ -55,7 +55,7 @@ pub mod quotas;
 pub mod users;
 
 /// Maximum number of topics that are created concurrently.
-const TOPICS_AT_ONCE: usize = 32;
+const MAX_CONCURRENT_CREATIONS: usize = 32;
 
 /// What a broker needs from the control plane.
 ///
@@ -80,7 +80,7 @@ pub trait ControlPlane: Send + Sync {
     /// Creates several topics and returns the results in order.
     fn create_topics(&self, topics: Vec<NewTopic>) -> BoxFuture<'_, Vec<Result<Uuid, Refusal>>> {
         let made: Vec<_> = topics.into_iter().map(|topic| self.create_topic(topic)).collect();
-        Box::pin(stream::iter(made).buffered(TOPICS_AT_ONCE).collect())
+        Box::pin(stream::iter(made).buffered(MAX_CONCURRENT_CREATIONS).collect())
     }
 
     /// Raises a topic's partition count to `count`. `assignment` has the replicas of the new partitions, or

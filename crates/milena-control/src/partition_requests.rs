@@ -23,7 +23,7 @@ pub fn growth(topic: &KafkaTopic, count: i32, assignment: &Moves) -> Result<Opti
             topic.topic_name()
         ));
     }
-    let mut all = noted(topic, names::ASSIGN);
+    let mut all = requested_assignments(topic, names::ASSIGN);
     if now == count && assignment.0.iter().all(|(partition, ids)| all.0.get(partition) == Some(ids)) {
         return Ok(None);
     }
@@ -44,7 +44,7 @@ pub fn growth(topic: &KafkaTopic, count: i32, assignment: &Moves) -> Result<Opti
 /// Returns the annotations for a reassignment, where `replicas` is the topic's new replication factor.
 /// Earlier requests that have not started are kept.
 pub fn reassignment(topic: &KafkaTopic, moves: &Moves, replicas: Option<i32>) -> Annotations {
-    let mut all = noted(topic, names::REASSIGN);
+    let mut all = requested_assignments(topic, names::REASSIGN);
     all.0.extend(moves.0.clone());
     let own = own_replicas(topic, moves, replicas);
     [(names::REASSIGN, Some(all.to_string())), (names::OWN_REPLICAS, own)].into()
@@ -67,7 +67,7 @@ pub fn annotate(topic: &mut KafkaTopic, annotations: Annotations) {
 }
 
 /// Parses the replica assignments that an annotation of the KafkaTopic already requests.
-fn noted(topic: &KafkaTopic, annotation: &str) -> Moves {
+fn requested_assignments(topic: &KafkaTopic, annotation: &str) -> Moves {
     topic.annotations().get(annotation).and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 

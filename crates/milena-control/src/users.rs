@@ -8,7 +8,7 @@ use milena_crds::{KafkaUserSpec, credentials::UserCredentials, names, user::User
 use crate::quotas::{self, QuotaChanges, QuotaSubject};
 
 /// The wildcard user.
-const EVERYBODY: &str = "*";
+const WILDCARD_USER: &str = "*";
 
 /// ACLs to add to and remove from a user.
 #[derive(Clone, Debug, Default)]
@@ -83,7 +83,7 @@ pub fn new_spec(cluster: &str, object: &str, user: &str) -> KafkaUserSpec {
 
 /// Returns the preferred name and the fallback name for a user's KafkaUser.
 pub fn object_names(cluster: &str, user: &str) -> [String; 2] {
-    let first = if user == EVERYBODY { "everybody".to_owned() } else { names::object_name(user) };
+    let first = if user == WILDCARD_USER { "everybody".to_owned() } else { names::object_name(user) };
     [first, names::object_name_in(cluster, user)]
 }
 

@@ -163,7 +163,7 @@ impl Controller {
         let speaks = |id: &i32| self.brokers.get(id).is_none_or(|broker| broker.lists_topics);
         let unheard: BTreeSet<i32> =
             cluster.ids().filter(|id| speaks(id) && !self.disks.listings.contains_key(id)).collect();
-        let found = self.on_disks(object.topic_name(), !unheard.is_empty(), writes);
+        let found = self.adoptable_ids(object.topic_name(), !unheard.is_empty(), writes);
         let own = object.own_id().unwrap_or_default();
         let choose = format!(
             "set the annotation {} to the topic id to use, or to {own} to start with an empty topic",
@@ -200,7 +200,7 @@ impl Controller {
     ///
     /// `some_unheard` is true if a broker has not listed the topics on its disks. Topics without any known
     /// log are then included too, because their logs may be on that broker.
-    fn on_disks(&self, name: &str, some_unheard: bool, writes: &Writes<'_>) -> Vec<Uuid> {
+    fn adoptable_ids(&self, name: &str, some_unheard: bool, writes: &Writes<'_>) -> Vec<Uuid> {
         let may_be_there = |topic: &DiskTopic| some_unheard || !topic.logs.is_empty();
         let is_nobodys = |id: &Uuid| {
             self.disks.of(*id).any(|(_, topic)| may_be_there(topic))

@@ -90,7 +90,7 @@ impl Election<'_> {
         if let Some(broker) = found {
             return self.elect(broker, ElectionReason::Elected);
         }
-        if let Some(recovered) = self.recover_alone() {
+        if let Some(recovered) = self.recover_sole_member() {
             return Some((recovered, ElectionReason::Recovered));
         }
         let unknown = |member: &Member| {
@@ -176,7 +176,7 @@ impl Election<'_> {
     /// Re-elects a partition's only ISR or ELR member after it has restarted with its disk but possibly
     /// without its unsynced records. With a single member there are no logs to compare, so it leads at once
     /// (rule 8).
-    fn recover_alone(&self) -> Option<PartitionState> {
+    fn recover_sole_member(&self) -> Option<PartitionState> {
         let mut members = self.state.isr.iter().chain(&self.state.elr);
         let (Some(only), None) = (members.next(), members.next()) else { return None };
         let broker = self.brokers.get(&only.broker).filter(|broker| self.serves(broker))?;

@@ -68,7 +68,8 @@ impl Controller {
         // A new broker has its full share only if no partition could still move to it, including partitions
         // that are being reassigned now.
         let view = View { hosts: &hosts, share, load: writes.load() };
-        let waits = |to: &i32| found.values().any(|(_, state)| view.improve(state, *to).is_some());
+        let waits =
+            |to: &i32| found.values().any(|(_, state)| view.best_move_of_partition(state, *to).is_some());
         joining.into_iter().filter(|to| !waits(to)).collect()
     }
 
@@ -102,7 +103,7 @@ impl View<'_> {
         let enough = self.most(to);
         let mut best: Option<(i64, PartitionKey, Vec<i32>)> = None;
         for (key, state) in partitions {
-            let Some((gain, next)) = self.improve(state, to) else { continue };
+            let Some((gain, next)) = self.best_move_of_partition(state, to) else { continue };
             if best.as_ref().is_none_or(|(known, ..)| gain > *known) {
                 best = Some((gain, key, next));
             }
@@ -114,7 +115,7 @@ impl View<'_> {
     }
 
     /// Returns an upper bound of how much any move to broker `to` can improve the balance (the gain of
-    /// [`Self::improve`]).
+    /// [`Self::best_move_of_partition`]).
     fn most(&self, to: i32) -> i64 {
         let to = self.load.share(to);
         let shares = || self.hosts.keys().map(|id| self.load.share(*id));
@@ -128,12 +129,12 @@ impl View<'_> {
     ///
     /// Balance is measured as the sum of the squares of each broker's replica and leader counts. Every move
     /// lowers that sum, so two moves never undo each other.
-    fn improve(&self, state: &PartitionState, to: i32) -> Option<(i64, Vec<i32>)> {
+    fn best_move_of_partition(&self, state: &PartitionState, to: i32) -> Option<(i64, Vec<i32>)> {
         let target = state.target();
         let first = *target.first()?;
         if target.contains(&to) {
             let gain = self.leads(first, to).filter(|gain| *gain > 0)?;
-            return Some((gain, begin_with(&target, to)));
+            return Some((gain, with_preferred_leader(&target, to)));
         }
         let share = self.load.share(to);
         if share.replicas >= self.share.replicas {
@@ -149,15 +150,16 @@ impl View<'_> {
             let mut next = target.clone();
             let Some(place) = next.get_mut(at) else { continue };
             *place = to;
-            if self.shared_site(to, &next) > self.shared_site(*from, &target) {
+            if self.shared_failure_domain(to, &next) > self.shared_failure_domain(*from, &target) {
                 continue;
             }
-            let leader = next.iter().filter_map(|id| Some((self.leads_after(first, *id, &next, to)?, *id)));
+            let leader =
+                next.iter().filter_map(|id| Some((self.leader_gain_after_move(first, *id, &next, to)?, *id)));
             let Some((more, leader)) = leader.max_by_key(|(more, id)| (*more, *id == first)) else {
                 continue;
             };
             if gain + more > best.as_ref().map_or(0, |(known, _)| *known) {
-                best = Some((gain + more, begin_with(&next, leader)));
+                best = Some((gain + more, with_preferred_leader(&next, leader)));
             }
         }
         best
@@ -175,7 +177,7 @@ impl View<'_> {
     ///
     /// The candidates are the previous preferred leader `first` and the joining broker `to`. If `first` is
     /// not in `next`, every replica is a candidate.
-    fn leads_after(&self, first: i32, id: i32, next: &[i32], to: i32) -> Option<i64> {
+    fn leader_gain_after_move(&self, first: i32, id: i32, next: &[i32], to: i32) -> Option<i64> {
         match id {
             id if id == first => Some(0),
             id if id == to && next.len() > 1 => self.leads(first, id),
@@ -186,7 +188,7 @@ impl View<'_> {
 
     /// Returns the smallest failure domain (node or rack) that broker `id` shares with the other brokers in
     /// `replicas`.
-    fn shared_site(&self, id: i32, replicas: &[i32]) -> Option<FailureDomain> {
+    fn shared_failure_domain(&self, id: i32, replicas: &[i32]) -> Option<FailureDomain> {
         let others =
             replicas.iter().filter(|other| **other != id).filter_map(|id| self.hosts.get(id).copied());
         Some(self.hosts.get(&id)?.shared_with(others))
@@ -201,6 +203,6 @@ fn difference(from: usize, to: usize) -> i64 {
 }
 
 /// Returns `replicas` with `leader` moved to the front.
-fn begin_with(replicas: &[i32], leader: i32) -> Vec<i32> {
+fn with_preferred_leader(replicas: &[i32], leader: i32) -> Vec<i32> {
     std::iter::once(leader).chain(replicas.iter().copied().filter(|id| *id != leader)).collect()
 }

@@ -256,7 +256,7 @@ impl Controller {
             }
             return;
         }
-        let (interval, sample_count) = pace(&cluster.balance);
+        let (interval, sample_count) = sampling_schedule(&cluster.balance);
         let (next, unhealthy_brokers) = (after(now, interval), self.unhealthy_brokers(cluster, chunks));
         let is_calm = unhealthy_brokers.is_empty() && chunks.totals().offline == 0;
         let Some(mut answers) = load_balancer.take_responses(next, is_calm, now) else { return };
@@ -356,7 +356,7 @@ impl Controller {
         let mut planner: MovePlanner<'_> = load_balancer.samples.averages(balance);
         let choices = planner.choose(&due, &candidates, &self.brokers);
         if choices.is_empty() {
-            load_balancer.samples.end_tolerated(&planner);
+            load_balancer.samples.reset_balanced_brokers(&planner);
             let stuck = due.iter().find_map(|(resource, id)| planner.difference(*resource, *id));
             return stuck.map_or_else(|| messages::before_moves(planner.widest(), balance), messages::stuck);
         }
@@ -378,7 +378,7 @@ impl Controller {
     ) {
         let mut planner = load_balancer.samples.averages(balance);
         let mut moves = Vec::new();
-        for (holder, origin) in load_balancer.samples.origins.due(pace(balance).1) {
+        for (holder, origin) in load_balancer.samples.origins.due(sampling_schedule(balance).1) {
             if moves.len() >= usize::try_from(balance.moves_at_a_time).unwrap_or(1) {
                 break;
             }
@@ -450,7 +450,7 @@ impl Controller {
 }
 
 /// Returns the poll interval and the number of samples for which an imbalance must persist.
-fn pace(balance: &Balance) -> (SignedDuration, i64) {
+fn sampling_schedule(balance: &Balance) -> (SignedDuration, i64) {
     let after = i64::from(balance.after_seconds).max(MIN_SAMPLES);
     let interval = (after / MIN_SAMPLES).min(LONGEST_INTERVAL);
     (SignedDuration::from_secs(interval), (after + interval - 1) / interval)

@@ -38,7 +38,7 @@ impl Controller {
         let annotations = object.metadata.annotations.as_ref();
         let mut asked = BTreeSet::new();
         if let Some(text) = annotations.and_then(|all| all.get(names::REASSIGN)) {
-            asked = self.move_as_asked(name, id, object, text, found, writes, plan);
+            asked = self.start_requested_moves(name, id, object, text, found, writes, plan);
         }
         let wanted = object.spec.replicas;
         let own = wanted.map(|wanted| OwnReplicas::of(annotations, wanted).partitions).unwrap_or_default();
@@ -61,7 +61,7 @@ impl Controller {
     /// Starts the reassignments in an annotation, and schedules its removal once all have started. Returns
     /// the partitions that it lists.
     #[allow(clippy::too_many_arguments)]
-    fn move_as_asked(
+    fn start_requested_moves(
         &self,
         name: &str,
         id: Uuid,

@@ -213,7 +213,7 @@ impl Controller {
                 self.rebalance = self.rebalance.schedule_now(now);
             }
             plan.elections = tally.elections();
-            plan.restored = self.restore_is_over(&chunks);
+            plan.restored = self.completed_restore(&chunks);
             plan.notes.extend(tally.notes(self));
             self.switch_partitions(&chunks, &mut writes);
         }

@@ -56,7 +56,7 @@ fn epochs(state: &PartitionState) -> (i32, i32) {
 impl Election<'_> {
     /// Returns whether the partition needs a recovery election: it has no leader, and the log generation of
     /// every ISR and ELR member is known to have changed.
-    pub(crate) fn is_for_recovery(&self) -> bool {
+    pub(crate) fn needs_recovery(&self) -> bool {
         let changed = |member: &Member| {
             self.brokers.get(&member.broker).is_some_and(|broker| broker.generation != member.generation)
         };
@@ -73,7 +73,7 @@ impl Election<'_> {
             self.state.is_unproven() || broker(member).is_some_and(is_its)
         };
         let members = members(self.state);
-        self.is_for_recovery() && members.iter().all(serves) && members.iter().any(has_disk)
+        self.needs_recovery() && members.iter().all(serves) && members.iter().any(has_disk)
     }
 
     /// Returns the result of the recovery election once all ISR and ELR members have reported their log end.
@@ -149,7 +149,7 @@ impl Controller {
         before: &mut BTreeMap<PartitionKey, Recovery>,
         waiting: &mut BTreeMap<PartitionKey, Recovery>,
     ) -> Option<(PartitionState, ElectionReason)> {
-        if !ballot.is_for_recovery() {
+        if !ballot.needs_recovery() {
             return None;
         }
         let known = before.remove(&ballot.key).filter(|recovery| recovery.is_for(ballot.state));

@@ -100,7 +100,7 @@ impl Restore {
 
     /// Builds the recovered partition state: the newest known state, with epochs above all that brokers
     /// reported, and with a leader elected if possible.
-    fn put_back(&self, ballot: &Election<'_>) -> Option<(PartitionState, ElectionReason)> {
+    fn recovered_state(&self, ballot: &Election<'_>) -> Option<(PartitionState, ElectionReason)> {
         let named = self.heard.values().flat_map(|(_, heard)| {
             let state = heard.state.as_ref().map(PartitionState::epochs);
             state.into_iter().chain([(heard.refuses, 0)])
@@ -234,7 +234,7 @@ impl Controller {
         }
         let found = is_unknown.then(|| self.state_from_logs(key, stored)).flatten();
         let state = found.as_ref().unwrap_or(stored);
-        restore.put_back(&Election { key, state, brokers: &self.brokers, elected_in: None })
+        restore.recovered_state(&Election { key, state, brokers: &self.brokers, elected_in: None })
     }
 
     /// Returns the brokers that still have to report their last known state: the replicas in the latest
@@ -316,7 +316,7 @@ impl Controller {
 
     /// Returns the value of the KafkaCluster's `milena.dev/restored` annotation once it can be removed: every
     /// KafkaPartitions object has recorded the etcd restore, and all partition states are recovered.
-    pub(crate) fn restore_is_over(&self, chunks: &Chunks) -> Option<String> {
+    pub(crate) fn completed_restore(&self, chunks: &Chunks) -> Option<String> {
         let declared = self.cluster.as_ref()?.restored.as_ref()?;
         let done = |object: &KafkaPartitionsSpec| object.restored == declared.id && object.held.is_empty();
         chunks.objects().values().all(done).then(|| declared.text.clone())

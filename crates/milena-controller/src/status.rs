@@ -105,7 +105,7 @@ pub(crate) fn of_paused() -> TopicReadiness {
 
 /// Returns a condition reason and message if the `milena.dev/pinned` annotation, which excludes partitions
 /// from load balancing, is invalid.
-fn unreadable_pins(object: &KafkaTopic) -> Option<(&'static str, String)> {
+fn invalid_pin_annotation(object: &KafkaTopic) -> Option<(&'static str, String)> {
     let error = object.metadata.annotations.as_ref()?.get(names::PINNED)?.parse::<Pinned>().err()?;
     Some((
         "AllPinned",
@@ -136,8 +136,10 @@ pub(crate) fn of_topic(
     };
     let ready = condition(READY, standing.ready, standing.reason, standing.message.clone());
     let held_back = || standing.held_back.clone().map(|message| (PAUSED, message));
-    let differs =
-        object.unapplied_spec(size(found.len())).or_else(held_back).or_else(|| unreadable_pins(object));
+    let differs = object
+        .unapplied_spec(size(found.len()))
+        .or_else(held_back)
+        .or_else(|| invalid_pin_annotation(object));
     let differs = differs.map(|(reason, message)| condition(SPEC_APPLIED, false, reason, message));
     let paused = is_paused(object).then(|| {
         let message =

@@ -20,7 +20,7 @@ use tracing::{debug, info, warn};
 use super::super::{MANAGER, broker_identity::BrokerIdentity};
 
 /// Timeout for a write.
-static PATIENCE: WriteTimeout = WriteTimeout::new(Duration::from_secs(5));
+static WRITE_TIMEOUT: WriteTimeout = WriteTimeout::new(Duration::from_secs(5));
 /// Pause after writing this broker's address and key. It gives the watch time to deliver a successful write,
 /// so that only a failed write is repeated.
 const REGISTRATION_RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -56,7 +56,8 @@ impl Registrar {
         self.under_way.spawn(async move {
             let parameters =
                 PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-            match PATIENCE.wait_for(api.patch_metadata(&object, &parameters, &Patch::Merge(patch))).await {
+            match WRITE_TIMEOUT.wait_for(api.patch_metadata(&object, &parameters, &Patch::Merge(patch))).await
+            {
                 Some(Ok(_)) => info!(object, %registration, "registered as a cluster member"),
                 // No warning is needed, because the operator re-creates a missing members object.
                 Some(Err(kube::Error::Api(status))) if status.code == 404 => {

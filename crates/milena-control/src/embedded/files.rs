@@ -20,7 +20,7 @@ const PUBLIC: u32 = 0o666;
 const SECRET: u32 = 0o600;
 
 /// Maximum number of concurrent fsyncs.
-const SYNCERS: usize = 8;
+const MAX_CONCURRENT_SYNCS: usize = 8;
 
 /// A file that cannot be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -132,7 +132,7 @@ impl ObjectFiles {
             drafts.push(Draft::write(&folder, name, mode, text(object))?);
         }
         std::thread::scope(|scope| {
-            let share = drafts.len().div_ceil(SYNCERS).max(1);
+            let share = drafts.len().div_ceil(MAX_CONCURRENT_SYNCS).max(1);
             let mut parts = drafts.chunks(share);
             let first = parts.next().unwrap_or_default();
             let others: Vec<_> =

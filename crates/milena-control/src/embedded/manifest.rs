@@ -432,12 +432,12 @@ const LENIENT_FIELDS: [&str; 3] = ["storage", "resources", "pod"];
 
 /// Explains an invisible or easily overlooked mistake in a line that is not valid YAML.
 fn syntax_hint(line: &str) -> Option<&'static str> {
-    const UNSEEN: &[(&str, &str)] = &[
+    const INVISIBLE_MISTAKES: &[(&str, &str)] = &[
         ("\t", "there is a tab where YAML requires spaces"),
         ("\u{a0}", "there is a no-break space where YAML requires a regular space"),
         ("```", "``` is Markdown, not YAML"),
     ];
-    UNSEEN.iter().find(|(text, _)| line.contains(text)).map(|(_, what)| *what)
+    INVISIBLE_MISTAKES.iter().find(|(text, _)| line.contains(text)).map(|(_, what)| *what)
 }
 
 /// Returns the spec fields of a kind, for error messages.

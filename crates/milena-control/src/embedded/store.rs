@@ -47,7 +47,7 @@ const BROKERS: &str = "brokers";
 const KAFKA: &str = "kafka";
 const SETTINGS: &str = "settings";
 /// Name of the only object in the `settings` directory.
-const OF_BROKERS: &str = "brokers";
+const SETTINGS_OBJECT: &str = "brokers";
 /// Annotation on topics that were adopted from Apache Kafka.
 const ADOPTED: &str = "milena.dev/adopted-from";
 /// Name of the KafkaCluster until a user applies one.
@@ -218,7 +218,7 @@ impl Store {
         let mut settings = self.settings.clone();
         settings.change(entity, changes);
         if settings != self.settings {
-            self.files.put(SETTINGS, OF_BROKERS, &settings)?;
+            self.files.put(SETTINGS, SETTINGS_OBJECT, &settings)?;
             self.settings = settings;
             self.publish_cluster();
         }

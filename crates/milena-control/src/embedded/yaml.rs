@@ -85,7 +85,7 @@ pub fn unknown<T: DeserializeOwned>(given: &Value, kept: &Value, path: &str) -> 
     match given.pointer(path)? {
         Value::Object(fields) => fields.iter().filter(|(_, value)| !value.is_null()).find_map(|(key, _)| {
             let place = below(key);
-            if kept.pointer(&place).is_none() && takes_anything::<T>(given, &place) {
+            if kept.pointer(&place).is_none() && ignores_field::<T>(given, &place) {
                 return Some(vec![key.clone()]);
             }
             unknown::<T>(given, kept, &place).map(|rest| [vec![key.clone()], rest].concat())
@@ -99,7 +99,7 @@ pub fn unknown<T: DeserializeOwned>(given: &Value, kept: &Value, path: &str) -> 
 
 /// Returns whether the object parses with any value at the JSON pointer `place`, which means that the field
 /// there is ignored.
-fn takes_anything<T: DeserializeOwned>(value: &Value, place: &str) -> bool {
+fn ignores_field<T: DeserializeOwned>(value: &Value, place: &str) -> bool {
     [Value::Bool(true), Value::from("?"), Value::Array(Vec::new())].into_iter().all(|other| {
         let mut changed = value.clone();
         if let Some(field) = changed.pointer_mut(place) {

@@ -154,7 +154,7 @@ impl<'a> MovePlanner<'a> {
     }
 
     /// Returns whether a broker's imbalance exceeds half the tolerance.
-    pub(super) fn is_worth_moves(&self, resource: Resource, broker: i32) -> bool {
+    pub(super) fn exceeds_half_tolerance(&self, resource: Resource, broker: i32) -> bool {
         self.beyond(resource, broker, 2).is_some()
     }
 

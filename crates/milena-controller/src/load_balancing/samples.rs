@@ -94,7 +94,7 @@ impl Samples {
             *overloaded_samples = match *overloaded_samples > needed {
                 // Once moves have started, the broker counts as overloaded until its imbalance is down to
                 // half the tolerance. Otherwise the next small change in load would start moves again.
-                true if planner.is_worth_moves(resource, id) => *overloaded_samples,
+                true if planner.exceeds_half_tolerance(resource, id) => *overloaded_samples,
                 true => 0,
                 false if planner.difference(resource, id).is_some() => *overloaded_samples + 1,
                 false => (*overloaded_samples - DECAY).max(0),
@@ -117,7 +117,7 @@ impl Samples {
     }
 
     /// Resets the count of overloaded samples for each overloaded broker that is within the tolerance again.
-    pub(super) fn end_tolerated(&mut self, planner: &MovePlanner<'_>) {
+    pub(super) fn reset_balanced_brokers(&mut self, planner: &MovePlanner<'_>) {
         let needed = self.needed;
         self.overloaded_samples.retain(|(resource, id), overloaded_samples| {
             *overloaded_samples <= needed || planner.difference(*resource, *id).is_some()

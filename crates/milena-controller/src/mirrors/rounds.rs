@@ -251,7 +251,11 @@ impl Round<'_> {
         if self.record.plan.without_source {
             self.note(true, "CutWithoutSource", missing::summary(&self.record.may_be_missing));
         } else {
-            self.note(false, "CutDone", format!("cutover completed: this cluster serves {}", self.extent()));
+            self.note(
+                false,
+                "CutDone",
+                format!("cutover completed: this cluster serves {}", self.completion_summary()),
+            );
         }
         self.enter(Phase::Here)
     }
@@ -292,7 +296,7 @@ impl Round<'_> {
             self.note(
                 false,
                 "ReturnDone",
-                format!("failback completed: the source cluster serves {}", self.extent()),
+                format!("failback completed: the source cluster serves {}", self.completion_summary()),
             );
             return self.enter(Phase::Following);
         }
@@ -354,7 +358,7 @@ impl Round<'_> {
         }
     }
 
-    fn extent(&self) -> String {
+    fn completion_summary(&self) -> String {
         let took = self.now.monotonic.saturating_sub(self.progress.round_begun).as_millis();
         format!("{} partitions; the switchover took {took} ms", self.snapshot.partitions.len())
     }

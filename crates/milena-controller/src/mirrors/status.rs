@@ -155,7 +155,7 @@ pub fn new_troubles(
     old: Option<&KafkaMirrorStatus>,
     new: &KafkaMirrorStatus,
 ) -> Vec<MirrorNote> {
-    const QUIET: [&str; 11] = [
+    const REASONS_WITHOUT_EVENT: [&str; 11] = [
         "Following",
         "Here",
         "CaughtUp",
@@ -170,7 +170,7 @@ pub fn new_troubles(
     ];
     let mut told: Vec<&str> =
         old.iter().flat_map(|old| &old.conditions).map(|one| one.reason.as_str()).collect();
-    told.extend(QUIET);
+    told.extend(REASONS_WITHOUT_EVENT);
     let mut notes = Vec::new();
     for Condition { reason, message, .. } in &new.conditions {
         if !told.contains(&reason.as_str()) {

@@ -115,16 +115,16 @@ fn merge(into: &mut Map<String, Value>, value: Value) -> Result<(), &'static str
         // In a list of maps, the first takes precedence.
         Value::Array(maps) => {
             for map in maps.into_iter().rev() {
-                let Value::Object(fields) = map else { return Err(MERGED) };
+                let Value::Object(fields) = map else { return Err(INVALID_MERGE_KEY) };
                 into.extend(fields);
             }
         }
-        _ => return Err(MERGED),
+        _ => return Err(INVALID_MERGE_KEY),
     }
     Ok(())
 }
 
-const MERGED: &str = "<< requires a mapping or a list of mappings, as in `<<: *name`";
+const INVALID_MERGE_KEY: &str = "<< requires a mapping or a list of mappings, as in `<<: *name`";
 
 /// Resolves the booleans and numbers that YAML 1.1 has in addition to those of 1.2.
 fn resolve(text: &str) -> Option<Value> {

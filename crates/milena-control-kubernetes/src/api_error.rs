@@ -20,13 +20,16 @@ const FIELDS: &[(&str, ResponseError)] = &[
 ];
 
 /// A failed API request, classified by whether it took effect.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Failure {
     /// The request had no effect and can be retried.
+    #[error("{0}")]
     Unreachable(String),
     /// The request may or may not have taken effect.
+    #[error("{0}")]
     Unknown(String),
     /// The API server rejected the request.
+    #[error("{}", .0.message)]
     Refused(Box<Status>),
 }
 

@@ -247,7 +247,7 @@ impl Topics {
                     if let Err(failure) = self.release_fields(&topic, changed).await {
                         warn!(
                             object = name,
-                            error = ?failure,
+                            error = %failure,
                             "cannot release the changed fields of a KafkaTopic; the next server-side apply may \
                              need --force-conflicts"
                         );

@@ -33,7 +33,6 @@ fn former_names() {
     let _ = milena_broker::api::Call::pay;
     let _ = milena_broker::api::Call::pay_for_partitions;
     let _ = milena_node::coordinators::Coordinators::pass_on_through;
-    milena_system::unmap_program_pages();
 }
 
 /// Variants can be imported through a re-export, but not through a type alias.

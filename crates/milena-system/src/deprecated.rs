@@ -19,7 +19,3 @@ pub fn share_heaps() {
 pub fn syncs_tell_of_lost_writes(dir: &File) -> bool {
     crate::sync_reports_write_errors(dir)
 }
-
-/// Does nothing. The kernel reclaims the program's unused pages when it needs the memory.
-#[deprecated(note = "this function has no effect")]
-pub fn unmap_program_pages() {}

@@ -57,16 +57,17 @@ pub struct InTransaction {
 /// transaction's marker would start a hanging transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Guard {
-    /// Only the producer epoch is checked.
+    /// The append checks only the producer epoch, not whether the partition is part of the transaction.
     Epoch,
-    /// The transaction must already be open in the partition.
+    /// The append is rejected unless the producer already has an open transaction in the partition.
     Open,
     /// The transaction coordinator verified that the partition is part of the transaction. The verification
     /// stays valid while the leader epoch and the producer's last transaction marker are unchanged.
     Verified {
         /// The leader epoch at the time of verification.
         leader_epoch: i32,
-        /// The offset of the producer's last marker at the time of verification.
+        /// The offset of the producer's last commit or abort marker in the partition when the transaction
+        /// coordinator verified the partition.
         last_marker: Option<i64>,
     },
 }

@@ -73,7 +73,8 @@ pub trait Machine: Sized {
     /// Returns the number of groups, transactional ids or share partitions.
     fn count(&self) -> usize;
 
-    /// Returns the estimated memory of its transaction state, in bytes.
+    /// Returns the estimated memory of the transactional ids in bytes. Only the transaction coordinator has
+    /// any.
     fn transaction_bytes(&self) -> usize {
         0
     }
@@ -113,7 +114,7 @@ pub enum Unavailable {
     Elsewhere,
     /// The coordinator is loading its log.
     Loading,
-    /// Records cannot be committed now.
+    /// The coordinator cannot commit records to its log at the moment.
     NotAvailable,
 }
 
@@ -127,7 +128,7 @@ pub struct DeletedTopic {
 }
 
 impl DeletedTopic {
-    /// Returns whether the topic ids match or either is unknown.
+    /// Returns whether `topic_id` may refer to this deleted topic: the ids match, or either is unknown.
     pub(crate) fn may_be(&self, topic_id: Option<Uuid>) -> bool {
         self.topic_id.is_none() || topic_id.is_none() || self.topic_id == topic_id
     }

@@ -46,9 +46,9 @@ pub struct Limits {
 /// Why a record goes to the dead-letter topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cause {
-    /// A consumer has rejected it.
+    /// A consumer has rejected the record.
     Rejected,
-    /// It reached the delivery limit.
+    /// The record has reached the maximum number of deliveries.
     DeliveryLimit,
 }
 
@@ -64,7 +64,7 @@ pub enum RecordState {
         /// When the lock expires.
         until_ms: i64,
     },
-    /// A consumer has accepted it.
+    /// A consumer has accepted the record.
     Acknowledged,
     /// The record is waiting to be written to the dead-letter topic.
     Archiving(Cause),
@@ -75,14 +75,14 @@ pub enum RecordState {
 /// Consecutive records with the same state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Run {
-    /// Their offsets.
+    /// The offsets of the records.
     pub offsets: Range<i64>,
-    /// Their state.
+    /// The delivery state that all of the records have.
     pub state: RecordState,
-    /// Their delivery count.
+    /// How many times each of the records has been delivered.
     pub deliveries: i16,
-    /// The offset range that was first delivered together with these records. That range is redelivered
-    /// whole, or in halves after repeated failures.
+    /// The offsets that were first delivered together, including these records. They are redelivered
+    /// together, and in ever smaller halves after repeated failures.
     span: Range<i64>,
     /// Whether these records have state changes that the share coordinator has not received.
     is_changed: bool,
@@ -140,7 +140,8 @@ impl Run {
     fn stored(&self) -> StateBatch {
         let (delivery_state, delivery_count) = match self.state {
             RecordState::Available => (0, self.deliveries),
-            // Store the delivery count from before this acquisition.
+            // Locks are not persisted. Store an acquired record as available, with the delivery count from
+            // before this acquisition.
             RecordState::Acquired { .. } => (0, self.deliveries - 1),
             RecordState::Acknowledged => (2, self.deliveries),
             RecordState::Archiving(_) => (3, self.deliveries),
@@ -177,7 +178,8 @@ impl SharePartition {
             }
             end_offset = batch.last_offset + 1;
             let deliveries = batch.delivery_count.max(0);
-            // The reason for dead-lettering is not persisted, so infer it.
+            // The share coordinator does not store why a record goes to the dead-letter topic, so infer the
+            // cause from the delivery count.
             let cause =
                 if deliveries < limits.max_deliveries { Cause::Rejected } else { Cause::DeliveryLimit };
             let state = match batch.delivery_state {
@@ -218,9 +220,9 @@ impl SharePartition {
         self.version
     }
 
-    /// Forces a write to the share coordinator although nothing has changed, and returns the version to wait
-    /// for. A successful write proves that the coordinator has the start offset and that the group's offsets
-    /// were not reset.
+    /// Forces a write to the share coordinator although nothing has changed, and returns the
+    /// [`Self::version`] that the write will persist. Once the write succeeds, the start offset is stored,
+    /// and the caller knows that the group's offsets were not reset since the state was loaded.
     pub fn force_write(&mut self) -> u64 {
         self.version += 1;
         self.version

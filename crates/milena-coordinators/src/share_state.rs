@@ -85,7 +85,7 @@ pub struct State {
 pub enum Request {
     /// Initialize or reset the state.
     Initialize {
-        /// The group's epoch.
+        /// The new state epoch, which the group coordinator raises with each initialization.
         state_epoch: i32,
         /// The start offset, or [`NO_START_OFFSET`].
         start_offset: i64,
@@ -99,7 +99,7 @@ pub enum Request {
     Write(State),
     /// Delete the state.
     Delete,
-    /// Read only the summary.
+    /// Read only the epochs and progress ([`Summary`]), without the per-record state.
     Summarize,
 }
 
@@ -112,7 +112,7 @@ pub enum Error {
     /// The coordinator is loading its log.
     #[error("The coordinator is loading and hence can't process requests.")]
     Loading,
-    /// Records cannot be committed now.
+    /// The share coordinator cannot commit records to its log at the moment.
     #[error("The coordinator is not available.")]
     NotAvailable,
     /// Another broker is the coordinator.
@@ -124,7 +124,7 @@ pub enum Error {
     /// A later leader has read the state.
     #[error("The leader epoch in the request is older than the epoch on the broker.")]
     FencedLeaderEpoch,
-    /// The state was reinitialized.
+    /// The request's state epoch is stale, because the share partition's state was initialized again.
     #[error("The share coordinator rejected the request because the share-group state epoch did not match.")]
     FencedStateEpoch,
 }

@@ -100,7 +100,10 @@ async fn write_waiting(queues: &Queues, queue: &Queue) -> Result<(), Refusal> {
             let offsets: Vec<_> = all.into_iter().map(|letters| letters.offsets).collect();
             let records: u64 = offsets.iter().map(records_in).sum();
             let (group, partition) = (&*queue.key.group_id, queue.replica.name());
-            warn!(group, partition, records, first_offset, end_offset, %why, "records are archived without dead letters");
+            warn!(
+                group, partition, records, first_offset, end_offset, %why,
+                "dead-letter topic is misconfigured; failed records are archived without dead letters"
+            );
             queues.metrics.lost_dead_letters.inc_by(records);
             archive(queues, queue, &offsets);
             Ok(())
@@ -252,7 +255,7 @@ async fn find_in_view(queues: &Queues, queue: &Queue) -> Result<Destination, Ref
     let topic_config = TopicConfig::resolve(&config, &topic.config);
     if !topic_config.takes_dead_letters {
         return Err(invalid_config(&format!(
-            "the topic '{name}' needs errors.deadletterqueue.group.enable=true"
+            "the dead-letter topic '{name}' needs errors.deadletterqueue.group.enable=true"
         )));
     }
     let index = queue.key.partition.checked_rem(topic.partition_count()).unwrap_or(0);
@@ -272,7 +275,7 @@ async fn produce(queues: &Queues, name: &str, index: i32, records: Bytes) -> Res
             replica.produce(records, true, ProduceVersion(PRODUCE_VERSION), Guard::Epoch).map_err(refusal)?;
         let replicated = timeout(patience, replica.replicated(&produced)).await;
         return replicated
-            .map_err(|_| late(format!("{name}-{index} was not replicated in time")))?
+            .map_err(|_| late(format!("the write to {name}-{index} was not replicated in time")))?
             .map_err(refusal);
     }
     let partition = PartitionProduceData::default().with_index(index).with_records(Some(records));
@@ -307,7 +310,8 @@ impl Original {
     }
 }
 
-/// The remaining records of the last batch that was read to copy failed records into dead letters.
+/// A cursor over the source partition's log, from which failed records are copied into their dead letters. It
+/// buffers the remaining records of the last batch that it read.
 #[derive(Default)]
 struct Originals {
     records: VecDeque<Original>,
@@ -329,7 +333,8 @@ impl Originals {
                 break;
             }
             if began.elapsed() > BUCKET_WAITS.0 {
-                let why = format!("cannot read offset {offset} from the bucket to copy it");
+                let why =
+                    format!("timed out reading offset {offset} from object storage for its dead letter");
                 return Err(Refusal::new(ResponseError::RequestTimedOut, why));
             }
             sleep(BUCKET_WAITS.1).await;

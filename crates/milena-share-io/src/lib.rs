@@ -128,11 +128,11 @@ impl Queues {
         all.own.entry(group_id.into()).or_insert(Settings::resolve(&broker, own)).clone()
     }
 
-    /// Calls `look` for each share partition of a group that this broker knows.
+    /// Calls `look` for each of a group's share partitions that this broker serves as partition leader or
+    /// stores as share coordinator.
     ///
-    /// The last argument of `look` is true if the state comes from a share partition that this broker serves
-    /// as leader. It is false if the state comes from the share coordinator, which does not know about record
-    /// locks.
+    /// The last argument of `look` is true for the leader's state. It is false for the share coordinator's
+    /// state, which has no record locks.
     pub fn look_at_group(
         &self,
         group_id: &str,
@@ -144,7 +144,7 @@ impl Queues {
             queue.look(&mut |records| look(&queue.key, records, true));
         }
         let limits = self.settings(group_id).limits;
-        // Coordinators that are still loading are skipped; a later call includes them.
+        // Ignore the error from share coordinators that are still loading. A later call includes them.
         let _ = self.coordinators.share_state.each(|coordinator| {
             for (key, state) in coordinator.states_of(group_id) {
                 if state.summary.start_offset != NO_START_OFFSET {

@@ -30,8 +30,8 @@ pub(super) struct Queue {
     pub(super) replica: Arc<Partition>,
     pub(super) leader_epoch: i32,
     pub(super) inner: Mutex<Inner>,
-    /// The version of the record states that the share coordinator has persisted, and the error that ended
-    /// the queue, if any.
+    /// The latest version of the delivery state that the share coordinator has persisted, and the error that
+    /// stopped this share partition from being served, if any.
     written: watch::Sender<Written>,
     /// Notified when there is a change to persist, or the last session has left.
     pub(super) changed: Notify,
@@ -51,7 +51,8 @@ struct Written {
 /// The mutable state of a queue. No I/O happens while its lock is held.
 #[derive(Default)]
 pub(super) struct Inner {
-    /// The record states; `None` before they are loaded and after the queue has ended.
+    /// The delivery state of the records. `None` before it is loaded and after the share partition is
+    /// unloaded.
     pub(super) records: Option<SharePartition>,
     pub(super) sessions: usize,
     /// Time of the next check for expired record locks, in milliseconds since the queue was created.
@@ -59,7 +60,8 @@ pub(super) struct Inner {
     /// Whether the start offset was derived from the log end and is not persisted yet. Reloading the state
     /// now could choose a different start offset.
     pub(super) is_start_unwritten: bool,
-    /// Version of the record states that the share coordinator must persist before any record is delivered.
+    /// Version of the delivery state that the share coordinator must persist before any record is delivered,
+    /// so that the start offset is stored first.
     usable_from: u64,
     written: u64,
     has_ended: bool,
@@ -71,8 +73,9 @@ pub(super) struct Inner {
 /// A session's reference to a queue, which keeps the queue loaded.
 pub(super) struct QueueHandle {
     pub(super) queue: Arc<Queue>,
-    /// Version of the record states that the share coordinator must persist before this session gets records.
-    /// Persisting that version fails if the group's offsets were reset since the share partition was loaded.
+    /// Version of the delivery state that the share coordinator must persist before this session gets
+    /// records. That write fails if the group's offsets were reset, so a new session never reads from stale
+    /// state.
     usable_from: u64,
 }
 
@@ -168,8 +171,8 @@ impl Queue {
         Some(QueueHandle { queue: self.clone(), usable_from })
     }
 
-    /// Returns whether this share partition belongs to `replica`, and no other broker has led since it was
-    /// created.
+    /// Returns whether this share partition was created for `replica`, and this broker has led the partition
+    /// without interruption since.
     pub(super) fn is_of(&self, replica: &Arc<Partition>) -> bool {
         Arc::ptr_eq(replica, &self.replica)
             && replica.is_leader()
@@ -187,7 +190,8 @@ impl Queue {
         }
     }
 
-    /// Changes the record states and notifies the task as needed. Returns `None` if they are not loaded.
+    /// Applies `change` to the delivery state, and wakes the background task if it has to persist the change
+    /// or expire locks. Returns `None` if the state is not loaded.
     pub(super) fn change<T>(
         &self,
         settings: &Settings,
@@ -209,7 +213,8 @@ impl Queue {
                 self.failed.notify_one();
             }
         }
-        // A lock that was acquired just now expires at this time.
+        // The change may have locked records. Make sure that the background task wakes up by the time such a
+        // lock expires.
         let until_ms = self.now_ms().saturating_add(settings.limits.lock_ms);
         if inner.wakes_at_ms.is_none_or(|wakes_at_ms| wakes_at_ms > until_ms) {
             inner.wakes_at_ms = Some(until_ms);
@@ -226,8 +231,9 @@ impl Queue {
         }
     }
 
-    /// Schedules a write of the start offset if it was derived from the log end. Waits until the log has had
-    /// a record, because a group has no offset for an empty log, as in Kafka.
+    /// Schedules a write of the start offset to the share coordinator, if the offset was derived from the log
+    /// end and is not stored yet. Does nothing until the log has had a record, because a group has no offset
+    /// for an empty log, as in Kafka.
     pub(super) fn write_start(&self, inner: &mut Inner) {
         if inner.is_start_unwritten
             && self.replica.high_watermark() > 0
@@ -263,7 +269,8 @@ impl Queue {
         self.wake_next(settings);
     }
 
-    /// Records that the share coordinator has persisted `version`, which is 0 after the load.
+    /// Records that the share coordinator has persisted `version` of the delivery state, and wakes the
+    /// fetches that wait for it. Version 0 is the state as loaded.
     pub(super) fn mark_written(&self, version: u64) {
         let mut inner = self.inner.lock();
         inner.written = version;

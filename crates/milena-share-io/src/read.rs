@@ -44,8 +44,8 @@ pub(super) fn read_batches(
     Ok((if let Records::Memory(bytes) = found.records { bytes } else { Bytes::new() }, aborted))
 }
 
-/// Reads the offsets and acquires the records that are still available. Returns `None` if nothing can be read
-/// yet.
+/// Reads `offsets` from the log, and locks for the consumer those records that no other consumer has acquired
+/// meanwhile. Returns `None` if nothing can be read yet.
 pub(super) fn deliver(
     queue: &Queue,
     member_id: &Arc<str>,
@@ -129,8 +129,8 @@ fn read_offsets(
     Ok((batches, pieces))
 }
 
-/// Returns whether a batch belongs to an aborted transaction. `aborted` has the producer ID and first offset
-/// of those that have not ended before this batch.
+/// Returns whether a batch belongs to an aborted transaction. `aborted` lists the producer ID and first
+/// offset of each aborted transaction. An entry is removed when the batch is that transaction's marker.
 fn is_aborted(header: &BatchHeader, aborted: &mut Vec<(i64, i64)>) -> bool {
     let is_of = |(producer_id, first_offset): &(i64, i64)| {
         header.is_transactional()

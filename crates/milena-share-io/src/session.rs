@@ -265,8 +265,8 @@ impl Session {
         let settings = queues.settings(&self.group_id);
         let state = &mut *self.state.lock();
         let (mut found, mut ready) = (BTreeMap::<PartitionId, Outcome>::new(), Vec::new());
-        // An error that the consumer has already seen does not justify responding before other partitions
-        // have records.
+        // A new partition error makes the fetch respond immediately. An error that the consumer has already
+        // seen does not, so the fetch can still wait for records of other partitions.
         let (mut is_urgent, mut can_wait) = (params.is_late, false);
         for (id, entry) in state.entries.iter_mut().filter(|(_, entry)| entry.is_fetched) {
             match self.handle(queues, view, (*id, &mut entry.handle), params) {
@@ -342,8 +342,9 @@ impl Session {
             *handle = None;
         }
         let replica = led_replica(view, id, params.may_read)?;
-        // If an offset reset ended the share partition's queue, a new queue loads the new state. If a later
-        // leader fenced the queue, a new queue would only be fenced again.
+        // If the share partition was unloaded because the group's offsets were reset, load the new state.
+        // Return any other cause as the error: if a newer leader fenced this broker, reloading would only be
+        // fenced again.
         match ended {
             Some(why) if why.code != ResponseError::FencedStateEpoch => Err(why),
             _ => Ok(handle.get_or_insert_with(|| queues.join(self.key_of(id), replica))),

@@ -22,8 +22,9 @@ use super::{
 /// Delay before an offset lookup is retried. A new leader needs about this long to establish its high
 /// watermark.
 const OFFSET_RETRY_DELAY: Duration = Duration::from_millis(50);
-/// Time that a queue without sessions waits for the first record of an empty log. Otherwise a group that
-/// starts at the latest offset would miss records that arrive while the partition moves between members.
+/// How long a share partition stays loaded without sessions while its log is empty, because its start offset
+/// is stored only once the log has a record. Otherwise a group that starts at the latest offset would miss
+/// records that arrive while the partition moves between members.
 const EMPTY_LOG_LINGER: Duration = Duration::from_secs(300);
 
 /// Serves a share partition until no session is left, another broker leads, or the group's offsets are reset.
@@ -51,8 +52,8 @@ async fn until_stop(queues: &Queues) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
-/// Loads the state and persists its changes. One write is in flight at a time, and it covers all changes
-/// since the last.
+/// Loads a share partition's state from the share coordinator, then writes changes back to it. One write is
+/// in flight at a time, and it covers all changes since the previous write.
 async fn persist_state(queues: &Queues, queue: &Queue) -> Refusal {
     if let Err(why) = load(queues, queue).await {
         return why;
@@ -66,7 +67,8 @@ async fn persist_state(queues: &Queues, queue: &Queue) -> Refusal {
                 || inner.records.iter().flat_map(SharePartition::dead_letters).next().is_some();
             let is_unused = change.is_none() && inner.sessions == 0 && !has_dead_letters();
             if is_unused && (has_lingered || !inner.is_start_unwritten) {
-                // End the queue under the lock, so that no session joins in between.
+                // Unload while still holding the lock, so that no session can join after the check for
+                // sessions.
                 queue.end(inner, not_leader());
                 return not_leader();
             }
@@ -112,7 +114,7 @@ async fn load(queues: &Queues, queue: &Queue) -> Result<(), Refusal> {
         Some(settings.group.auto_offset_reset).filter(|_| stored.summary.start_offset == NO_START_OFFSET);
     let reset_offset = loop {
         let Some(reset) = reset else { break NO_START_OFFSET };
-        // Boxed, so that the future's memory is freed after the load.
+        // Box the offset lookup's future, so that this long-lived task does not keep its memory.
         match Box::pin(reset_offset(queue, reset)).await {
             Ok(offset) => break offset,
             Err(error) if error.code == ResponseError::OffsetNotAvailable => sleep(OFFSET_RETRY_DELAY).await,
@@ -127,7 +129,7 @@ async fn load(queues: &Queues, queue: &Queue) -> Result<(), Refusal> {
         queue.write_start(inner);
     }
     queue.mark_written(0);
-    // The previous leader may have left pending dead letters.
+    // Wake the dead-letter writer, because the previous leader may have left dead letters unwritten.
     queue.failed.notify_one();
     Ok(())
 }

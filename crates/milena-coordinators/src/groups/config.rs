@@ -59,8 +59,8 @@ impl Config {
         self.timeouts_by_group.get(group_id).copied().unwrap_or(self.consumer_timeouts)
     }
 
-    /// Returns how long a leaving member and its replacement wait for each other. 0 disables the grace
-    /// period.
+    /// Returns the group's `milena.restart.grace.ms`: how long a departed member's partitions stay reserved
+    /// for a replacement, and how long a new member waits to replace another. 0 disables both.
     pub(crate) fn restart_grace_ms(&self, group_id: &str) -> i64 {
         self.restart_grace_ms_by_group.get(group_id).copied().unwrap_or(0)
     }

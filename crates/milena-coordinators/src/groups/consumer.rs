@@ -66,13 +66,14 @@ pub struct Group<R> {
     state: State,
     /// The deadlines at which each member is removed.
     deadlines: BTreeMap<Arc<str>, Deadlines>,
-    /// One deadline per spare (a new member waiting to replace another in a rolling restart), in ascending
-    /// order. The earliest is removed when any spare gets an assignment.
+    /// The deadlines, in ascending order, of the new members that wait to replace a member in a rolling
+    /// restart. They are not tied to member ids: the earliest is removed when any waiting member gets an
+    /// assignment.
     spares_until_ms: VecDeque<i64>,
     /// Members whose last response had a shortened heartbeat interval.
     shortened_interval: BTreeSet<Arc<str>>,
-    /// Members that got a new assignment after a shortened heartbeat interval and have not confirmed the
-    /// assignment.
+    /// Members that may have missed their new assignment, because a shortened heartbeat interval also
+    /// shortens librdkafka's wait for the response. They are sent the assignment until they report owning it.
     unconfirmed: BTreeSet<Arc<str>>,
     /// Requests that wait for the target assignment, with their deadlines.
     waiting: Vec<(i64, PendingRequest<R>)>,
@@ -90,8 +91,8 @@ pub struct Group<R> {
     /// The time of the next tick, which is no later than the group's earliest deadline.
     wake_at_ms: i64,
     is_dead: bool,
-    /// Whether a mirror's source coordinated the group until a cutover. The cutover delayed heartbeats, so
-    /// members may have timed out and retried them.
+    /// Whether this coordinator took over the group from a mirror's source cluster in a cutover. The cutover
+    /// delayed heartbeats, so members may have timed out and retried them.
     was_copy: bool,
 }
 

@@ -46,7 +46,7 @@ struct Slot<R> {
     writes: usize,
     /// The group's latest write.
     last_write: Option<WriteId>,
-    /// Extra state that is set while a mirror's source coordinates the group.
+    /// Set while this group is only a local copy of a group that a mirror's source cluster coordinates.
     copied: Option<Box<Copied>>,
     /// The group's estimated memory in bytes, as counted in [`Coordinator::memory_bytes`].
     bytes: usize,
@@ -93,12 +93,13 @@ pub struct Coordinator<R> {
     topics: Option<KnownTopics>,
     /// How far the wall clock is ahead of `now_ms`, in milliseconds.
     ahead_ms: i64,
-    /// Wall-clock time that expiry ignores after a suspected clock jump, in milliseconds.
+    /// The size of a suspected forward jump of the wall clock, in milliseconds. Offset expiry ignores that
+    /// much time.
     doubted_ms: i64,
     /// Sum of [`Slot::bytes`] over `groups`.
     bytes: usize,
     refuses_new_groups: bool,
-    /// The id of the last group whose creation was refused because of `refuses_new_groups`.
+    /// The id of the last group that was not created because new groups are refused for lack of memory.
     refused_group: Option<String>,
 }
 
@@ -270,7 +271,8 @@ impl<R> Coordinator<R> {
             }
             Group::Share(_) | Group::Streams(_) => Err(Error::UnknownMemberId),
         };
-        // The group rarely needs an earlier timer here, because renewing a session moves its deadline later.
+        // Reschedule the group's timer only if its next deadline moved earlier. That is rare, because a
+        // heartbeat moves the session deadline later.
         if slot.scheduled_ms.is_none_or(|scheduled_ms| slot.group.wake_at_ms() < scheduled_ms) {
             self.reschedule(&request.group_id);
         }
@@ -410,7 +412,7 @@ impl<R> Coordinator<R> {
         let topics = self.topics.as_ref();
         let mut cx = Context { config: &self.config, now_ms, ahead_ms: self.ahead_ms, topics, out: &mut out };
         let result = action(slot, &mut cx);
-        // Without an initial delay, a rebalance is due as soon as it starts.
+        // Handle deadlines that are already due, such as that of a rebalance without an initial delay.
         if slot.wake_at_ms() <= now_ms {
             slot.group.tick(&mut cx);
         }

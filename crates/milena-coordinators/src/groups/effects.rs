@@ -69,7 +69,7 @@ pub enum Event {
         generation_id: i32,
         /// The cause of the rebalance.
         reason: &'static str,
-        /// The member that caused it, if one did.
+        /// The member that caused the rebalance, or an empty string if none did.
         member_id: String,
     },
     /// A new generation has started, and its leader is computing the assignment.
@@ -106,7 +106,7 @@ pub enum Event {
     },
     /// The broker must run this work and pass the result to [`crate::groups::Coordinator::work_done`].
     Work(Work),
-    /// The broker must run this assignment and pass the result to
+    /// The broker must run the assignor of a share group on this input and pass the result to
     /// [`crate::groups::Coordinator::shares_assigned`].
     AssignShares(Arc<share::Assigning>),
     /// [`crate::groups::Coordinator::take_share_jobs`] has jobs for share coordinators.
@@ -120,7 +120,7 @@ pub enum Event {
         /// The reason for the removal.
         reason: &'static str,
     },
-    /// A member took over the partitions of a departed member without a rebalance.
+    /// In a rolling restart, a new member took over the partitions of a departed member without a rebalance.
     Succeeded {
         /// The group id.
         group_id: String,
@@ -175,7 +175,7 @@ pub(crate) struct Submission<R> {
     pub(crate) group_id: Arc<str>,
     pub(crate) records: Vec<Record>,
     pub(crate) completion: Completion<R>,
-    /// The write's role in a transaction.
+    /// Set if the write holds a transaction's offsets or its commit or abort marker.
     pub(crate) part: Option<TransactionPart>,
 }
 
@@ -197,7 +197,7 @@ pub(crate) enum TransactionPart {
 /// The action to run when a write is committed.
 #[derive(Debug)]
 pub(crate) enum Completion<R> {
-    /// No action.
+    /// Nothing has to happen when the write is committed.
     None,
     /// Send the response.
     Reply(R, Response),

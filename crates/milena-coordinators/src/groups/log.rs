@@ -77,7 +77,7 @@ pub enum Record {
     },
     /// A record of an unknown type, which the coordinator ignores.
     Unknown {
-        /// The version in its key.
+        /// The version in the record's key, which identifies the record type.
         key_version: i16,
     },
 }

@@ -72,7 +72,7 @@ pub struct Group<R> {
     creation_due_ms: i64,
     /// The human-readable topology description (KIP-1331).
     description: Option<Bytes>,
-    /// Earliest time to ask a member for the description again.
+    /// Earliest time to ask a member for the topology description again.
     description_due_ms: i64,
     /// The current backoff between description requests, in milliseconds.
     description_wait_ms: i64,

@@ -9,7 +9,8 @@ use super::{Limits, RecordState, Run, SharePartition};
 pub struct FetchLimits {
     /// Maximum number of records to acquire.
     pub max_records: i64,
-    /// Approximate number of new records that are tracked, and later redelivered, as one range.
+    /// The consumer's preferred batch size, in records. Records on their first delivery are grouped into
+    /// ranges of about this size, and each range is redelivered as a unit.
     pub batch_size: i64,
     /// Whether `max_records` is a hard limit, even if it splits a batch (KIP-1206).
     pub is_strict: bool,
@@ -18,17 +19,17 @@ pub struct FetchLimits {
 /// A batch that was read from the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogBatch {
-    /// Its offsets.
+    /// The offsets that the batch covers.
     pub offsets: Range<i64>,
-    /// Whether the offsets are archived instead of delivered: they belong to an aborted transaction and the group uses
-    /// `read_committed`, or they hold no record for a consumer.
+    /// Whether the batch is skipped (archived) instead of delivered. That applies to an aborted transaction
+    /// if the group uses `read_committed`, and to offsets without consumer records, such as control batches.
     pub is_aborted: bool,
 }
 
 /// Records that a consumer has acquired.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Acquired {
-    /// Their offsets.
+    /// The offsets of the acquired records.
     pub offsets: Range<i64>,
     /// The delivery count, starting at 1.
     pub deliveries: i16,

@@ -15,8 +15,8 @@ use crate::{DeletedTopic, LogRecord, Machine, Unavailable, Write, WriteId, group
 
 /// Maximum size of a group id. The record format uses a 16-bit length.
 const MAX_GROUP_ID_BYTES: usize = 32_767;
-/// Number of `cold_snapshot_interval_ms` passes after which an unchanged snapshot counts as cold and is
-/// rewritten.
+/// Number of passes that rewrite old snapshots, one per `cold_snapshot_interval_ms`, after the last state
+/// change. A snapshot counts as old only in the second pass after it was written.
 const COLD_ROUNDS: u8 = 2;
 
 /// The output of a share coordinator call.
@@ -43,7 +43,8 @@ pub enum Event {
     Prunable(i64),
 }
 
-/// The type of a pending record, which determines its effect on pruning once it is committed.
+/// The type of an uncommitted record. Once committed, snapshots and tombstones can make older records
+/// deletable.
 #[derive(Debug)]
 enum RecordKind {
     Snapshot(SharePartitionKey),
@@ -71,8 +72,8 @@ pub struct Coordinator<T> {
     committed_end: i64,
     /// The committed log end offset at the last pass that rewrote old snapshots.
     cold_before: i64,
-    /// Number of remaining passes that rewrite old snapshots. A state change resets the count, so an idle log
-    /// stops growing.
+    /// Number of remaining passes that rewrite old snapshots. Only a state change refills the count, so the
+    /// passes stop and the log stops growing when the coordinator is idle.
     cold_rounds_left: u8,
     uncommitted: VecDeque<RecordKind>,
     waiting: VecDeque<PendingResponse<T>>,
@@ -178,7 +179,7 @@ impl<T> Coordinator<T> {
         let before = self.partitions.get(key);
         match before.map(|stored| stored.state.summary.state_epoch) {
             Some(epoch) if epoch > state_epoch => return Err(Error::FencedStateEpoch),
-            // A duplicate request must not undo the consumers' progress since the first one.
+            // Ignore a duplicate of the last initialization, because it would undo the consumers' progress.
             Some(epoch) if epoch == state_epoch => return Ok(()),
             _ => {}
         }
@@ -243,10 +244,11 @@ impl<T> Coordinator<T> {
         }
     }
 
-    /// Rewrites the snapshots that were written before the previous call, so that the start of the log can be
-    /// deleted.
+    /// Appends a new snapshot for each share partition whose last snapshot predates the previous call, so
+    /// that the start of the log can be deleted.
     fn snapshot_cold_partitions(&mut self, now_ms: i64, effects: &mut Effects<T>) {
-        // Skip the pass while writes are not committing, because more snapshots would only pile up.
+        // Write no snapshots while many writes are uncommitted, because they would only pile up, or once the
+        // coordinator is idle.
         if self.uncommitted.len() > self.partitions.len() || self.cold_rounds_left == 0 {
             return;
         }
@@ -283,13 +285,14 @@ fn check(key: &SharePartitionKey, request: &Request) -> Result<(), Error> {
     faults.into_iter().find(|(is_so, _)| *is_so).map_or(Ok(()), |(_, why)| Err(Error::Invalid(why)))
 }
 
-/// Returns the update for a leader's write. A delayed write never reverts progress.
+/// Validates a partition leader's write and returns the update to store. A delayed write never moves the
+/// start offset back.
 fn update_of(current: Summary, written: &State) -> Result<State, Error> {
     let new = written.summary;
     if new.leader_epoch < current.leader_epoch {
         return Err(Error::FencedLeaderEpoch);
     }
-    // A higher state epoch comes from before the group was deleted and re-created.
+    // Fence a higher state epoch too, because it dates from before the group was deleted and re-created.
     if new.state_epoch != current.state_epoch {
         return Err(Error::FencedStateEpoch);
     }
@@ -334,7 +337,7 @@ impl<T> Machine for Coordinator<T> {
         self.ahead_ms = ahead_ms;
     }
 
-    /// Does nothing, because share state never expires.
+    /// Ignores a suspected wall clock jump. It affects only expiry, and share state never expires.
     fn set_doubted(&mut self, _: i64) {}
 
     fn next_deadline(&self) -> i64 {

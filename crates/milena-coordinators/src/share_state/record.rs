@@ -22,7 +22,7 @@ const DELIVERY_COMPLETE_COUNT_TAG: u32 = 0;
 pub(super) struct Stored {
     pub(super) state: State,
     pub(super) snapshot_epoch: i32,
-    /// The creation time of the last snapshot's state, in milliseconds since the Unix epoch.
+    /// When the state in the last snapshot was captured, in milliseconds since the Unix epoch.
     pub(super) created_ms: i64,
     /// Updates since the last snapshot.
     pub(super) updates: u32,
@@ -161,7 +161,8 @@ impl crate::Replay for Replay {
                 self.snapshot_offsets.remove(&key);
                 self.partitions.remove(&key);
             }
-            // Skip an update whose snapshot was pruned. A later snapshot follows.
+            // Skip an update if its share partition has no snapshot yet. That snapshot was pruned, which
+            // means that a newer one follows in the log.
             (_, update) => {
                 if let Some((stored, update)) = self.partitions.get_mut(&key).zip(update) {
                     stored.apply(&update.state);

@@ -49,14 +49,14 @@ pub type Response = Result<Producer, Error>;
 pub enum Event {
     /// A producer was initialized.
     Initialized {
-        /// Its transactional id.
+        /// The producer's transactional id.
         id: Arc<str>,
         /// The producer.
         producer: Producer,
     },
     /// A transaction timed out and is being aborted.
     TimedOut {
-        /// Its transactional id.
+        /// The transactional id of the transaction.
         id: Arc<str>,
     },
     /// There are markers to send.
@@ -94,7 +94,7 @@ impl Slot {
         let topics = self.now.partitions.iter();
         let topics: usize =
             topics.map(|(name, indexes)| TOPIC_BYTES + name.len() + indexes.len() * PARTITION_BYTES).sum();
-        // Count twice, because the partitions are copied into `unmarked` when the transaction ends.
+        // Count the partitions twice, because they are copied into `unmarked` when the transaction ends.
         let open = if topics == 0 { 0 } else { 2 * (OPEN_BYTES + topics) + id.len() };
         SLOT_BYTES + id.len() + open
     }
@@ -183,7 +183,8 @@ impl<R> Coordinator<R> {
         let times_out_ms = waits.then(|| {
             let timeout_ms = i64::from(next.timeout_ms.max(0));
             let passed_ms = self.wall_clock_ms(now_ms).saturating_sub(next.started_ms);
-            // Clamp, because the wall clock may have been adjusted.
+            // Keep the remaining time between 0 and the full timeout, because the wall clock may have been
+            // adjusted since the transaction started.
             now_ms.saturating_add(timeout_ms.saturating_sub(passed_ms).clamp(0, timeout_ms))
         });
         self.timers.extend(times_out_ms.map(|at_ms| (at_ms, id.clone())));
@@ -274,7 +275,8 @@ impl<R> Coordinator<R> {
             }
             let Some(slot) = self.slots.get_mut(&id) else { continue };
             slot.times_out_ms = None;
-            // A pending change either restarts the timer or ends the transaction.
+            // Do not abort while a state change is being written. Once committed, the change either restarts
+            // the timeout timer or ends the transaction.
             if slot.is_changing || slot.now.state != State::Ongoing {
                 continue;
             }
@@ -373,7 +375,8 @@ impl<R> Machine for Coordinator<R> {
         }
     }
 
-    /// Does nothing. Transaction markers are sent to a partition as long as a topic with its name may exist.
+    /// Does nothing, because open transactions keep the partitions of a deleted topic. Their markers are sent
+    /// for as long as a topic with that name may exist.
     fn topics_deleted(&mut self, _topics: &[DeletedTopic], _now_ms: i64, _effects: &mut Effects<R>) {}
 
     fn unload(self, why: Unavailable) -> Vec<(R, Response)> {

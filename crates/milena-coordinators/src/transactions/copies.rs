@@ -1,7 +1,7 @@
-//! Local copies of transactional ids that a mirror's source coordinates.
+//! Local copies of transactional ids whose coordinator is in a mirror's source cluster.
 //!
-//! This coordinator repeats each decision of the source, so it has the same producer, open transaction and
-//! outcome. A producer can therefore continue in this cluster at any time.
+//! This coordinator repeats each decision of the source's coordinator, so it has the same producer, open
+//! transaction and outcome. A producer can therefore continue in this cluster at any time.
 
 use std::sync::Arc;
 
@@ -23,9 +23,10 @@ pub struct Adopt {
     pub timeout_ms: Option<i32>,
     /// Whether the last transaction committed, or `None` if there was none.
     pub is_committed: Option<bool>,
-    /// The producer that this cluster had for the transactional id (`Some(None)` if it had none) when the
-    /// source was queried. The update fails if the local producer has changed or opened a transaction since.
-    /// `None` skips the check, for updates that a local producer requested.
+    /// The local producer of the transactional id when the source cluster was queried, or `Some(None)` if
+    /// there was none. Adopting the source's state fails if the local producer has changed or opened a
+    /// transaction since. `None` skips this check, for requests that come from a producer connected to this
+    /// cluster.
     pub replaces: Option<Option<Producer>>,
 }
 
@@ -94,9 +95,10 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Records that the mirror's source is about to be asked to commit the transaction. If this broker fails
-    /// before it learns the outcome, the next coordinator repeats the commit request. Otherwise it would
-    /// abort the transaction in the partitions that only this cluster has.
+    /// Marks a transaction as in doubt before its commit is forwarded to a mirror's source cluster. If this
+    /// broker fails before it learns the outcome, the next coordinator then repeats the commit request.
+    /// Otherwise that coordinator would abort the transaction in the partitions that only this cluster has,
+    /// although the source may have committed it.
     pub fn begin_commit(&mut self, request: &End, token: R, now_ms: i64, effects: &mut Effects<R>) {
         let open = self.slots.get(request.id.as_str()).filter(|slot| {
             !slot.is_changing && slot.now.state == State::Ongoing && slot.now.producer == request.producer
@@ -109,8 +111,9 @@ impl<R> Coordinator<R> {
         self.apply_outcome(&request.id, outcome, token, now_ms, effects);
     }
 
-    /// Delays the timeout of an open transaction until at least `until_ms`, because the source may be ending
-    /// it. Returns false if no transaction is open or a change is pending.
+    /// Delays the timeout of an open transaction until at least `until_ms`, because the mirror's source
+    /// cluster may be committing or aborting it. Returns false if no transaction is open or a state change is
+    /// being written.
     pub fn postpone_timeout(&mut self, id: &str, until_ms: i64) -> bool {
         let Some(slot) = self.slots.get_mut(id) else { return false };
         if let Some(before_ms) = slot.times_out_ms.filter(|at_ms| *at_ms < until_ms) {

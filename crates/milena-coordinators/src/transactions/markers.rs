@@ -41,7 +41,7 @@ pub struct PendingMarkers {
     pub id: Arc<str>,
     /// The marker to write.
     pub marker: Marker,
-    /// The partitions that still need it.
+    /// The partitions that still need the marker.
     pub partitions: Topics,
 }
 

@@ -14,8 +14,8 @@ pub(super) struct Pause {
     sequence: u64,
     /// The time at which the pause ends on its own, in case the broker that takes the restore point fails.
     pub(super) until_ms: i64,
-    /// Transactional ids that committed before the pause. Their markers are not held back, because some
-    /// partitions may already have the marker.
+    /// Transactional ids whose commit was decided before the pause began. Their commit markers are still
+    /// sent, because some partitions may already have the marker.
     pub(super) draining: BTreeSet<Arc<str>>,
 }
 
@@ -27,8 +27,8 @@ impl<R> Coordinator<R> {
         self.pause = Some(Pause { sequence, until_ms, draining });
     }
 
-    /// Returns whether commits are paused for restore point attempt `sequence` and every earlier commit has
-    /// all its markers.
+    /// Returns whether the pause for restore point attempt `sequence` is in full effect: new commit markers
+    /// are held back, and all markers of earlier commits are written.
     #[must_use]
     pub fn is_paused(&self, sequence: u64) -> bool {
         self.pause.as_ref().is_some_and(|pause| {
@@ -37,7 +37,7 @@ impl<R> Coordinator<R> {
     }
 
     /// Releases the commit markers held back for restore point attempt `sequence`. Returns false if the pause
-    /// had already ended or never took full effect.
+    /// had already ended, or if commits from before the pause still lack markers.
     pub fn resume_commits(&mut self, sequence: u64, effects: &mut Effects<R>) -> bool {
         let was_paused = self.is_paused(sequence);
         if self.pause.as_ref().is_some_and(|pause| pause.sequence == sequence) {
@@ -46,7 +46,8 @@ impl<R> Coordinator<R> {
         was_paused
     }
 
-    /// Returns a transactional id that committed before `before_ms` and still lacks markers.
+    /// Returns a transactional id whose commit was decided before `before_ms` but whose commit markers are
+    /// not all written.
     #[must_use]
     pub fn slow_commit(&self, before_ms: i64) -> Option<Arc<str>> {
         let before_ms = self.wall_clock_ms(before_ms);

@@ -1,20 +1,24 @@
-//! Offsets that a cutover reserves for the markers of transactions that are still open at the source.
+//! Placeholders: log offsets that a mirror's cutover reserves for transactions that are still open in the
+//! source cluster.
 //!
-//! The source appends a marker when such a transaction ends there. If this cluster had given that offset to a record,
-//! failback could not write the record to the source at the same offset.
+//! When such a transaction ends, the source appends a commit or abort marker, which takes up an offset there.
+//! If this cluster had given that offset to a record, a failback could not copy the record to the source at
+//! the same offset.
 
 use super::Producer;
 
-/// A transaction that was open in a partition at the source when the partition was cut over.
+/// A reserved log offset for a transaction that was open in the mirror's source cluster when the partition
+/// was cut over.
 ///
-/// In the log it is an abort marker of [`Placeholder::PRODUCER`], which consumers skip, with this value in a record header.
+/// It is stored as an abort marker of [`Placeholder::PRODUCER`], which consumers skip, with this value in a
+/// record header.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Placeholder {
     /// The transactional id, if it is known.
     pub id: Option<String>,
     /// The producer id and epoch of the transaction.
     pub producer: Producer,
-    /// The transaction's contents in this partition.
+    /// Whether the transaction has records in this partition and, if not, which cluster ends it.
     pub kind: PlaceholderKind,
 }
 
@@ -25,15 +29,15 @@ pub enum PlaceholderKind {
     Records = 0,
     /// The transaction has no records in the partition, and a coordinator of this cluster ends it.
     Empty = 1,
-    /// The transaction has no records in the partition. Its producer is connected directly to the source, so
-    /// no coordinator of this cluster ends it.
+    /// The transaction has no records in the partition. Its producer is connected directly to the mirror's
+    /// source cluster, so no coordinator of this cluster ends the transaction.
     Direct = 2,
 }
 
 const FORMAT: u8 = 1;
 
 impl Placeholder {
-    /// The producer of the abort markers that reserve offsets for the source's markers. It never writes
+    /// The synthetic producer whose abort markers store placeholders in the log. It never writes data
     /// records.
     pub const PRODUCER: Producer = Producer { id: 0x7ffd << 48, epoch: 0 };
     /// The key of the record header.

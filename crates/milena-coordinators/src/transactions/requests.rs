@@ -74,7 +74,7 @@ pub(super) enum Request {
     Init(Init),
     Add(Add),
     Adopt(Adopt),
-    /// Only waits until this id has no pending change.
+    /// Changes nothing, and gets its response once the transactional id has no pending state change.
     WaitUntilIdle(String),
 }
 
@@ -100,7 +100,7 @@ pub(super) struct Held<R> {
 
 /// The action that a request results in.
 pub(super) enum Outcome {
-    /// End the open transaction first.
+    /// Write this state, which ends the open transaction, before the request can be served.
     Fence(Transaction),
     /// Respond without a change.
     Answer(Producer),
@@ -139,8 +139,8 @@ impl<R> Coordinator<R> {
             if request.producer.is_some_and(|producer| producer != slot.now.producer) {
                 return Err(Error::ProducerFenced);
             }
-            // A transaction is still in doubt here only if the mirror's source can no longer be asked for the
-            // outcome. Commit it, because the producer had requested the commit.
+            // The producer had requested a commit, which was forwarded to a mirror's source cluster with an
+            // unknown outcome. This point is reached only if the source can no longer be asked, so commit.
             if slot.now.is_in_doubt {
                 return Ok(Outcome::Fence(slot.now.ended(true, Generation::First, -1, wall_clock_ms)));
             }
@@ -241,9 +241,9 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Handles EndTxn with an epoch per transaction. The epoch distinguishes a retry from a request to end
-    /// the next transaction. A producer may abort an empty transaction, because it cannot know whether its
-    /// writes arrived.
+    /// Handles EndTxn under `transaction.version` 2, in which each transaction has its own producer epoch.
+    /// The epoch distinguishes a retry from a request to end the next transaction. A producer may abort an
+    /// empty transaction, because it cannot know whether its writes arrived.
     fn ended_with_its_epoch(&self, request: &End, now_ms: i64) -> Result<Outcome, Error> {
         let slot = self.slot(&request.id)?;
         if slot.is_busy() {

@@ -76,7 +76,8 @@ impl State {
 /// The version of the transaction protocol that a producer uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum Generation {
-    /// An epoch lasts until the next InitProducerId.
+    /// The original protocol, in which a producer keeps its epoch across transactions until the next
+    /// InitProducerId.
     #[default]
     First,
     /// Each transaction has an epoch of its own (KIP-890, `transaction.version` 2).
@@ -106,10 +107,11 @@ pub struct Transaction {
     pub updated_ms: i64,
     /// The producer's transaction protocol version.
     pub generation: Generation,
-    /// The minimum coordinator epoch of its markers, which keeps a delayed marker from ending a later
-    /// transaction.
+    /// The minimum coordinator epoch for the commit and abort markers of this transactional id. It is raised
+    /// before a marker is resent, so that a delayed earlier attempt cannot end a later transaction.
     pub marker_epoch: i32,
-    /// Whether a mirror's source may have committed this ongoing transaction. It is not aborted until the outcome is known.
+    /// Whether this ongoing transaction's commit was forwarded to a mirror's source cluster and the outcome
+    /// is unknown. The transaction is not aborted until the outcome is known.
     pub is_in_doubt: bool,
 }
 
@@ -160,8 +162,8 @@ impl Transaction {
             Some(expected) if present.epoch == NONE || expected.epoch == present.epoch => {
                 (self.next_producer(new_id), present.epoch)
             }
-            // The request is a retry, or the transaction timed out. No other producer has been initialized
-            // since, because that would have cleared `last_epoch`.
+            // The producer sent the previous epoch: it is retrying, or a transaction timeout bumped the
+            // epoch. It is not fenced, because initializing another producer would have cleared `last_epoch`.
             Some(expected) if expected.epoch == self.last_epoch => {
                 (self.with_usable_epoch(new_id).map_or(present, |next| next.producer), self.last_epoch)
             }
@@ -180,8 +182,8 @@ impl Transaction {
         })
     }
 
-    /// Returns the state with the producer id `new_id` if a timeout used up the last epoch, which is reserved
-    /// for fencing. Returns `None` if the producer can keep its id.
+    /// Returns the state with the producer id `new_id` if a transaction timeout bumped the producer epoch to
+    /// `i16::MAX`, which producers may not use. Returns `None` if the producer can keep its id.
     pub(super) fn with_usable_epoch(&self, new_id: i64) -> Option<Self> {
         let is_fenced_for_good = self.producer.epoch > LAST_EPOCH;
         is_fenced_for_good.then(|| Self {
@@ -191,7 +193,8 @@ impl Transaction {
         })
     }
 
-    /// Returns whether the producer id of `expected` is acceptable. The caller checks the epoch.
+    /// Returns whether `expected` has the current producer id, or the previous id that was replaced when its
+    /// epochs ran out. Any id passes before the first InitProducerId. The caller checks the epoch.
     pub(super) fn knows(&self, expected: Producer) -> bool {
         self.producer.epoch == NONE
             || expected.id == self.producer.id
@@ -218,8 +221,8 @@ impl Transaction {
         })
     }
 
-    /// Returns the state after the decision to commit or abort. The producer switches to the id `new_id` if
-    /// this transaction exhausts its epochs.
+    /// Returns the state after the decision to commit or abort. If the producer id has no epochs left, the
+    /// producer switches to `new_id` after this transaction.
     pub(super) fn ended(&self, is_commit: bool, generation: Generation, new_id: i64, now_ms: i64) -> Self {
         let mut next = self.clone();
         if generation == Generation::EpochPerTransaction {
@@ -235,8 +238,9 @@ impl Transaction {
         Self { state, previous_id: self.producer.id, updated_ms: now_ms, generation, ..next }
     }
 
-    /// Returns the state after an abort by a timeout or a new producer, which fences the current epoch. The
-    /// producer may continue in the next epoch unless another producer is initialized first.
+    /// Returns the state after the coordinator aborts the transaction because it timed out or a new producer
+    /// started. The abort bumps the producer epoch. The old producer may continue in the new epoch unless
+    /// another producer is initialized first.
     pub(super) fn fenced(&self, now_ms: i64) -> Self {
         self.ended(false, Generation::EpochPerTransaction, -1, now_ms)
     }

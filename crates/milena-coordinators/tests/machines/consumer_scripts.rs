@@ -163,7 +163,7 @@ impl Script {
     }
 
     fn publish_topics(&mut self) {
-        // The address identifies the metadata image.
+        // The address of the `Arc` serves as the id of this version of the topic metadata.
         let topics = Arc::new(self.topics.clone());
         self.world.coordinator.update_topics(Arc::as_ptr(&topics).addr(), || topics);
     }

@@ -40,7 +40,7 @@ enum Op {
     Subscribe(usize),
     /// A client unsubscribes, which leaves the group, and subscribes to the same topics again.
     Resubscribe(usize),
-    /// A topic gets one more partition, or there is one more topic.
+    /// Adds a partition to topic `a` (false), or to topic `b2` (true), which is created on first use.
     Grow(bool),
     Advance(i64),
     Work,
@@ -77,18 +77,18 @@ struct Client {
     uses_regex: bool,
     member_id: String,
     epoch: i32,
-    /// The partitions that it consumes.
+    /// The partitions that the client consumes.
     owned: Partitions,
-    /// An assignment that it has received but not applied.
+    /// An assignment that the client has received but not applied.
     told: Option<Partitions>,
-    /// The partitions that it last reported to the coordinator.
+    /// The partitions that the client last reported to the coordinator.
     known: Option<Partitions>,
-    /// The outstanding request and its send time.
+    /// The reply token of the outstanding request.
     token: Option<u64>,
     sent_ms: i64,
     /// The time until which the client may keep consuming without a response from the coordinator.
     alive_until_ms: i64,
-    /// Its classic protocol state, if it uses that protocol.
+    /// The client's classic protocol state, if it uses that protocol.
     classic: Option<Classic>,
 }
 
@@ -209,7 +209,7 @@ impl Sim {
                 client.known = None;
                 if let Some(classic) = &mut client.classic {
                     classic.join_again();
-                    // The outstanding request is for the previous topics.
+                    // Abandon the outstanding request, because it has the previous subscription.
                     client.token = None;
                 }
             }
@@ -287,7 +287,8 @@ impl Sim {
         if classic.is_lost() {
             client.lose_all();
         } else {
-            // A heartbeat completes immediately. A joining member owns nothing and may wait indefinitely.
+            // If the response came immediately, as for a heartbeat, the session was renewed. Otherwise the
+            // client is joining and owns nothing, so it may wait indefinitely.
             let is_answered = client.token.is_none();
             client.alive_until_ms = if is_answered { self.world.now_ms + SESSION_MS } else { i64::MAX };
         }
@@ -368,7 +369,7 @@ impl Sim {
             // The previous instance is still a member.
             Error::UnreleasedInstanceId => client.known = None,
             Error::NotCoordinator | Error::CoordinatorNotAvailable => client.known = None,
-            // The group was never committed, or had no members left.
+            // The group's records never reached the log, or the group was dropped after its last member left.
             Error::GroupIdNotFound => client.lose_all(),
             other => panic!("{} got {other:?}", client.name),
         }

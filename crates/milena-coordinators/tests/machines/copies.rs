@@ -48,7 +48,7 @@ enum Step {
     Join,
     Sync(Vec<(String, Bytes)>),
     Stable,
-    /// Waiting for the response to this step.
+    /// The member has sent the request of the inner step and waits for the response.
     Waits(Box<Step>),
 }
 
@@ -288,7 +288,8 @@ proptest! {
             match op {
                 0 => group.leave(who),
                 1 => group.here.move_coordinator(0),
-                // Longer than any session timeout, because a copy's sessions never expire.
+                // Advance past any session timeout, to check that the local copy of the group expires no
+                // members.
                 2 => group.here.advance_to(group.here.now_ms + 100_000),
                 _ => group.act(who),
             }

@@ -74,9 +74,11 @@ struct Client {
     step: Step,
     /// The outstanding request.
     token: Option<u64>,
-    /// Until when the coordinator must keep this member. `None` while a request is pending there.
+    /// The time until which the coordinator must keep this member. `None` while the member waits for a
+    /// response.
     alive_until_ms: Option<i64>,
-    /// Whether the coordinator may not know the member, because it is not in the log.
+    /// Whether UNKNOWN_MEMBER_ID is acceptable within the session, because the membership may not be in the
+    /// log.
     may_be_unknown: bool,
 }
 
@@ -96,7 +98,7 @@ impl Client {
         }
     }
 
-    /// Returns the prefix of its member ids.
+    /// Returns the prefix of the client's member ids: its instance id, or else its name.
     fn prefix(&self) -> &str {
         self.instance.as_deref().unwrap_or(&self.name)
     }
@@ -124,7 +126,8 @@ struct Sim {
     /// The index of the waiting client for each reply token.
     tokens: HashMap<u64, usize>,
     next_token: u64,
-    /// The number of reloads. Generation ids restart from the log after each.
+    /// How many times the coordinator has reloaded its log. After a reload, generation ids that never reached
+    /// the log can be used again.
     loads: usize,
     /// The leader and protocol of each generation.
     leaders: HashMap<(usize, i32), (String, String)>,
@@ -392,7 +395,7 @@ impl Sim {
                 );
                 client.forget();
             }
-            // Another instance of the same client has replaced it.
+            // Another client with the same instance id has replaced this static member.
             Error::FencedInstanceId => client.forget(),
             Error::IllegalGeneration => client.join_again(),
             Error::NotCoordinator | Error::CoordinatorNotAvailable | Error::RebalanceInProgress => {

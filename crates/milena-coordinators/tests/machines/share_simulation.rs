@@ -36,15 +36,16 @@ struct World {
     coordinator: TestCoordinator,
     leader_epoch: i32,
     leader: SharePartition,
-    /// The version that the coordinator has confirmed.
+    /// The version of the leader's state that the share coordinator has persisted.
     written: u64,
-    /// The pending write, with its token.
+    /// The leader's pending write to the share coordinator: reply token, state version and state.
     writing: Option<(u64, u64, State)>,
     /// All writes so far, any of which may be duplicated.
     sent: Vec<State>,
     /// The lock holder and lock deadline of each record.
     locks: BTreeMap<i64, (&'static str, i64)>,
-    /// Records accepted or rejected at this leader, with the version of that change.
+    /// Offsets that consumers accepted or rejected at this leader, each with the state version that must be
+    /// persisted before the acknowledgement is confirmed.
     unconfirmed: Vec<(i64, u64)>,
     /// Records whose acknowledgement was confirmed to the consumer.
     confirmed: BTreeSet<i64>,

@@ -40,7 +40,7 @@ fn counting() -> Topology {
 struct Thread {
     epoch: i32,
     has: Tasks,
-    /// An assignment that it has received but not applied.
+    /// An assignment that the thread has received but not applied.
     told: Option<Tasks>,
     offsets: TaskOffsets,
     end_offsets: TaskOffsets,
@@ -189,7 +189,8 @@ impl App {
         response.map(drop)
     }
 
-    /// Creates an application in which `a-1` runs all tasks, each of which has processed `records` records.
+    /// Creates an application whose only member, `a-1`, runs all tasks and has committed offset `records` for
+    /// each.
     fn after_reading(partitions: i32, records: i64, change: impl FnOnce(&mut GroupConfig)) -> Self {
         let mut app = Self::new(partitions, change);
         app.join("a-1");
@@ -394,14 +395,14 @@ fn no_task_runs_twice_and_all_run_in_the_end() {
                 0..=3 => _ = app.hear(id),
                 4..=6 => app.obey(id),
                 7 => {
-                    // The response is lost.
+                    // The member sends a heartbeat, but the response is lost.
                     app.obey(id);
                     let request = app.request(id);
                     app.send(request);
                     app.answer();
                 }
                 8 => {
-                    // The coordinator dies at any step.
+                    // The coordinator moves at a random point while it handles a heartbeat.
                     app.obey(id);
                     let request = app.request(id);
                     app.send(request);

@@ -36,10 +36,13 @@ enum Op {
     Refused,
     /// The coordinator moves after this many pending writes have reached the log.
     Move(usize),
-    /// This and the next three variants: a marker is sent, arrives, arrives late, or times out in flight.
+    /// The coordinator sends a commit or abort marker.
     Send(usize),
+    /// A marker arrives at its partition.
     Arrive(usize),
+    /// A marker arrives late.
     ArriveLate(usize),
+    /// The request that carries a marker times out in flight.
     GiveUp(usize),
     Advance(i64),
 }
@@ -79,7 +82,7 @@ enum Step {
 struct Client {
     step: Step,
     producer: Option<Producer>,
-    /// The id of its current transaction.
+    /// The id of the client's current transaction.
     transaction: u64,
     added: BTreeSet<usize>,
     asked: Option<(u64, RequestKind)>,
@@ -213,7 +216,8 @@ impl Sim {
                     self.call(|coordinator, now, effects| coordinator.init(init, token, now, effects));
                 }
             }
-            // The original protocol cannot distinguish a delayed EndTxn from that of the next transaction.
+            // Repeat EndTxn only if each transaction has its own epoch. The original transaction protocol
+            // cannot distinguish a delayed EndTxn from that of the next transaction.
             Op::RepeatEnd(index) if self.generation == Generation::EpochPerTransaction => {
                 if let Some(end) = self.clients[index].last_end.clone() {
                     let token = self.fresh();

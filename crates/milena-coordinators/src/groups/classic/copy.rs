@@ -9,9 +9,11 @@ use crate::groups::log::{GroupValue, MemberValue};
 /// coordinates.
 const COPIED: i64 = -2;
 
-/// The newest generation of a group at a mirror's source, as seen by the members that connect through this
-/// cluster. An empty assignment means that the member has not synced in this generation. A member without a
-/// session timeout is known only from the leader's member list.
+/// The newest generation of a classic group in a mirror's source cluster, built from the responses that this
+/// cluster proxied to members.
+///
+/// A member with an empty assignment has not completed SyncGroup in this generation. A member without a
+/// session timeout has not joined through this cluster: it only appeared in the leader's JoinGroup response.
 #[derive(Debug)]
 pub(crate) struct CopiedGeneration(GroupValue);
 
@@ -49,8 +51,8 @@ impl CopiedGeneration {
         let group = &mut self.0;
         if group.generation != response.generation_id {
             group.generation = response.generation_id;
-            // Keep the other members that connect through this cluster, because their JoinGroup responses are
-            // about to arrive.
+            // A new generation began. Keep the members that connect through this cluster, because their
+            // JoinGroup responses for this generation are about to arrive too.
             group.members.retain(is_local);
             group.members.iter_mut().for_each(|member| member.assignment.clear());
         }
@@ -99,8 +101,8 @@ impl CopiedGeneration {
         }
     }
 
-    /// Removes a member from the local copy of the source's group. Also clears the leader, so that the group
-    /// rebalances after the cutover and reassigns the member's partitions.
+    /// Removes a member from the local copy of a group in a mirror's source cluster. Also clears the group
+    /// leader, so that the group rebalances after the cutover and reassigns the member's partitions.
     pub(crate) fn remove(&mut self, member_id: &str) {
         let before = self.0.members.len();
         self.0.members.retain(|member| member.member_id != member_id);
@@ -109,16 +111,16 @@ impl CopiedGeneration {
         }
     }
 
-    /// Returns whether every member of the generation connects through this cluster and has an assignment.
-    /// That is known only if the leader also connects here, because only the leader's JoinGroup response
-    /// lists all members.
+    /// Returns whether every member reaches the mirror's source cluster through this cluster and has an
+    /// assignment. Returns false if the group leader connects to the source directly, because only the
+    /// leader's JoinGroup response lists all members.
     fn is_fully_local(&self) -> bool {
         self.members().any(|member| self.0.leader.as_ref() == Some(&member.member_id))
             && self.0.members.iter().all(|member| !member.assignment.is_empty())
     }
 
-    /// Returns the group record to persist. If no member connects through this cluster, the record describes
-    /// an ordinary empty group.
+    /// Returns the `__consumer_offsets` record for the local copy of a group in a mirror's source cluster. If
+    /// no member reaches the source through this cluster, the record describes an ordinary empty group.
     pub(crate) fn record(&self, wall_clock_ms: i64) -> GroupValue {
         let group = self.0.clone();
         if self.members().next().is_some() {
@@ -128,7 +130,7 @@ impl CopiedGeneration {
         GroupValue { protocol, leader, members, current_state_timestamp_ms: wall_clock_ms, ..group }
     }
 
-    /// Builds a group from the members that connect to the mirror's source through this cluster.
+    /// Builds a group of only the members whose requests this cluster proxies to the mirror's source cluster.
     pub(crate) fn group<R>(&self, group_id: std::sync::Arc<str>, wall_clock_ms: i64) -> Group<R> {
         let mut value = self.record(wall_clock_ms);
         value.members.retain(is_local);

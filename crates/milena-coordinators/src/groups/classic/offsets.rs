@@ -15,7 +15,8 @@ impl<R> Group<R> {
             return Err(Error::CoordinatorNotAvailable);
         }
         if generation_id < 0 && self.is_empty() {
-            // An admin client, or a consumer with manual partition assignment.
+            // A commit without a generation comes from an admin client or a consumer with manual partition
+            // assignment. It is allowed while the group is empty.
             return Ok(());
         }
         if in_transaction && !request.names_member() {
@@ -28,9 +29,9 @@ impl<R> Group<R> {
             return Err(Error::IllegalGeneration);
         }
         if self.state == State::CompletingRebalance && !in_transaction {
-            // The member knows this generation but owns no partitions in it yet. A transactional commit is
-            // allowed, because it covers partitions that the member owned before, and rejecting it would fail
-            // the transaction.
+            // The member has joined this generation but has no assignment in it yet, so it must not commit.
+            // Transactional commits are exempt: they cover partitions that the member owned before, and
+            // rejecting them would fail the transaction.
             return Err(Error::RebalanceInProgress);
         }
         Ok(())

@@ -45,9 +45,9 @@ pub(super) struct Reservations {
     check_at_ms: Option<i64>,
     /// The topic metadata version at the last check.
     checked_topics: Option<u64>,
-    /// Whether the member that computed the assignment has left, so that no member watches for new
-    /// partitions. The group's record stores this as a null leader, because it stays true after
-    /// `milena.restart.grace.ms` is unset and after the coordinator moves.
+    /// Whether the group leader that computed the assignment has left, so that no member watches for new
+    /// partitions. The flag is persisted, as a null leader in the group's record, because it must survive a
+    /// coordinator move even if `milena.restart.grace.ms` has been unset.
     pub(super) has_assignor_left: bool,
 }
 
@@ -75,8 +75,8 @@ impl Reservations {
         self.vacancies.iter().map(|vacancy| vacancy.member.clone())
     }
 
-    /// Keeps a loaded member entry if it is a departed member's reserved assignment. Returns any other entry
-    /// to the caller.
+    /// Restores a member entry of the group record. An entry that reserves a departed member's assignment is
+    /// kept here. An entry of an ordinary member is returned to the caller.
     pub(super) fn load(&mut self, member: MemberValue) -> Option<MemberValue> {
         if member.session_timeout_ms != VACANT_IN_LOG {
             return Some(member);
@@ -105,7 +105,7 @@ impl<R> Group<R> {
         if self.members.len() == 1 || !self.can_replace_members(cx) {
             return false;
         }
-        // A pending member has no assignment to reserve.
+        // A member that was issued an id but has not joined with it yet has no assignment to reserve.
         let Some(member) = self.members.get(member_id) else {
             return self.pending_members.remove(member_id).is_some();
         };
@@ -240,8 +240,8 @@ impl<R> Group<R> {
         self.members.values_mut().for_each(|member| member.is_spare = false);
     }
 
-    /// Restarts the `milena.restart.grace.ms` period of reserved assignments and waiting replacements after
-    /// the log is loaded.
+    /// Gives a full `milena.restart.grace.ms` period, after the log is loaded, to each departed member's
+    /// reserved assignment and to each new member that waits for such an assignment.
     pub(super) fn restart_grace_periods(&mut self, cx: &Context<'_, R>) {
         let grace_ms = cx.config.restart_grace_ms(&self.group_id);
         let until_ms = cx.now_ms.saturating_add(grace_ms);
@@ -272,8 +272,8 @@ impl<R> Group<R> {
         }
     }
 
-    /// Schedules a check for new partitions. Only the member that computed the assignment watches for them,
-    /// and it may have left.
+    /// Schedules a check for unassigned new partitions. Normally the group leader detects them and triggers a
+    /// rebalance, but in a rolling restart the leader may have left without one.
     fn check_partitions_soon(&mut self, now_ms: i64) {
         self.reservations.check_at_ms = Some(now_ms.saturating_add(PARTITIONS_CHECK_INTERVAL_MS));
     }
@@ -292,8 +292,9 @@ impl<R> Group<R> {
             && self.is_all_assigned(cx) == Some(true)
     }
 
-    /// Returns whether every subscribed partition is assigned. Returns `None` if assignments carry other
-    /// data, as in Kafka Streams, because such an assignment may be valid for only one process.
+    /// Returns whether every subscribed partition is assigned. Returns `None` if an assignment has
+    /// assignor-specific user data, as in Kafka Streams, because a replacement member may be unable to use
+    /// such an assignment.
     fn is_all_assigned(&self, cx: &Context<'_, R>) -> Option<bool> {
         let (topics, wanted) = (&*cx.topics?.topics, self.subscribed_topics.as_ref()?);
         let is_sticky = STICKY_ASSIGNORS.contains(&self.protocol_name.as_deref()?);

@@ -41,7 +41,8 @@ impl<R> Group<R> {
             State::Stable if wants_other_topics => {
                 self.prepare_rebalance("static member changed its subscription", &new_member_id, cx);
             }
-            // The member inherits the assignment, which is still valid. Its new id is committed first.
+            // The static member keeps its assignment without a rebalance. It gets its response once its new
+            // member id is committed to the log.
             State::Stable if self.select_protocol() == self.protocol_name => {
                 let record = self.record(Member::logged_assignment);
                 cx.out.write(self.group_id.clone(), vec![record], Completion::StaticMember(write));

@@ -66,7 +66,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// Bumps the group epoch if the subscribed topics have changed. If `must` is true, always bumps it.
+    /// Bumps the group epoch if a subscribed topic was created, deleted or expanded, or if `must` is true.
     pub(super) fn bump_epoch(
         &mut self,
         must: bool,
@@ -83,8 +83,8 @@ impl<R> Group<R> {
         if !must && hash == last_hash {
             return;
         }
-        // New members stop waiting to replace a departed member, because the next assignment gives partitions
-        // to all members.
+        // New members that wait to replace another in a rolling restart can stop waiting, because the epoch
+        // bump leads to an assignment that includes them.
         self.spares_until_ms.clear();
         let epoch = self.state.epoch().saturating_add(1);
         let value = GroupEpoch { epoch, metadata_hash: hash.unwrap_or(0) };

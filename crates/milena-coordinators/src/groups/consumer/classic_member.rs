@@ -171,7 +171,8 @@ impl<R> Group<R> {
         {
             return Err(Error::InconsistentGroupProtocol);
         }
-        // A member that must revoke partitions has already rejoined, and now learns which ones it keeps.
+        // Let a member that must revoke partitions sync even if there is a newer target assignment. It has
+        // already rejoined, and the SyncGroup response tells it which partitions it keeps.
         let has_joined = member.current.state == MemberState::UnrevokedPartitions;
         if self.has_newer_target(member, cx) && !has_joined {
             return Err(Error::RebalanceInProgress);
@@ -204,9 +205,9 @@ impl<R> Group<R> {
         Ok(())
     }
 
-    /// Returns whether the member has a newer target assignment, or will have one as soon as any member
-    /// joins. A group epoch that still waits for the assignment interval does not count, because the member
-    /// would rejoin in a loop.
+    /// Returns whether a target assignment is newer than the member's epoch, or the next JoinGroup would
+    /// compute one. An assignment that is still delayed by the assignment interval does not count, because
+    /// the member would rejoin in a loop until the interval ends.
     fn has_newer_target(&self, member: &Member, cx: &Context<'_, R>) -> bool {
         let may_assign = self.assigning.is_none() && self.assignment_due_ms(cx) <= cx.now_ms;
         let epoch = if may_assign { self.state.epoch() } else { self.state.target_epoch() };

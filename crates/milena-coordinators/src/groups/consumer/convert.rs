@@ -78,8 +78,8 @@ impl<R> Group<R> {
     }
 }
 
-/// Assignors whose consumers do not need the user data in an assignment. librdkafka only echoes each member's
-/// own data.
+/// Client-side assignors whose assignments may carry user data that is safe to drop. With these assignors,
+/// librdkafka only sends each member's own subscription data back to it.
 pub(crate) const STICKY_ASSIGNORS: [&str; 2] = ["sticky", "cooperative-sticky"];
 
 fn take_over_member(

@@ -14,9 +14,9 @@ use crate::groups::log::{
     TargetEpoch,
 };
 
-/// The sentinel metadata hash that marks a group as the local copy of a group that a mirror's source
-/// coordinates. It matches no real topics, so the first locally served heartbeat reassigns all partitions
-/// among the local members.
+/// The sentinel metadata hash that marks a group as the local copy of a group in a mirror's source cluster.
+/// It differs from the hash of the real topics, so the first heartbeat that this cluster serves itself bumps
+/// the group epoch and reassigns all partitions.
 const COPIED: i64 = 1;
 
 impl<R> Group<R> {
@@ -113,7 +113,8 @@ impl<R> Group<R> {
         changed.into_iter().for_each(|(other, next)| self.put_current(other, next, records));
     }
 
-    /// Treats the assigned topics as the matches of `regex` until it is resolved locally.
+    /// Records the topics assigned by the mirror's source cluster as matches of the member's `regex`. They
+    /// stand in until this coordinator resolves the regular expression itself.
     fn copy_matches(
         &mut self,
         regex: &str,
@@ -131,8 +132,8 @@ impl<R> Group<R> {
 }
 
 impl CurrentAssignment {
-    /// Returns the assignment after a response. The member holds revoked partitions until it stops reporting
-    /// them as owned.
+    /// Returns the member's assignment after the heartbeat response `told`. A partition that the response
+    /// takes away stays pending revocation until the member no longer reports it as owned.
     fn after(&self, told: &Heartbeat, owned: Option<&Partitions>) -> Self {
         let epoch = told.member_epoch;
         let mut assigned = self.assigned.clone();

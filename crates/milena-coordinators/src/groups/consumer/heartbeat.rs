@@ -120,10 +120,10 @@ impl<R> Group<R> {
         }
         match self.state.members.get(request.member_id.as_str()) {
             Some(member) => {
-                // If a cutover delays a heartbeat, librdkafka times out and retries without listing its owned
-                // partitions. By then the first attempt has bumped the member epoch, which happens only after
-                // all revocations are complete. So it is safe to assume that the member owns nothing outside
-                // its assignment.
+                // If a mirror's cutover delays a heartbeat, librdkafka times out and retries with the old
+                // member epoch and without its owned partitions. Accept the retry as if the member owned
+                // nothing outside its assignment. That is safe, because the first attempt bumped the epoch
+                // only if all revocations were complete.
                 let nothing_else = self.was_copy.then(Partitions::new);
                 member.check_epoch(request.member_epoch, request.owned.as_ref().or(nothing_else.as_ref()))
             }
@@ -153,8 +153,8 @@ impl<R> Group<R> {
         let had_left = self.state.members.get(&id).is_some_and(|member| member.is_vacancy());
         self.reclaim_vacancy(&id, &mut records);
         let member = self.state.members.get(&id);
-        // A member that sends all fields or an old epoch may have missed a response, so it needs its
-        // assignment again.
+        // A member sends all fields after an error, and an old epoch if it missed a response. In both cases,
+        // send its assignment again.
         let is_full = request.is_full();
         let up_to_date = member.filter(|member| !is_full && request.member_epoch == member.current.epoch);
         let known = up_to_date.map(|member| member.current.assigned.clone());
@@ -228,13 +228,14 @@ impl<R> Group<R> {
         }
         let member = self.state.members.get(&id).ok_or_else(|| unknown_member(&id))?;
         if request.member_epoch == AWAY {
-            // The member has stopped consuming, so no revocation is outstanding.
+            // A static member that leaves temporarily has stopped consuming, so it has nothing left to
+            // revoke.
             let (state, revoking) = (MemberState::Stable, HeldPartitions::new());
             let current = CurrentAssignment { epoch: AWAY, state, revoking, ..member.current.clone() };
             let mut records = Vec::new();
             self.put(ConsumerRecord::Current(id.clone(), Some(current)), &mut records);
             self.write(records, cx);
-            // The member has a full session timeout to return.
+            // Give the static member a full session timeout to rejoin.
             self.renew_session(&id, cx);
             self.expect_revocation(&id, cx);
         } else if !member.is_vacancy() && !self.vacate(&id, 0, cx) {

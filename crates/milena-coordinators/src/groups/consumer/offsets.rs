@@ -17,7 +17,8 @@ impl<R> Group<R> {
             return Err(Error::CoordinatorNotAvailable);
         }
         if request.generation_id < 0 && self.is_empty() {
-            // An admin client, or a consumer with manual partition assignment.
+            // A commit without an epoch comes from an admin client or a consumer with manual partition
+            // assignment. It is allowed while the group is empty.
             return Ok(());
         }
         if in_transaction && !request.names_member() {

@@ -132,14 +132,15 @@ impl<R> Group<R> {
         }
         let has_changed = known.map_or(!assigned.is_empty(), |known| known != assigned);
         if has_changed {
-            // Keep the normal interval, because the member sends a heartbeat on its own after applying this
-            // assignment. An earlier heartbeat could fetch the next assignment before this one is applied.
-            // The member's report of owned partitions would then look like a revocation of partitions that it
-            // is only about to take.
+            // Do not shorten the heartbeat interval when sending a new assignment. The member sends a
+            // heartbeat anyway once it has applied the assignment. An earlier heartbeat could fetch a second
+            // assignment before the first is applied. The coordinator would then treat partitions as revoked
+            // that the member is only about to take.
             interval_ms = usual_ms;
         }
-        // librdkafka waits only one heartbeat interval for a response, then sends the next heartbeat as if
-        // nothing had been lost. So after a short interval, the member may miss this assignment.
+        // librdkafka waits only one heartbeat interval for a response, and does not notice that it missed
+        // one. If the last interval was shortened, the member may therefore miss this assignment, so repeat
+        // it until the member reports owning it.
         if self.shortened_interval.remove(id) && has_changed {
             self.unconfirmed.insert(id.clone());
         }

@@ -33,7 +33,7 @@ pub(super) struct Step<'a> {
     pub(super) subscription_changed: bool,
 }
 
-/// The error that the member is fenced: it must abandon all its partitions and rejoin.
+/// An error that means the member is fenced: it must abandon all its partitions and rejoin.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Fenced;
 
@@ -52,7 +52,8 @@ impl Step<'_> {
             MemberState::UnrevokedPartitions if self.may_own(&member.revoking) => {
                 self.without_unsubscribed(member)
             }
-            // The subscription may have changed before a target was computed for it.
+            // The revocation is complete. Cap the next member epoch at the target epoch, because a member
+            // that revoked unsubscribed topics may be in the target epoch already.
             MemberState::UnrevokedPartitions => {
                 self.towards_target(member, member.epoch.saturating_add(1).min(self.target_epoch))
             }

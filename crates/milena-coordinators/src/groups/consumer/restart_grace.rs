@@ -81,7 +81,8 @@ impl<R> Group<R> {
         }
         let mut records = Vec::new();
         if self.is_spare(id) {
-            // A running assignor may be giving partitions to this waiting member.
+            // The leaving member was waiting to replace another. If an assignment is outstanding, the
+            // assignor may give it partitions, so remove it with an epoch bump as usual.
             if self.state.epoch() != self.state.target_epoch() {
                 return false;
             }
@@ -92,8 +93,9 @@ impl<R> Group<R> {
             let mut spares = others.filter(|(other, _)| self.is_spare(other));
             let has_successor =
                 spares.any(|(_, spare)| is_interchangeable(&spare.metadata, &member.metadata));
-            // A new member that waits for this assignment learns of it only with its next heartbeat. So
-            // reserve the assignment for at least one heartbeat interval.
+            // A new member that waits to replace this one picks up the assignment only with its next
+            // heartbeat. If there is such a member, reserve the assignment for at least 2 heartbeat
+            // intervals.
             let to_learn_ms = cx.config.timeouts(&self.group_id).heartbeat_interval_ms;
             let least_ms = if has_successor { i64::from(to_learn_ms).saturating_mul(2) } else { 0 };
             let wait_ms = grace_ms.saturating_sub(silent_ms).max(least_ms);

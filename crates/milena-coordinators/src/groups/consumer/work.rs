@@ -97,7 +97,7 @@ impl Resolving {
             timestamp_ms: self.timestamp_ms,
             ..ResolvedRegex::default()
         };
-        // An expression from another implementation's log may be invalid here. It then matches nothing.
+        // A regular expression in a log that Kafka wrote may not compile here. It then matches no topics.
         let mut found: Vec<_> =
             self.regexes.iter().map(|wanted| (wanted, compile(&wanted.0).ok(), resolved.clone())).collect();
         self.known.topics.for_each_name(&mut |name| {

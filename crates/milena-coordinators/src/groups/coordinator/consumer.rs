@@ -45,7 +45,8 @@ impl<R> Coordinator<R> {
         let texts = [&request.group_id, &request.member_id, &request.client_id, &request.client_host];
         let texts = texts.into_iter().chain(&request.instance_id).chain(&request.rack_id);
         if texts.chain(request.topics.iter().flatten()).any(|text| text.len() > MAX_STRING_BYTES) {
-            return Err(Refusal::new(Error::InvalidRequest, "a string field is too long"));
+            let message = format!("an id, the client host or a topic name exceeds {MAX_STRING_BYTES} bytes");
+            return Err(Refusal::new(Error::InvalidRequest, message));
         }
         if self.topics.is_none() {
             return Err(Error::CoordinatorLoadInProgress.into());
@@ -120,7 +121,7 @@ impl<R> Slot<R> {
                 return refuse("group.consumer.migration.policy does not allow upgrading a classic group");
             }
             let Some(handover) = group.hand_over() else {
-                return refuse("the group's members are not consumers");
+                return refuse("the group id is in use by a classic group whose members are not consumers");
             };
             if handover.members.len() >= cx.config.consumer_max_size {
                 return refuse("the classic group has more members than group.consumer.max.size allows");
@@ -176,7 +177,7 @@ pub struct Migration {
 impl Migration {
     /// Kafka's default.
     pub const BOTH: Self = Self { to_consumer: true, to_classic: true };
-    /// No group has members of both protocols.
+    /// The `disabled` policy: a group with members never changes its protocol.
     pub const NONE: Self = Self { to_consumer: false, to_classic: false };
 
     /// Parses Kafka's name for a policy.

@@ -23,8 +23,8 @@ use crate::transactions::Producer;
 pub(super) enum Copied {
     Classic {
         generation: CopiedGeneration,
-        /// Whether the generation is written to the local log. Members that get responses at the same time
-        /// share one record.
+        /// Whether the current state of `generation` has been submitted to the local log. This lets members
+        /// whose responses arrive together share one write.
         is_written: bool,
     },
     Consumer,
@@ -50,7 +50,8 @@ pub enum SourceResponse {
     Gone(Vec<String>),
 }
 
-/// A member of a group that a mirror's source coordinates, connected through this cluster.
+/// A group member whose requests this cluster proxies to the group's coordinator in a mirror's source
+/// cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CopiedMember {
     /// The member id.
@@ -70,10 +71,10 @@ pub struct OffsetChange {
     pub topic: Arc<str>,
     /// The partition.
     pub partition: i32,
-    /// The position in `__consumer_offsets` of the local commit at the time the source was queried. If a
-    /// newer local commit exists, the change is skipped.
+    /// The log offset in `__consumer_offsets` of the local commit record when the source cluster was queried.
+    /// The change is skipped if the group has committed locally since.
     pub replaces: Option<i64>,
-    /// The source's value, or `None` if it has none.
+    /// The committed offset in the mirror's source cluster, or `None` if it has none.
     pub value: Option<OffsetValue>,
 }
 
@@ -107,8 +108,8 @@ impl<R> Coordinator<R> {
         });
     }
 
-    /// Returns whether a mirror's source coordinates the group and members connect to it through this
-    /// cluster.
+    /// Returns whether the group is a local copy: this cluster proxies its members' requests to the
+    /// coordinator in a mirror's source cluster.
     #[must_use]
     pub fn is_copy(&self, group_id: &str) -> bool {
         self.groups.get(group_id).is_some_and(|slot| slot.copied.is_some())

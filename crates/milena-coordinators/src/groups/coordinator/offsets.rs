@@ -103,8 +103,8 @@ impl<R> Coordinator<R> {
         rows.map(|(topic, partition, offset, time, _)| (topic, partition, offset, time)).collect()
     }
 
-    /// Returns the same values as [`Self::offsets_reached`], plus each partition's usual interval between
-    /// commits in milliseconds (0 if unknown).
+    /// Returns a row for each committed offset of a group: topic, partition, offset, the time when the offset
+    /// was first committed, and the usual interval between commits in milliseconds (0 if unknown).
     #[must_use]
     pub fn offsets_with_intervals(&self, group_id: &str) -> Vec<(String, i32, i64, i64, i64)> {
         let Some(slot) = self.groups.get(group_id) else { return Vec::new() };
@@ -218,7 +218,7 @@ fn respond_when_written<R>(
 
 fn check_metadata(metadata: Option<&str>, config: &Config) -> Result<(), Error> {
     let units = metadata.map_or(0, |text| text.encode_utf16().count());
-    // The record format uses a 16-bit length.
+    // Metadata must also fit in the offset record, which stores its length in 16 bits.
     let fits = metadata.is_none_or(|text| text.len() <= MAX_STRING_BYTES);
     if !fits || units > config.offset_metadata_max_bytes {
         Err(Error::OffsetMetadataTooLarge)

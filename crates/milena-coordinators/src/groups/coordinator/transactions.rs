@@ -50,7 +50,7 @@ impl<R> Coordinator<R> {
     /// Applies or discards the pending offsets of a transaction.
     pub(super) fn decide(&mut self, producer_id: i64, is_committed: bool) {
         for key in self.undecided.end_transaction(producer_id) {
-            // The offsets of a deleted group were deleted with it.
+            // If the group was deleted during the transaction, its pending offsets are already gone.
             let Some(slot) = self.groups.get_mut(&key.group_id) else { continue };
             self.undecided.decide(producer_id, is_committed, &key, &mut slot.offsets);
             self.reschedule(&key.group_id);

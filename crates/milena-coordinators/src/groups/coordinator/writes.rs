@@ -19,7 +19,7 @@ struct PendingWrite<R> {
     held: Vec<(R, Response)>,
     /// The offsets that the write commits or deletes, each with its index in the batch.
     offsets: Vec<(i64, OffsetKey, Option<OffsetValue>)>,
-    /// The write's role in a transaction.
+    /// Set if the write holds a transaction's offsets or its commit or abort marker.
     part: Option<TransactionPart>,
 }
 
@@ -73,7 +73,7 @@ impl<R> Writes<R> {
                 Completion::GroupDeleted(Some(token)) => {
                     replies.push((token, Response::DeleteGroup(Err(error))));
                 }
-                // The group itself holds these waiting requests and fails them.
+                // For the other completions, the group stores any waiting request and fails it itself.
                 _ => {}
             }
         }

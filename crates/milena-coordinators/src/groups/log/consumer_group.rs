@@ -44,7 +44,7 @@ pub struct GroupEpoch {
 pub struct TargetEpoch {
     /// The group epoch for which the assignment was computed.
     pub epoch: i32,
-    /// When it was computed, in milliseconds since the Unix epoch. 0 if unknown.
+    /// When the target assignment was computed, in milliseconds since the Unix epoch. 0 if unknown.
     pub timestamp_ms: i64,
 }
 
@@ -55,7 +55,7 @@ pub struct ResolvedRegex {
     pub topics: BTreeSet<String>,
     /// The metadata version that the expression was resolved against.
     pub version: i64,
-    /// When it was resolved, in milliseconds since the Unix epoch.
+    /// When the regular expression was resolved, in milliseconds since the Unix epoch.
     pub timestamp_ms: i64,
 }
 
@@ -135,8 +135,8 @@ impl TargetEpoch {
     }
 }
 
-/// The tag of the optional `i64` field in the group epoch and target epoch records. The field is omitted if
-/// it is 0.
+/// The tag of the metadata hash in a group epoch record, and of the timestamp in a target epoch record. The
+/// tagged field is omitted if its value is 0.
 const NUMBER_TAG: u32 = 0;
 
 fn encode_epoch(epoch: i32, number: i64) -> Result<Vec<u8>, EncodeError> {

@@ -43,7 +43,7 @@ pub struct OffsetValue {
     pub leader_epoch: i32,
     /// The client's metadata string.
     pub metadata: String,
-    /// When it was committed, in milliseconds since the epoch.
+    /// When the offset was committed, in milliseconds since the Unix epoch.
     pub commit_timestamp_ms: i64,
     /// The expiry time, if the client set its own retention (OffsetCommit v2 to v4).
     pub expire_timestamp_ms: Option<i64>,

@@ -56,9 +56,10 @@ pub struct ShareAssignment {
 /// The partitions for which share coordinators keep state for a group.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct StatePartitions {
-    /// Partitions whose state may have been written, and must be deleted with the group.
+    /// Partitions whose initialization in `__share_group_state` has begun. They may have state there, which
+    /// must be deleted with the group.
     pub initializing: NamedPartitions,
-    /// Partitions whose state is written, so they can be assigned.
+    /// Partitions whose state is initialized in `__share_group_state`. Only these are assigned to members.
     pub initialized: NamedPartitions,
     /// The ids and names of topics whose state is being deleted and may still exist.
     pub deleting: BTreeMap<Uuid, String>,

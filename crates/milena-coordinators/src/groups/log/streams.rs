@@ -37,14 +37,15 @@ pub enum StreamsRecord {
 /// Key-value pairs.
 pub type Pairs = Vec<(String, String)>;
 
-/// The group epoch, with the inputs whose change bumps it.
+/// The epoch of a Streams group, with the topic metadata and config that it is based on. A change to either
+/// bumps the epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupEpoch {
     /// The epoch, which is bumped whenever tasks must be reassigned.
     pub epoch: i32,
     /// A hash that detects changes to the topology's topics.
     pub metadata_hash: i64,
-    /// The topology epoch for which all topics exist and have consistent partition counts.
+    /// The topology epoch, if all of the topology's topics exist and have consistent partition counts.
     pub validated_topology: Option<i32>,
     /// The assignor's configuration.
     pub settings: Pairs,

@@ -55,7 +55,8 @@ impl Assigning {
         let mut targets = vec![Partitions::new(); self.members.len()];
         let mut turn = 0_usize;
         for pool in &self.pools {
-            // Rotate, so that members that got an extra partition of the previous topic come last.
+            // Rotate the members, so that those who got an extra partition of the previous topic are last in
+            // line for an extra partition of this topic.
             let mut places = pool.members.clone();
             places.rotate_left(turn.checked_rem(pool.members.len()).unwrap_or(0));
             turn = turn.wrapping_add(pool.partitions.len());
@@ -94,8 +95,9 @@ fn assign_pool(had: &[&Partitions], partitions: &[Partition]) -> Vec<Vec<Partiti
     for share in &mut shares {
         openings.fill(share, least);
     }
-    // This last pass fills all remaining openings. Members with only `least` partitions outnumber the members
-    // of any unfilled partition, so at least one of them does not have that partition yet and can take it.
+    // Give the partitions that still need a member to members that have only `least` partitions. This always
+    // succeeds: there are more such members than any of these partitions has, so one of them does not have
+    // the partition yet.
     for share in &mut shares {
         openings.fill(share, least + 1);
     }
@@ -127,7 +129,7 @@ impl Openings {
         }
     }
 
-    /// Gives a member any partitions that still need a member, until it has `size` partitions.
+    /// Adds partitions that still need a member to one member's assignment, until it has `size` partitions.
     fn fill(&mut self, share: &mut Vec<Partition>, size: usize) {
         let free: Vec<Partition> = self.0.keys().take(size).copied().collect();
         self.take(share, size, free.into_iter());

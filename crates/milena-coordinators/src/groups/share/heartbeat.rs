@@ -40,8 +40,8 @@ impl<R> Group<R> {
         }
         let (epoch, mut records) = (self.state.epoch(), Vec::new());
         let member = self.state.members.get(&id);
-        // A member that sends its subscription or an old epoch may have missed a response, so it needs its
-        // assignment again.
+        // Send the assignment again if the request includes the subscription or has an old epoch, because
+        // both are signs that the member may have missed a response.
         let is_full = request.topics.is_some()
             || member.is_none_or(|known| known.current.epoch != request.member_epoch);
         let last = member.map(|member| &member.metadata);

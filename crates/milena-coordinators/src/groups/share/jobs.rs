@@ -28,7 +28,8 @@ const MAX_WAIT_MS: i64 = 25_000;
 pub struct StateJob {
     /// The group id.
     pub group_id: Arc<str>,
-    /// The state epoch, which fences earlier jobs.
+    /// The state epoch to send with the changes. It is higher than in earlier jobs, so share coordinators
+    /// reject a delayed earlier job.
     pub state_epoch: i32,
     /// The changes, by topic id and partition.
     pub changes: BTreeMap<(Uuid, i32), StateChange>,
@@ -96,8 +97,9 @@ impl<R> Group<R> {
         self.running.as_ref().is_some_and(|running| matches!(running.purpose, Purpose::DeleteGroup))
     }
 
-    /// Returns whether the assignor must wait for the running state change. A retry of failed partitions does
-    /// not delay the other partitions.
+    /// Returns whether the assignor must wait until the share coordinators have applied the running state
+    /// change. It does not wait for a retry of a failed initialization, so that the other partitions can be
+    /// assigned.
     pub(super) fn blocks_assignment(&self) -> bool {
         self.running.as_ref().is_some_and(|running| !matches!(running.purpose, Purpose::SubscribedAgain))
     }
@@ -113,8 +115,9 @@ impl<R> Group<R> {
             let initialized = self.state.initialized(&topic);
             let missing =
                 (0..topic.partitions).filter(|index| initialized.is_none_or(|all| !all.contains(index)));
-            // A partition added to a subscribed topic starts at 0, because it may get records before it is
-            // assigned.
+            // A partition added to an already consumed topic starts at offset 0 regardless of
+            // `share.auto.offset.reset`. Otherwise the group could skip records produced before the partition
+            // is assigned.
             let start_offset = if initialized.is_some() { 0 } else { NO_START_OFFSET };
             offsets.extend(missing.map(|index| ((topic.id, index), start_offset)));
         }
@@ -183,8 +186,8 @@ impl<R> Group<R> {
     ) {
         let (mut partitions, mut changes) = (self.state_partitions(), BTreeMap::new());
         for topic_id in topic_ids {
-            // The record lists no partitions for a topic that is being deleted, so any of them may have
-            // state.
+            // An earlier deletion of this topic's share state did not finish. The group no longer knows which
+            // partitions had state, so delete the state of all of them.
             if partitions.deleting.contains_key(topic_id) {
                 let topic = cx.topics.and_then(|known| known.topics.topic(&known.topics.name(*topic_id)?));
                 let all = 0..topic.map_or(0, |topic| topic.partitions);
@@ -222,8 +225,9 @@ impl<R> Group<R> {
         self.running = Some(running);
     }
 
-    /// Records the result of a state change at the share coordinators. Returns `Some` with the waiting
-    /// client, if any, when the group must now be deleted.
+    /// Records the result of a state change at the share coordinators. Returns `Some` if the change deleted
+    /// the share state for DeleteGroups, so the caller must now delete the group. The inner value is the
+    /// reply token of the client, if it still waits.
     pub(crate) fn job_done(
         &mut self,
         job: &Arc<StateJob>,

@@ -95,8 +95,8 @@ impl State {
         }
     }
 
-    /// Returns whether the log has no state for this group. After compaction its records can come in any
-    /// order.
+    /// Returns whether the log has no state for this group. Checks every record type, because the records of
+    /// a compacted log can come in any order.
     pub(crate) fn is_gone(&self) -> bool {
         self.epoch.is_none()
             && self.target_epoch.is_none()

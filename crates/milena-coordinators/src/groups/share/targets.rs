@@ -96,8 +96,8 @@ impl<R> Group<R> {
         if self.assigning.take_if(|assigning| Arc::ptr_eq(assigning, &done.work)).is_none() {
             return;
         }
-        // An empty assignment does not start the assignment interval, because the next assignment cannot
-        // disrupt any member.
+        // Start the assignment interval only if a member got partitions. If none did, the next assignment
+        // cannot disrupt any member, so it need not wait.
         if done.targets.iter().any(|target| !target.is_empty()) {
             self.assigned_at_ms = Some(cx.now_ms);
         }

@@ -22,7 +22,8 @@ pub struct Assigning {
     layout: Arc<Layout>,
     config: GroupConfig,
     members: Vec<Candidate>,
-    /// The number of records that each stateful task has processed, according to its committed offsets.
+    /// The number of input records that each stateful task has processed, estimated from the group's
+    /// committed offsets.
     processed: TaskOffsets,
 }
 
@@ -84,7 +85,8 @@ impl<R> Group<R> {
         }
         let interval_ms = i64::from(cx.config.streams.of(&self.group_id).assignment_interval_ms);
         let last_ms = self.state.target_epoch.map(|epoch| epoch.timestamp_ms).filter(|at_ms| *at_ms != 0)?;
-        // The range excludes future timestamps, because the previous coordinator's clock may have been ahead.
+        // Do not delay if the last assignment's timestamp is in the future, which happens when the previous
+        // coordinator's clock was ahead.
         (0..interval_ms)
             .contains(&cx.wall_clock_ms().saturating_sub(last_ms))
             .then_some("assignment interval")

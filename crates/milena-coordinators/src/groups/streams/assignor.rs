@@ -13,9 +13,9 @@ use crate::groups::log::streams::{Role, Task, Tasks};
 pub(super) fn assign(tasks: &[(Task, bool)], members: &[Candidate], standby_replicas: usize) -> Vec<Tasks> {
     let mut table = AssignmentTable::new(members);
     let mut jobs = jobs(tasks, members);
-    // Sort the tasks, because an overloaded member loses the tasks that sort last. Tasks whose state a new
-    // member already has come last. The rest sort by partition, so that the member loses some tasks of each
-    // subtopology.
+    // Choose the order in which tasks are placed, because a member over its quota loses the tasks that come
+    // last. Put tasks last if a new member already has their state. Sort the rest by partition, so that an
+    // overloaded member loses some tasks of each subtopology.
     let is_new = |slot: usize| members.get(slot).is_some_and(|member| member.target.is_empty());
     let rank =
         |job: &TaskPlacement<'_>| (job.holders.iter().any(|(.., slot)| is_new(*slot)), job.task.partition);
@@ -59,7 +59,7 @@ struct TaskPlacement<'a> {
 /// Why a member is a preferred candidate for a task, strongest reason first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Claim {
-    /// The member was chosen to take over the task.
+    /// The member is warming up the task's state in order to take over the task.
     Warmup,
     Active,
     Standby,
@@ -97,7 +97,7 @@ fn jobs<'a>(tasks: &'a [(Task, bool)], members: &[Candidate]) -> Vec<TaskPlaceme
 struct AssignmentTable {
     loads: Vec<MemberLoad>,
     processes: Vec<Process>,
-    /// The base number of tasks per member.
+    /// The number of tasks that every member may get: the total divided by the member count, rounded down.
     share: usize,
     /// The number of members that may still get one extra task.
     spare: usize,
@@ -138,8 +138,8 @@ impl AssignmentTable {
         self.spare = total.checked_rem(self.loads.len()).unwrap_or(0).saturating_sub(above);
     }
 
-    /// Assigns a task to the first member under quota that has the task's state. Members with only standby or
-    /// on-disk state count only if `takes_copies` is true.
+    /// Assigns a task to the best member that has the task's state and is below its task quota. Members with
+    /// only a standby replica or state on disk are candidates only if `takes_copies` is true.
     fn place_with_state(&mut self, job: &mut TaskPlacement<'_>, role: Role, takes_copies: bool) -> bool {
         let fits = |slot: &MemberLoad| {
             let count = slot.tasks.len();

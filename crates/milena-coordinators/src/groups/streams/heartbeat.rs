@@ -78,7 +78,8 @@ impl<R> Group<R> {
         if let Some(instance_id) = instance_id
             && let Some((holder, member)) = self.state.static_member(instance_id, member_id)
         {
-            // The same member id means that the member missed its first response or must rejoin.
+            // Allow the join if the instance id's holder left temporarily, or is this same member, which
+            // missed its first response or must rejoin.
             if member.current.epoch == AWAY || **holder == **member_id {
                 return Ok(());
             }
@@ -212,7 +213,7 @@ impl<R> Group<R> {
             let mut records = Vec::new();
             self.put(StreamsRecord::Current(id.clone(), Some(current)), &mut records);
             self.write(records, cx);
-            // The member has a full session timeout to return.
+            // Give the static member a full session timeout to rejoin.
             self.renew_session(&id, cx);
             self.expect_revocation(&id, cx);
         } else {

@@ -30,7 +30,7 @@ pub(super) struct Layout {
 }
 
 enum LayoutError {
-    /// A problem that topic changes can fix.
+    /// Topics are missing or have the wrong partition count. The topology becomes usable once they are fixed.
     Topics(StatusCode, String),
     /// The topology itself is invalid.
     Topology(String),
@@ -189,8 +189,8 @@ fn repartition_counts(parts: &[Subtopology], existing: &Counts) -> Result<Counts
         counts.insert(topic.name.clone(), topic.partitions);
     }
     let mut open: Vec<&Subtopology> = parts.iter().collect();
-    // The order can affect the result. Sort numerically, as Kafka Streams does when it creates these topics
-    // itself.
+    // The partition counts can depend on the order of the subtopologies. Sort by numeric id, as Kafka Streams
+    // does when it creates repartition topics itself.
     open.sort_unstable_by(|one, other| (one.id.len(), &one.id).cmp(&(other.id.len(), &other.id)));
     while !open.is_empty() {
         let before = open.len();
@@ -242,7 +242,8 @@ fn copartition(
         repartitioned.insert(topic.name.clone(), count(&topic.name));
         fixed.extend((topic.partitions != 0).then(|| (topic.name.clone(), count(&topic.name))));
     }
-    // Source topics take precedence, then configured counts, then the largest count.
+    // The common partition count is that of the source topics. Without source topics it is the count
+    // configured for a repartition topic, or else the largest count.
     let (binding, shown) = if sources.is_empty() { (&fixed, &repartitioned) } else { (&sources, &sources) };
     let Some(wanted) = binding.values().next().or(repartitioned.values().max()).copied() else {
         return Ok(());

@@ -131,7 +131,8 @@ impl<R> Group<R> {
             let epoch = TargetEpoch { epoch: self.state.epoch(), timestamp_ms: 0 };
             self.put(StreamsRecord::TargetEpoch(Some(epoch)), &mut records);
             (self.assigning, self.shutdown_by) = (None, None);
-            // The application may restart with a different config.
+            // Reset the backoff for requesting the topology description, because the application may restart
+            // with a config that lets it send one.
             (self.description_due_ms, self.description_wait_ms) = (i64::MIN, 0);
         }
         self.write(records, cx);

@@ -15,7 +15,7 @@ pub(super) struct Step<'a> {
     pub(super) is_held: &'a dyn Fn(Role, &Task) -> bool,
 }
 
-/// The error that the member is fenced and must rejoin.
+/// An error that means the member is fenced and must rejoin.
 pub(super) struct Fenced;
 
 impl Step<'_> {

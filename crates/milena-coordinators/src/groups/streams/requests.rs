@@ -10,8 +10,8 @@ use crate::groups::log::streams::{
     Endpoint, InternalTopic, MemberMetadata, Pairs, Role, Task, Tasks, Topology,
 };
 
-/// Maximum number of tasks per group, because one member's tasks must fit in a log record. The limits below
-/// make the topology and the client tags fit as well.
+/// Maximum number of tasks per group, because one member's tasks must fit in a log record. The topology and
+/// the client tags have size limits for the same reason.
 pub const MAX_TASKS: usize = 50_000;
 const MAX_TOPOLOGY_BYTES: usize = 512 * 1024;
 const MAX_TAG_BYTES: usize = 32 * 1024;
@@ -95,8 +95,14 @@ impl HeartbeatRequest {
                 "If one task-type is non-null, all must be non-null.",
             ),
             (!joins && self.topology.is_some(), "Topology can only be provided when (re-)joining."),
-            (lists.iter().flatten().any(|count| *count > MAX_TASKS), "The member reports too many tasks."),
-            (self.has_long_text(), "An id, the endpoint or the client tags are too long."),
+            (
+                lists.iter().flatten().any(|count| *count > MAX_TASKS),
+                "A task list in the request has more tasks than a Streams group may have.",
+            ),
+            (
+                self.has_long_text(),
+                "An id, a host name or the list of client tags in the request is too long.",
+            ),
         ];
         if let Some((_, message)) = wrong.into_iter().find(|(is_wrong, _)| *is_wrong) {
             return Err(Refusal::new(Error::InvalidRequest, message));
@@ -199,8 +205,8 @@ pub struct Heartbeat {
     pub endpoints: Option<Vec<EndpointPartitions>>,
     /// Internal topics that do not exist.
     pub missing_topics: Vec<InternalTopic>,
-    /// Whether the broker must create `missing_topics` now, with this member's ACLs. False shortly after
-    /// another attempt.
+    /// Whether the broker must create `missing_topics` now, authorized by this member's ACLs. False for half
+    /// a heartbeat interval after the last attempt to create them.
     pub creates_topics: bool,
 }
 
@@ -238,9 +244,9 @@ pub enum StatusCode {
 pub struct EndpointPartitions {
     /// The member's endpoint.
     pub endpoint: Endpoint,
-    /// The partitions of its active tasks.
+    /// The input partitions of the member's active tasks, by topic.
     pub active: Vec<(String, Vec<i32>)>,
-    /// The partitions of its standby and warm-up tasks.
+    /// The input partitions of the member's standby and warm-up tasks, by topic.
     pub standby: Vec<(String, Vec<i32>)>,
 }
 
@@ -274,7 +280,7 @@ pub struct DescribedMember {
     pub tasks: Tasks,
     /// The target assignment.
     pub target: Tasks,
-    /// The changelog offsets of its local state.
+    /// The changelog offsets that the member's local state stores have reached, by task.
     pub offsets: TaskOffsets,
     /// The changelog end offsets.
     pub end_offsets: TaskOffsets,

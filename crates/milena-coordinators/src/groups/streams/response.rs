@@ -38,7 +38,8 @@ struct RequestContext {
     member_epoch: i32,
     endpoints_epoch: i32,
     owned: Option<Tasks>,
-    /// Whether the request has task offsets. Kafka Streams sends them with its tasks after a failed request.
+    /// Whether the request has task offsets. Kafka Streams resends them after a failed request, so they are a
+    /// sign that the member may have missed its assignment.
     has_offsets: bool,
     /// Whether this request created the group.
     is_first: bool,
@@ -241,8 +242,8 @@ fn missing_tags(member: &MemberMetadata, config: &GroupConfig) -> Option<Status>
     })
 }
 
-/// Returns the input partitions of active tasks. Topics that are not joined may have fewer partitions than
-/// there are tasks.
+/// Returns the input partitions of the active tasks, by topic. An input topic that is not copartitioned may
+/// have fewer partitions than its subtopology has tasks, so partitions that do not exist are left out.
 fn partitions(tasks: &Tasks, layout: &Layout) -> Vec<(String, Vec<i32>)> {
     let mut topics = Vec::new();
     for (id, indexes) in by_subtopology(tasks, Role::Active) {

@@ -1,8 +1,9 @@
 //! Warm-up tasks: a task with large state keeps running on its current member until the new member has
 //! restored that state.
 //!
-//! A member does not report the changelog end offsets of its active tasks. So the number of processed records
-//! decides whether to warm up, and the offsets reported by the warming member decide when it is done.
+//! The size of a task's state is not known in advance, because members do not report the changelog end
+//! offsets of their active tasks. So the number of records that the task has processed decides whether it
+//! needs a warm-up. The offsets that the new member reports then decide when the warm-up is done.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +42,8 @@ pub(super) fn is_warm(
     progress.and_then(|progress| progress.lag(task)).map_or(is_overdue, |lag| lag <= config.acceptable_lag)
 }
 
-/// Keeps tasks on their current members if the target members would have too much state to restore.
+/// Changes `targets` so that a task stays active on its current member while its new member has too much
+/// state to restore.
 pub(super) fn hold_back_moves(
     tasks: &[(Task, bool)],
     members: &[Candidate],
@@ -109,7 +111,7 @@ fn cold_moves(
         for (_, task) in target.iter().filter(|(role, _)| *role == Role::Active) {
             let Some((from, runner)) = runners.get(task).copied() else { continue };
             let has_state = tasks.binary_search(&(task.clone(), true)).is_ok();
-            // Never revert a move that is already in the target assignment.
+            // If the previous target assignment already gave the task to this member, do not move it back.
             let is_decided = member.target.contains(&(Role::Active, task.clone()));
             if !has_state || is_decided || runner.process_id == member.process_id {
                 continue;
@@ -118,8 +120,8 @@ fn cold_moves(
             let is_ready = match member.progress.as_deref() {
                 progress if has_begun => is_warm(task, progress, member.is_overdue, config),
                 Some(progress) => expected_lag(task, progress, &ends, processed) <= config.acceptable_lag,
-                // Do not wait for a warm-up, because a client that reports no offsets would never appear
-                // caught up.
+                // The member reports no task offsets, so a warm-up would never appear to finish. Move the
+                // task immediately.
                 None => true,
             };
             if !is_ready {
@@ -130,8 +132,8 @@ fn cold_moves(
     moves
 }
 
-/// Estimates how much a member must restore before it can run a task. `ends` has the highest offsets that any
-/// member reported.
+/// Estimates how many changelog records a member must restore before it can run a task. `ends` has the
+/// highest changelog offset that any member reported for each task.
 fn expected_lag(task: &Task, progress: &Progress, ends: &TaskOffsets, processed: &TaskOffsets) -> i64 {
     let end = known(ends, task).unwrap_or(0);
     progress.lag(task).unwrap_or_else(|| match known(&progress.offsets, task) {

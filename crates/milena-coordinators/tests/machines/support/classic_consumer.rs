@@ -23,7 +23,7 @@ pub struct Classic {
 enum Step {
     #[default]
     Join,
-    /// Holds the assignment of each member if this consumer is the leader.
+    /// The next request is SyncGroup. The leader's request carries these assignments, by member id.
     Sync(Vec<(String, Bytes)>),
     Stable,
 }

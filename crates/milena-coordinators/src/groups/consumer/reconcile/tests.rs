@@ -88,7 +88,7 @@ fn member_reconciles_toward_target() {
         ("unrevoked 10 2 1", "2,3", "-", Some("1,2"), "same"),
         ("unrevoked 10 2 1", "2,3", "-", Some("2"), "stable 11 2,3 -"),
         ("unrevoked 10 2 1", "2,3", "3", Some("2"), "unreleased 11 2 -"),
-        // The target changed meanwhile: revoke more, or get a revoked partition back.
+        // The target changed during a revocation: the member revokes more, or gets a revoked partition back.
         ("unrevoked 9 2,3 1", "3", "-", Some("2,3"), "unrevoked 10 3 2"),
         ("unrevoked 10 2 1", "1,2", "-", Some("2"), "stable 11 1,2 -"),
         // A rejoining member owns nothing, so it has nothing to revoke.

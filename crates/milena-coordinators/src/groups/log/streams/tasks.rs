@@ -140,7 +140,8 @@ fn put_tasks(out: &mut Vec<u8>, tasks: &Tasks, held: Option<&HeldTasks>) -> Resu
     for role in Role::ALL {
         let lists = by_subtopology(tasks, role);
         put_compact_length(out, lists.len())?;
-        // Active tasks sort first in `held`, in the same order as in `lists`.
+        // Only active tasks have assignment epochs. They sort first in `held`, in the same order as in
+        // `lists`, so their epochs can be read off in sequence.
         let mut epochs = held.filter(|_| role == Role::Active).map(HeldTasks::values);
         for (id, partitions) in lists {
             put_compact_string(out, id)?;

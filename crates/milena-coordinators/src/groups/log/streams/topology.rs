@@ -20,15 +20,15 @@ pub struct Topology {
 pub struct Subtopology {
     /// The subtopology id.
     pub id: Arc<str>,
-    /// The user topics that it reads.
+    /// The topics that the subtopology reads, other than repartition topics.
     pub source_topics: Vec<String>,
     /// Regular expressions for source topics, which Kafka 4.4 rejects.
     pub source_patterns: Vec<String>,
     /// The changelog topics of its state stores.
     pub changelogs: Vec<InternalTopic>,
-    /// The repartition topics that it writes.
+    /// The repartition topics that the subtopology writes.
     pub repartition_sinks: Vec<String>,
-    /// The repartition topics that it reads.
+    /// The repartition topics that the subtopology reads.
     pub repartition_sources: Vec<InternalTopic>,
     /// Groups of joined topics, which must be copartitioned.
     pub copartition_groups: Vec<CopartitionGroup>,

@@ -83,7 +83,7 @@ proptest! {
         standbys in 0..3_usize,
     ) {
         let tasks = tasks(&parts);
-        // The last member joins.
+        // Assign without the last member, then again after it has joined.
         let last = assign(&tasks, &members(&processes[..processes.len() - 1], &[]), standbys);
         let targets = assign(&tasks, &members(&processes, &last), standbys);
 

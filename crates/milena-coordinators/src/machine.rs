@@ -129,7 +129,7 @@ pub struct DeletedTopic {
 
 impl DeletedTopic {
     /// Returns whether `topic_id` may refer to this deleted topic: the ids match, or either is unknown.
-    pub(crate) fn may_be(&self, topic_id: Option<Uuid>) -> bool {
+    pub(crate) fn may_have_id(&self, topic_id: Option<Uuid>) -> bool {
         self.topic_id.is_none() || topic_id.is_none() || self.topic_id == topic_id
     }
 }

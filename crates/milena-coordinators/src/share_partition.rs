@@ -89,7 +89,7 @@ pub struct Run {
 }
 
 impl Run {
-    fn unseen(offsets: Range<i64>) -> Run {
+    fn undelivered(offsets: Range<i64>) -> Run {
         Run {
             span: offsets.clone(),
             offsets,
@@ -174,7 +174,7 @@ impl SharePartition {
         let mut runs = Vec::new();
         for batch in merge_batches(&stored.batches, end_offset) {
             if end_offset < batch.first_offset {
-                runs.push(Run::unseen(end_offset..batch.first_offset));
+                runs.push(Run::undelivered(end_offset..batch.first_offset));
             }
             end_offset = batch.last_offset + 1;
             let deliveries = batch.delivery_count.max(0);
@@ -188,7 +188,7 @@ impl SharePartition {
                 4 => RecordState::Archived,
                 _ => RecordState::Available,
             };
-            runs.push(Run { state, deliveries, ..Run::unseen(batch.first_offset..end_offset) });
+            runs.push(Run { state, deliveries, ..Run::undelivered(batch.first_offset..end_offset) });
         }
         let mut partition =
             Self { state_epoch, leader_epoch, end_offset, runs, version: 0, taken_version: 0 };
@@ -304,7 +304,7 @@ impl SharePartition {
             return;
         }
         if offsets.contains(&self.end_offset) {
-            self.runs.push(Run::unseen(self.end_offset..offsets.end));
+            self.runs.push(Run::undelivered(self.end_offset..offsets.end));
             self.end_offset = offsets.end;
         }
         self.archive_available(std::slice::from_ref(&offsets));

@@ -173,7 +173,9 @@ impl Queues {
     /// if necessary.
     fn join(self: &Arc<Self>, key: SharePartitionKey, replica: &Arc<Partition>) -> QueueHandle {
         let mut queues = self.queues.lock();
-        if let Some(handle) = queues.get(&key).filter(|queue| queue.is_of(replica)).and_then(Queue::join) {
+        if let Some(handle) =
+            queues.get(&key).filter(|queue| queue.is_current_for(replica)).and_then(Queue::join)
+        {
             return handle;
         }
         let (queue, handle) = Queue::new(key.clone(), replica.clone());

@@ -173,7 +173,7 @@ impl Queue {
 
     /// Returns whether this share partition was created for `replica`, and this broker has led the partition
     /// without interruption since.
-    pub(super) fn is_of(&self, replica: &Arc<Partition>) -> bool {
+    pub(super) fn is_current_for(&self, replica: &Arc<Partition>) -> bool {
         Arc::ptr_eq(replica, &self.replica)
             && replica.is_leader()
             && replica.committed_end(self.leader_epoch).is_some()
@@ -201,11 +201,11 @@ impl Queue {
         let records = inner.records.as_mut()?;
         let version = records.version();
         let result = change(records);
-        self.follow_change(&mut inner, version, settings);
+        self.notify_task(&mut inner, version, settings);
         Some(result)
     }
 
-    fn follow_change(&self, inner: &mut Inner, version: u64, settings: &Settings) {
+    fn notify_task(&self, inner: &mut Inner, version: u64, settings: &Settings) {
         let Some(records) = &inner.records else { return };
         if records.version() != version {
             self.changed.notify_one();

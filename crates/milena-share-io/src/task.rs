@@ -31,7 +31,7 @@ const EMPTY_LOG_LINGER: Duration = Duration::from_secs(300);
 pub(super) async fn run(queues: Arc<Queues>, queue: Arc<Queue>) {
     let why = tokio::select! {
         why = persist_state(&queues, &queue) => why,
-        () = follow_log(&queues, &queue) => not_leader(),
+        () = wake_fetches_on_append(&queues, &queue) => not_leader(),
         () = expire_locks(&queues, &queue) => not_leader(),
         () = dead_letters::write_all(&queues, &queue) => not_leader(),
         () = until_stop(&queues) => not_leader(),
@@ -76,7 +76,7 @@ async fn persist_state(queues: &Queues, queue: &Queue) -> Refusal {
         };
         has_lingered = false;
         match change {
-            Some((version, state)) => match ask(queues, queue, &Request::Write(state)).await {
+            Some((version, state)) => match call_coordinator(queues, queue, &Request::Write(state)).await {
                 Ok(_) => queue.mark_written(version),
                 Err(why) => return why,
             },
@@ -89,7 +89,7 @@ async fn persist_state(queues: &Queues, queue: &Queue) -> Refusal {
 }
 
 /// Sends a request to the share coordinator, and retries while the coordinator is unavailable.
-async fn ask(queues: &Queues, queue: &Queue, request: &Request) -> Result<State, Refusal> {
+async fn call_coordinator(queues: &Queues, queue: &Queue, request: &Request) -> Result<State, Refusal> {
     loop {
         match queues.coordinators.ask_share_coordinator(&queue.key, request).await {
             Err(why) if why.code == ResponseError::CoordinatorNotAvailable => {
@@ -102,7 +102,7 @@ async fn ask(queues: &Queues, queue: &Queue, request: &Request) -> Result<State,
 }
 
 async fn load(queues: &Queues, queue: &Queue) -> Result<(), Refusal> {
-    let stored = ask(queues, queue, &Request::Read { leader_epoch: queue.leader_epoch }).await?;
+    let stored = call_coordinator(queues, queue, &Request::Read { leader_epoch: queue.leader_epoch }).await?;
     if stored.summary.start_offset == NO_START_OFFSET {
         // Refresh the config first, because the start offset is chosen only once and
         // `share.auto.offset.reset` may just have been set through another broker. If the control plane is
@@ -152,14 +152,20 @@ async fn reset_offset(queue: &Queue, reset: OffsetReset) -> Result<i64, Partitio
 }
 
 /// Wakes a fetch when records arrive. Returns when this broker is no longer the leader.
-async fn follow_log(queues: &Queues, queue: &Queue) {
+async fn wake_fetches_on_append(queues: &Queues, queue: &Queue) {
     let (mailbox, mut marks) = (Arc::<Mailbox>::default(), Vec::new());
     let mut views = queues.node.view_changes();
     queue.replica.watch(&mailbox, 0);
     loop {
         mailbox.take(&mut marks);
         let (topic_id, index) = (queue.key.topic_id, queue.key.partition);
-        if !queues.node.view().hosted.partition(topic_id, index).is_some_and(|replica| queue.is_of(replica)) {
+        if !queues
+            .node
+            .view()
+            .hosted
+            .partition(topic_id, index)
+            .is_some_and(|replica| queue.is_current_for(replica))
+        {
             return;
         }
         queue.write_start(&mut queue.inner.lock());

@@ -15,7 +15,7 @@ mod tests {
     use super::partition_for;
 
     #[test]
-    fn follows_javas_string_hash() {
+    fn partition_matches_java_string_hash() {
         // hashCode(): "" 0, "a" 97, "test" 3556498, "console-consumer-12345" -1436043340 as Java gives them.
         assert_eq!(partition_for("", 50), 0);
         assert_eq!(partition_for("a", 50), 47);

@@ -75,7 +75,11 @@ impl SharePartition {
         let read = first.offsets.start..last.offsets.end;
         self.skip_missing(from..read.start);
         if let Some(wanted) = self.offsets_to_read(fetch, limits).filter(|_| read.start <= self.end_offset) {
-            self.put_in_flight(end_for(fetch, wanted.end, batches).min(read.end), fetch, batches);
+            self.put_in_flight(
+                round_up_to_batch_end(fetch, wanted.end, batches).min(read.end),
+                fetch,
+                batches,
+            );
         }
         let aborted = batches.iter().filter(|batch| batch.is_aborted).map(|batch| batch.offsets.clone());
         self.archive_available(&aborted.collect::<Vec<_>>());
@@ -99,12 +103,12 @@ impl SharePartition {
         let starts = batches.iter().map(|batch| batch.offsets.start);
         for start in starts.filter(|start| !fetch.is_strict && *start < end) {
             if start - self.end_offset >= fetch.batch_size.max(1) {
-                self.runs.push(Run::unseen(self.end_offset..start));
+                self.runs.push(Run::undelivered(self.end_offset..start));
                 self.end_offset = start;
             }
         }
         if self.end_offset < end {
-            self.runs.push(Run::unseen(self.end_offset..end));
+            self.runs.push(Run::undelivered(self.end_offset..end));
             self.end_offset = end;
         }
     }
@@ -142,7 +146,7 @@ impl SharePartition {
                 }
                 if fetch.is_strict || run.deliveries == 0 {
                     let missing = fetch.max_records - count;
-                    let most = end_for(fetch, start.saturating_add(missing), batches);
+                    let most = round_up_to_batch_end(fetch, start.saturating_add(missing), batches);
                     end = end.min(if missing > 0 { most } else { start });
                 }
                 if end <= start {
@@ -169,7 +173,7 @@ impl SharePartition {
 
 /// Rounds `end` up to the end of its batch unless the fetch is strict, because the whole batch is sent
 /// anyway.
-fn end_for(fetch: &FetchLimits, end: i64, batches: &[LogBatch]) -> i64 {
+fn round_up_to_batch_end(fetch: &FetchLimits, end: i64, batches: &[LogBatch]) -> i64 {
     let begun = batches.partition_point(|batch| batch.offsets.start < end);
     let last = begun.checked_sub(1).and_then(|last| batches.get(last));
     last.filter(|_| !fetch.is_strict).map_or(end, |batch| batch.offsets.end.max(end))

@@ -155,7 +155,7 @@ impl<T> Coordinator<T> {
                 return Err(Error::Invalid("Write operation on uninitialized share partition not allowed."));
             }
             (Request::Write(written), Some(current)) => {
-                let update = update_of(current, written)?;
+                let update = validate_write(current, written)?;
                 if update.summary != current || !update.batches.is_empty() {
                     self.update(key, &update, now_ms, effects);
                 }
@@ -287,7 +287,7 @@ fn check(key: &SharePartitionKey, request: &Request) -> Result<(), Error> {
 
 /// Validates a partition leader's write and returns the update to store. A delayed write never moves the
 /// start offset back.
-fn update_of(current: Summary, written: &State) -> Result<State, Error> {
+fn validate_write(current: Summary, written: &State) -> Result<State, Error> {
     let new = written.summary;
     if new.leader_epoch < current.leader_epoch {
         return Err(Error::FencedLeaderEpoch);

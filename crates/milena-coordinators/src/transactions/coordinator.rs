@@ -286,7 +286,7 @@ impl<R> Coordinator<R> {
         }
     }
 
-    fn forget_unused(&mut self, now_ms: i64, effects: &mut Effects<R>) {
+    fn expire_unused_ids(&mut self, now_ms: i64, effects: &mut Effects<R>) {
         let trusted_ms = self.wall_clock_ms(now_ms).saturating_sub(self.doubted_ms);
         let before_ms = trusted_ms.saturating_sub(self.config.id_expiration_ms);
         let is_unused = |slot: &Slot| {
@@ -348,7 +348,7 @@ impl<R> Machine for Coordinator<R> {
         }
         if now_ms >= self.expiry_at_ms {
             self.expiry_at_ms = now_ms.saturating_add(self.config.expiry_interval_ms());
-            self.forget_unused(now_ms, effects);
+            self.expire_unused_ids(now_ms, effects);
         }
     }
 

@@ -220,7 +220,7 @@ impl<R> Coordinator<R> {
     pub fn end(&mut self, request: &End, token: R, now_ms: i64, effects: &mut Effects<R>) {
         let outcome = match request.generation {
             Generation::First => self.ended(request, now_ms),
-            Generation::EpochPerTransaction => self.ended_with_its_epoch(request, now_ms),
+            Generation::EpochPerTransaction => self.end_with_epoch_bump(request, now_ms),
         };
         self.apply_outcome(&request.id, outcome, token, now_ms, effects);
     }
@@ -244,7 +244,7 @@ impl<R> Coordinator<R> {
     /// Handles EndTxn under `transaction.version` 2, in which each transaction has its own producer epoch.
     /// The epoch distinguishes a retry from a request to end the next transaction. A producer may abort an
     /// empty transaction, because it cannot know whether its writes arrived.
-    fn ended_with_its_epoch(&self, request: &End, now_ms: i64) -> Result<Outcome, Error> {
+    fn end_with_epoch_bump(&self, request: &End, now_ms: i64) -> Result<Outcome, Error> {
         let slot = self.slot(&request.id)?;
         if slot.is_busy() {
             return Err(Error::ConcurrentTransactions);

@@ -158,7 +158,7 @@ impl Transaction {
         let present = self.producer;
         let (producer, last_epoch) = match expected {
             None => (self.next_producer(new_id), NONE),
-            Some(expected) if !self.knows(expected) => return Err(Error::ProducerFenced),
+            Some(expected) if !self.accepts_producer_id(expected) => return Err(Error::ProducerFenced),
             Some(expected) if present.epoch == NONE || expected.epoch == present.epoch => {
                 (self.next_producer(new_id), present.epoch)
             }
@@ -195,7 +195,7 @@ impl Transaction {
 
     /// Returns whether `expected` has the current producer id, or the previous id that was replaced when its
     /// epochs ran out. Any id passes before the first InitProducerId. The caller checks the epoch.
-    pub(super) fn knows(&self, expected: Producer) -> bool {
+    pub(super) fn accepts_producer_id(&self, expected: Producer) -> bool {
         self.producer.epoch == NONE
             || expected.id == self.producer.id
             || (expected.id == self.previous_id && expected.epoch >= LAST_EPOCH)

@@ -59,7 +59,7 @@ struct Mirrored {
     is_classic: bool,
     is_cut_over: bool,
     /// Whether heartbeats omit the owned partitions.
-    is_terse: bool,
+    omits_owned_partitions: bool,
     joins: u128,
 }
 
@@ -71,7 +71,7 @@ impl Mirrored {
             members: Default::default(),
             is_classic,
             is_cut_over: false,
-            is_terse: false,
+            omits_owned_partitions: false,
             joins: 0,
         }
     }
@@ -219,7 +219,7 @@ impl Mirrored {
             client_id: who.to_string(),
             client_host: String::new(),
         };
-        request.owned.take_if(|_| self.is_terse);
+        request.owned.take_if(|_| self.omits_owned_partitions);
         let world = self.coordinator(self.is_cut_over);
         world.act(|group, now_ms, effects| group.consumer_heartbeat(request.clone(), who, now_ms, effects));
         let told = match settle(world).pop() {
@@ -321,7 +321,7 @@ fn heartbeat_timed_out_during_cutover_can_be_retried() {
     let mut group = Mirrored::new(false);
     group.act(0);
     group.cut_over();
-    group.is_terse = true;
+    group.omits_owned_partitions = true;
     let epoch = group.members[0].epoch;
     for _ in 0..2 {
         group.beat(0, epoch);

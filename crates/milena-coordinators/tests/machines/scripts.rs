@@ -177,7 +177,7 @@ impl Script {
         };
         let request = JoinRequest {
             group_id: GROUP.to_owned(),
-            member_id: lengthen(words.get("id").unwrap_or("")),
+            member_id: expand_member_id(words.get("id").unwrap_or("")),
             group_instance_id: words.get("inst").map(str::to_owned),
             client_id: client.to_owned(),
             client_host: "/127.0.0.1".to_owned(),
@@ -197,11 +197,11 @@ impl Script {
     fn sync(&mut self, rest: &[&str], words: &Words<'_>) -> Option<String> {
         let assignments = rest[3..].iter().map(|pair| {
             let (member_id, assignment) = pair.split_once('/').expect("member/assignment");
-            (lengthen(member_id), Bytes::copy_from_slice(assignment.as_bytes()))
+            (expand_member_id(member_id), Bytes::copy_from_slice(assignment.as_bytes()))
         });
         let request = SyncRequest {
             group_id: GROUP.to_owned(),
-            member_id: lengthen(rest[1]),
+            member_id: expand_member_id(rest[1]),
             generation_id: rest[2].parse().unwrap(),
             group_instance_id: words.get("inst").map(str::to_owned),
             protocol_type: words.get("type").map(str::to_owned),
@@ -216,7 +216,7 @@ impl Script {
     fn beat(&mut self, rest: &[&str], words: &Words<'_>) -> Option<String> {
         let request = HeartbeatRequest {
             group_id: GROUP.to_owned(),
-            member_id: lengthen(rest[0]),
+            member_id: expand_member_id(rest[0]),
             generation_id: rest[1].parse().unwrap(),
             group_instance_id: words.get("inst").map(str::to_owned),
         };
@@ -227,10 +227,11 @@ impl Script {
     /// Sends LeaveGroup. Members are given by member id, or by instance id as `@name`.
     fn leave(&mut self, rest: &[&str]) -> Option<String> {
         let member = |name: &&str| match name.split_once('@') {
-            Some((id, instance)) => {
-                LeavingMember { member_id: lengthen(id), group_instance_id: Some(instance.to_owned()) }
-            }
-            None => LeavingMember { member_id: lengthen(name), group_instance_id: None },
+            Some((id, instance)) => LeavingMember {
+                member_id: expand_member_id(id),
+                group_instance_id: Some(instance.to_owned()),
+            },
+            None => LeavingMember { member_id: expand_member_id(name), group_instance_id: None },
         };
         let members = rest.iter().map(member).collect();
         let left =
@@ -257,7 +258,7 @@ impl Script {
         };
         let request = CommitRequest {
             group_id: GROUP.to_owned(),
-            member_id: lengthen(rest[1].trim_matches('-')),
+            member_id: expand_member_id(rest[1].trim_matches('-')),
             generation_id: rest[2].parse().unwrap(),
             group_instance_id: words.get("inst").map(str::to_owned),
             retention_time_ms: words.get("retention").map(|text| text.parse().unwrap()),
@@ -441,7 +442,7 @@ fn subscription(topics: &str) -> Vec<u8> {
 }
 
 /// Expands a script id such as `a-1` to the member id of client or instance `a` with UUID 1.
-fn lengthen(id: &str) -> String {
+fn expand_member_id(id: &str) -> String {
     match id.rsplit_once('-') {
         Some((name, number)) => match number.parse() {
             Ok(number) => format!("{name}-{}", Uuid::from_u128(number)),

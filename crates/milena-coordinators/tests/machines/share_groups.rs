@@ -144,7 +144,7 @@ fn job_waits_for_commit_and_heartbeat_waits_for_job() {
 }
 
 #[test]
-fn a_member_is_answered_without_partitions_while_share_coordinators_are_slow() {
+fn heartbeat_gets_empty_assignment_while_share_coordinators_are_slow() {
     let mut shares = Shares::new(&[("jobs", 1)]);
     shares.send("a", 0, &["jobs"]);
     let job = shares.job().unwrap();

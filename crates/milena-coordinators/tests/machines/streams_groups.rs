@@ -110,7 +110,7 @@ impl App {
     }
 
     /// Sends a heartbeat and stores the response without applying the assignment.
-    fn hear(&mut self, id: &str) -> HeartbeatResponse {
+    fn heartbeat_without_applying(&mut self, id: &str) -> HeartbeatResponse {
         let request = self.request(id);
         self.send(request);
         let Response::StreamsHeartbeat(response) = self.answer() else { panic!("no heartbeat") };
@@ -125,7 +125,7 @@ impl App {
         response
     }
 
-    fn obey(&mut self, id: &str) {
+    fn apply_assignment(&mut self, id: &str) {
         let thread = self.threads.entry(id.to_owned()).or_default();
         thread.has = thread.told.take().unwrap_or(thread.has.clone());
     }
@@ -134,8 +134,8 @@ impl App {
     fn settle(&mut self) {
         for _ in 0..8 {
             for id in self.threads.keys().cloned().collect::<Vec<_>>() {
-                let _ = self.hear(&id);
-                self.obey(&id);
+                let _ = self.heartbeat_without_applying(&id);
+                self.apply_assignment(&id);
                 self.check();
             }
         }
@@ -191,7 +191,7 @@ impl App {
 
     /// Creates an application whose only member, `a-1`, runs all tasks and has committed offset `records` for
     /// each.
-    fn after_reading(partitions: i32, records: i64, change: impl FnOnce(&mut GroupConfig)) -> Self {
+    fn with_committed_offsets(partitions: i32, records: i64, change: impl FnOnce(&mut GroupConfig)) -> Self {
         let mut app = Self::new(partitions, change);
         app.join("a-1");
         app.commit("a-1", app.threads["a-1"].epoch, &app.has("a-1", Role::Active), records).unwrap();
@@ -216,14 +216,14 @@ impl App {
 
 #[test]
 fn a_task_with_little_state_moves_at_once() {
-    let mut app = App::after_reading(4, 10_000, |_| {});
+    let mut app = App::with_committed_offsets(4, 10_000, |_| {});
     app.join("b-1");
     assert_eq!((app.has("b-1", Role::Active).len(), app.has("b-1", Role::Warmup).len()), (2, 0));
 }
 
 #[test]
 fn tasks_with_much_state_are_warmed_up_two_at_a_time() {
-    let mut app = App::after_reading(6, 1_000_000, |_| {});
+    let mut app = App::with_committed_offsets(6, 1_000_000, |_| {});
     app.join("b-1");
     assert_eq!((app.has("a-1", Role::Active).len(), app.has("b-1", Role::Warmup)), (6, vec![3, 4]));
     let epoch = app.describe().epoch;
@@ -241,7 +241,7 @@ fn tasks_with_much_state_are_warmed_up_two_at_a_time() {
 
 #[test]
 fn warm_up_with_unknown_lag_times_out_but_lagging_one_continues() {
-    let mut app = App::after_reading(4, 1_000_000, |_| {});
+    let mut app = App::with_committed_offsets(4, 1_000_000, |_| {});
     app.join("b-1");
     app.report("b-1", 2, 70, i64::MAX);
     app.report("b-1", 3, 70, 1_000_000);
@@ -254,7 +254,8 @@ fn warm_up_with_unknown_lag_times_out_but_lagging_one_continues() {
 #[test]
 fn no_warm_up_within_a_process_or_when_disabled() {
     for (id, warmup_replicas) in [("a-2", 2), ("b-1", 0)] {
-        let mut app = App::after_reading(4, 1_000_000, |config| config.warmup_replicas = warmup_replicas);
+        let mut app =
+            App::with_committed_offsets(4, 1_000_000, |config| config.warmup_replicas = warmup_replicas);
         app.join(id);
         assert_eq!(app.has(id, Role::Active).len(), 2);
     }
@@ -271,7 +272,7 @@ fn a_standby_stays_open_until_its_task_runs_there() {
     app.pass(40_000);
     assert_eq!(app.has("b-1", Role::Standby), [0]);
     app.world.advance_to(45_000);
-    let told = app.hear("b-1").unwrap().tasks.unwrap();
+    let told = app.heartbeat_without_applying("b-1").unwrap().tasks.unwrap();
     assert_eq!(told, Tasks::from([(Role::Active, task(0)), (Role::Active, task(1))]));
 }
 
@@ -280,15 +281,15 @@ fn member_that_does_not_revoke_is_removed_and_cannot_commit() {
     let mut app = App::new(2, |_| {});
     app.join("a-1");
     let first = app.threads["a-1"].epoch;
-    app.hear("b-1").unwrap();
-    app.hear("a-1").unwrap();
+    app.heartbeat_without_applying("b-1").unwrap();
+    app.heartbeat_without_applying("a-1").unwrap();
     app.world.advance_to(19_999);
-    app.hear("a-1").unwrap();
+    app.heartbeat_without_applying("a-1").unwrap();
     assert_eq!(app.commit("a-1", first, &[0, 1], 5), Ok(()));
     assert_eq!(app.commit("b-1", first, &[1], 5), Err(Error::StaleMemberEpoch));
     app.world.advance_to(20_000);
     assert_eq!(app.commit("a-1", first, &[0, 1], 5), Err(Error::UnknownMemberId));
-    assert_eq!(app.hear("b-1").unwrap().tasks.unwrap().len(), 2);
+    assert_eq!(app.heartbeat_without_applying("b-1").unwrap().tasks.unwrap().len(), 2);
 }
 
 #[test]
@@ -297,7 +298,7 @@ fn assignment_waits_for_initial_delay_and_interval() {
         App::new(2, |config| (config.initial_delay_ms, config.assignment_interval_ms) = (3_000, 1_000));
     let mut at = |now_ms, id| {
         app.world.advance_to(now_ms);
-        let heartbeat = app.hear(id).unwrap();
+        let heartbeat = app.heartbeat_without_applying(id).unwrap();
         (heartbeat.member_epoch, heartbeat.status.iter().map(|status| status.code).collect::<Vec<_>>())
     };
     let delayed = vec![StatusCode::AssignmentDelayed];
@@ -339,12 +340,18 @@ fn repartition_counts_follow_upstream_and_copartitioned_topics() {
     ];
     let mut app = App::new(2, |_| {});
     app.topology = Arc::new(Topology::new(0, parts));
-    assert_eq!(app.hear("a-1").unwrap().status[0].detail, "Source topics table are missing.");
+    assert_eq!(
+        app.heartbeat_without_applying("a-1").unwrap().status[0].detail,
+        "Source topics table are missing."
+    );
     app.topics.0.insert("table".to_owned(), 5);
-    let heartbeat = app.hear("a-1").unwrap();
+    let heartbeat = app.heartbeat_without_applying("a-1").unwrap();
     let wanted = [internal("second", 5), internal("fixed", 7), internal("wide", 7), internal("first", 5)];
     assert_eq!((&heartbeat.missing_topics[..], heartbeat.creates_topics), (&wanted[..], true));
-    assert!(!app.hear("b-1").unwrap().creates_topics, "the first member is creating them");
+    assert!(
+        !app.heartbeat_without_applying("b-1").unwrap().creates_topics,
+        "the first member is creating them"
+    );
     app.topics.0.extend(wanted.map(|topic| (topic.name, topic.partitions)));
     app.settle();
     assert_eq!(app.threads.values().map(|thread| thread.has.len()).sum::<usize>(), 7 + 5 + 2);
@@ -354,11 +361,11 @@ fn repartition_counts_follow_upstream_and_copartitioned_topics() {
 fn partly_created_topic_gets_time_for_remaining_partitions() {
     let mut app = App::new(4, |_| {});
     app.topics.0.remove("counts");
-    assert!(app.hear("a-1").unwrap().creates_topics);
+    assert!(app.heartbeat_without_applying("a-1").unwrap().creates_topics);
     app.topics.0.insert("counts".to_owned(), 3);
     let codes = [5_000, 10_000, 15_000].map(|now_ms| {
         app.world.advance_to(now_ms);
-        app.hear("a-1").unwrap().status[0].code
+        app.heartbeat_without_applying("a-1").unwrap().status[0].code
     });
     let missing = StatusCode::MissingInternalTopics;
     assert_eq!(codes, [missing, missing, StatusCode::IncorrectlyPartitionedTopics]);
@@ -366,7 +373,7 @@ fn partly_created_topic_gets_time_for_remaining_partitions() {
 
 #[test]
 fn a_group_that_is_deleted_leaves_nothing_in_the_log() {
-    let mut app = App::after_reading(2, 5, |_| {});
+    let mut app = App::with_committed_offsets(2, 5, |_| {});
     app.world.advance_to(45_000);
     app.world.act(|coordinator, now_ms, effects| coordinator.delete_group(GROUP, (), now_ms, effects));
     assert_eq!(app.answer(), Response::DeleteGroup(Ok(())));
@@ -388,22 +395,22 @@ fn no_task_runs_twice_and_all_run_in_the_end() {
     const IDS: [&str; 5] = ["a-1", "a-2", "b-1", "b-2", "c-1"];
     cases(20, 5, |random: &mut Random| {
         let standbys = random.below(3);
-        let mut app = App::after_reading(5, 1_000_000, |config| config.standby_replicas = standbys);
+        let mut app = App::with_committed_offsets(5, 1_000_000, |config| config.standby_replicas = standbys);
         for _ in 0..60 {
             let id = IDS[random.below(IDS.len())];
             match random.below(12) {
-                0..=3 => _ = app.hear(id),
-                4..=6 => app.obey(id),
+                0..=3 => _ = app.heartbeat_without_applying(id),
+                4..=6 => app.apply_assignment(id),
                 7 => {
                     // The member sends a heartbeat, but the response is lost.
-                    app.obey(id);
+                    app.apply_assignment(id);
                     let request = app.request(id);
                     app.send(request);
                     app.answer();
                 }
                 8 => {
                     // The coordinator moves at a random point while it handles a heartbeat.
-                    app.obey(id);
+                    app.apply_assignment(id);
                     let request = app.request(id);
                     app.send(request);
                     if random.below(2) == 0 {
@@ -450,7 +457,7 @@ fn no_task_runs_twice_and_all_run_in_the_end() {
 
 #[test]
 fn mutated_records_round_trip_or_fail() {
-    let mut app = App::after_reading(4, 1_000_000, |config| config.standby_replicas = 1);
+    let mut app = App::with_committed_offsets(4, 1_000_000, |config| config.standby_replicas = 1);
     app.join("b-1");
     let samples: Vec<_> = app.world.log.iter().filter(|(record, _)| record.key[1] >= 17).collect();
     assert_eq!(samples.iter().map(|(record, _)| record.key[1]).collect::<BTreeSet<_>>().len(), 6);
@@ -465,17 +472,17 @@ fn mutated_records_round_trip_or_fail() {
 }
 
 #[test]
-fn an_application_that_sends_no_description_is_asked_less_and_less_often() {
+fn topology_description_requests_back_off() {
     let mut config = Config::default();
     config.streams.keeps_descriptions = true;
     let mut app = App { world: World::new(config), ..App::new(1, |_| ()) };
     let mut asked_at = Vec::new();
     for second in (0..=240).step_by(30) {
         app.world.advance_to(second * 1_000);
-        asked_at.extend(app.hear("a-1").unwrap().wants_description.map(|_| second));
+        asked_at.extend(app.heartbeat_without_applying("a-1").unwrap().wants_description.map(|_| second));
     }
     assert_eq!(asked_at, [0, 30, 90, 210]);
     // The session expires, and the application restarts.
     app.world.advance_to(300_000);
-    assert_eq!(app.hear("b-1").unwrap().wants_description, Some(0));
+    assert_eq!(app.heartbeat_without_applying("b-1").unwrap().wants_description, Some(0));
 }

@@ -69,7 +69,7 @@ impl<R> Group<R> {
         let epoch = current.epoch.max(self.state.epoch()).max(1);
         if is_new || current != last.current {
             self.take_from_others(&id, &current.assigned, &mut records);
-            self.put_current(id, current, &mut records);
+            self.put_current_and_target(id, current, &mut records);
         }
         let copied = GroupEpoch { epoch, metadata_hash: COPIED };
         if self.state.epoch != Some(copied) {
@@ -91,7 +91,12 @@ impl<R> Group<R> {
 
     /// Sets both the current and the target assignment, so that the assignor later moves as few partitions as
     /// possible.
-    fn put_current(&mut self, id: Arc<str>, current: CurrentAssignment, records: &mut Vec<ConsumerRecord>) {
+    fn put_current_and_target(
+        &mut self,
+        id: Arc<str>,
+        current: CurrentAssignment,
+        records: &mut Vec<ConsumerRecord>,
+    ) {
         self.put(ConsumerRecord::Target(id.clone(), Some(indexes(&current.assigned))), records);
         self.put(ConsumerRecord::Current(id, Some(current)), records);
     }
@@ -110,7 +115,7 @@ impl<R> Group<R> {
                 changed.push((other.clone(), next));
             }
         }
-        changed.into_iter().for_each(|(other, next)| self.put_current(other, next, records));
+        changed.into_iter().for_each(|(other, next)| self.put_current_and_target(other, next, records));
     }
 
     /// Records the topics assigned by the mirror's source cluster as matches of the member's `regex`. They

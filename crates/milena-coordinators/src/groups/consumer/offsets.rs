@@ -26,7 +26,7 @@ impl<R> Group<R> {
             return Ok(());
         }
         let member = self.state.members.get(request.member_id.as_str()).ok_or(Error::UnknownMemberId)?;
-        let has_all = || request.topics.iter().all(|topic| member.has_had(topic, request.generation_id));
+        let has_all = || request.topics.iter().all(|topic| member.owned_since(topic, request.generation_id));
         match request.generation_id.cmp(&member.current.epoch) {
             Ordering::Equal => Ok(()),
             // The member epoch was bumped while the request was in flight (KIP-1251).
@@ -84,7 +84,7 @@ impl Member {
     }
 
     /// Returns whether the member owns these partitions and already owned them in `epoch`.
-    fn has_had(&self, topic: &CommitTopic, epoch: i32) -> bool {
+    fn owned_since(&self, topic: &CommitTopic, epoch: i32) -> bool {
         let topic_id = topic.topic_id.unwrap_or_default();
         let held = [&self.current.assigned, &self.current.revoking];
         topic.partitions.iter().all(|partition| {

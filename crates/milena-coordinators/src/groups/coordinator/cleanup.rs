@@ -63,7 +63,7 @@ impl<R> Slot<R> {
         let mut gone = BTreeSet::from_iter(undecided);
         for topic in topics {
             let offsets = self.offsets.of_topic(&topic.name);
-            let offsets = offsets.filter(|(_, offset)| topic.may_be(offset.value.topic_id));
+            let offsets = offsets.filter(|(_, offset)| topic.may_have_id(offset.value.topic_id));
             gone.extend(offsets.map(|(partition, _)| (topic.name.as_str().into(), partition)));
         }
         self.write_offset_tombstones(gone.into_iter().collect(), cx);

@@ -78,7 +78,7 @@ impl CurrentAssignment {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let mut reader = versioned(bytes, VERSION)?;
+        let mut reader = versioned_reader(bytes, VERSION)?;
         let epoch = reader.i32()?;
         let previous_epoch = reader.i32()?;
         let state = MemberState::from_code(reader.i8()?);
@@ -90,7 +90,7 @@ impl CurrentAssignment {
 }
 
 /// Checks a value's version and returns a reader positioned after it.
-pub(super) fn versioned(bytes: &[u8], latest: i16) -> Result<Reader<'_>, DecodeError> {
+pub(super) fn versioned_reader(bytes: &[u8], latest: i16) -> Result<Reader<'_>, DecodeError> {
     let mut reader = Reader::new(bytes);
     match reader.i16()? {
         version if (0..=latest).contains(&version) => Ok(reader),
@@ -150,7 +150,7 @@ pub(super) fn encode_target(topics: &Partitions) -> Result<Vec<u8>, EncodeError>
 }
 
 pub(super) fn decode_target(bytes: &[u8]) -> Result<Partitions, DecodeError> {
-    let mut reader = versioned(bytes, VERSION)?;
+    let mut reader = versioned_reader(bytes, VERSION)?;
     let topics = read_partitions(&mut reader)?;
     reader.tagged_fields(|_, _| Ok(()))?;
     Ok(topics)

@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::assignment::{CurrentAssignment, Partitions, decode_target, encode_target, versioned};
+use super::assignment::{CurrentAssignment, Partitions, decode_target, encode_target, versioned_reader};
 use super::codec::{
     DecodeError, EncodeError, Reader, put_compact_length, put_compact_string, put_i16, put_i32, put_i64,
     put_string, put_tagged_field,
@@ -137,23 +137,23 @@ impl TargetEpoch {
 
 /// The tag of the metadata hash in a group epoch record, and of the timestamp in a target epoch record. The
 /// tagged field is omitted if its value is 0.
-const NUMBER_TAG: u32 = 0;
+const HASH_OR_TIMESTAMP_TAG: u32 = 0;
 
 fn encode_epoch(epoch: i32, number: i64) -> Result<Vec<u8>, EncodeError> {
     let mut out = Vec::with_capacity(17);
     put_i16(&mut out, VERSION);
     put_i32(&mut out, epoch);
     let bytes = number.to_be_bytes();
-    put_tagged_field(&mut out, (number != 0).then_some((NUMBER_TAG, &bytes)))?;
+    put_tagged_field(&mut out, (number != 0).then_some((HASH_OR_TIMESTAMP_TAG, &bytes)))?;
     Ok(out)
 }
 
 fn decode_epoch(bytes: &[u8]) -> Result<(i32, i64), DecodeError> {
-    let mut reader = versioned(bytes, VERSION)?;
+    let mut reader = versioned_reader(bytes, VERSION)?;
     let epoch = reader.i32()?;
     let mut number = 0;
     reader.tagged_fields(|tag, field| {
-        if tag == NUMBER_TAG {
+        if tag == HASH_OR_TIMESTAMP_TAG {
             number = field.i64()?;
         }
         Ok(())
@@ -176,7 +176,7 @@ impl ResolvedRegex {
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let mut reader = versioned(bytes, VERSION)?;
+        let mut reader = versioned_reader(bytes, VERSION)?;
         let mut topics = BTreeSet::new();
         for _ in 0..reader.compact_list_length()? {
             topics.insert(reader.compact_string()?.to_owned());

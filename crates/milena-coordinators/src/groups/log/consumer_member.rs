@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::assignment::versioned;
+use super::assignment::versioned_reader;
 use super::codec::{
     DecodeError, EncodeError, Reader, put_compact_bytes, put_compact_length, put_compact_nullable_string,
     put_compact_string, put_i16, put_i32, put_tagged_field, put_varint,
@@ -74,7 +74,7 @@ impl MemberMetadata {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let mut reader = versioned(bytes, VERSION)?;
+        let mut reader = versioned_reader(bytes, VERSION)?;
         let instance_id = reader.compact_nullable_string()?.map(str::to_owned);
         let rack_id = reader.compact_nullable_string()?.map(str::to_owned);
         let client_id = reader.compact_string()?.to_owned();

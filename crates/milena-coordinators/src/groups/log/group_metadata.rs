@@ -43,7 +43,7 @@ pub struct MemberValue {
 }
 
 /// The version of `GroupMetadataValue` that is written, as in Kafka 4.3.
-const WRITTEN: i16 = 3;
+const WRITTEN_VERSION: i16 = 3;
 const LATEST: i16 = 4;
 
 /// Minimum encoded size of a member in any version: 7 empty fields and 2 timeouts in version 4.
@@ -52,7 +52,7 @@ const MIN_MEMBER_BYTES: usize = 15;
 impl GroupValue {
     pub(super) fn encode(&self) -> Result<Vec<u8>, EncodeError> {
         let mut out = Vec::with_capacity(64);
-        put_i16(&mut out, WRITTEN);
+        put_i16(&mut out, WRITTEN_VERSION);
         put_string(&mut out, &self.protocol_type)?;
         put_i32(&mut out, self.generation);
         put_nullable_string(&mut out, self.protocol.as_deref())?;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::assignment::{
-    Partitions, decode_target, encode_target, put_partitions, read_partitions, versioned,
+    Partitions, decode_target, encode_target, put_partitions, read_partitions, versioned_reader,
 };
 use super::codec::{
     DecodeError, EncodeError, Reader, put_compact_length, put_compact_nullable_string, put_compact_string,
@@ -134,7 +134,7 @@ fn encode_epoch(epoch: GroupEpoch) -> Vec<u8> {
 }
 
 fn decode_epoch(bytes: &[u8]) -> Result<GroupEpoch, DecodeError> {
-    let mut reader = versioned(bytes, VERSION)?;
+    let mut reader = versioned_reader(bytes, VERSION)?;
     let epoch = GroupEpoch { epoch: reader.i32()?, metadata_hash: reader.i64()? };
     reader.tagged_fields(|_, _| Ok(()))?;
     Ok(epoch)
@@ -156,7 +156,7 @@ impl ShareMember {
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let mut reader = versioned(bytes, VERSION)?;
+        let mut reader = versioned_reader(bytes, VERSION)?;
         let rack_id = reader.compact_nullable_string()?.map(str::to_owned);
         let client_id = reader.compact_string()?.to_owned();
         let client_host = reader.compact_string()?.to_owned();
@@ -182,7 +182,7 @@ impl ShareAssignment {
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let mut reader = versioned(bytes, VERSION)?;
+        let mut reader = versioned_reader(bytes, VERSION)?;
         let (epoch, previous_epoch, _state) = (reader.i32()?, reader.i32()?, reader.i8()?);
         let assigned = read_partitions(&mut reader)?;
         reader.tagged_fields(|_, _| Ok(()))?;
@@ -215,7 +215,7 @@ impl StatePartitions {
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let mut reader = versioned(bytes, VERSION)?;
+        let mut reader = versioned_reader(bytes, VERSION)?;
         let mut read = Self::default();
         for topics in [&mut read.initializing, &mut read.initialized] {
             for _ in 0..reader.compact_list_length()? {

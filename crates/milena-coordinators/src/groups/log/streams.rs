@@ -11,7 +11,7 @@ pub use tasks::{CurrentTasks, HeldTasks, MemberState, Role, Task, Tasks, by_subt
 pub use topology::{CopartitionGroup, InternalTopic, Subtopology, Topology};
 
 use super::TargetEpoch;
-use super::assignment::versioned;
+use super::assignment::versioned_reader;
 use super::codec::{
     DecodeError, EncodeError, Reader, put_compact_length, put_compact_string, put_i16, put_i32, put_i64,
     put_string, put_varint,
@@ -124,7 +124,7 @@ impl GroupEpoch {
 
     /// Decodes the value. Skips the tags of Kafka's topology description plugin, which Milena does not have.
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let mut reader = versioned(bytes, VERSION)?;
+        let mut reader = versioned_reader(bytes, VERSION)?;
         let (epoch, metadata_hash) = (reader.i32()?, reader.i64()?);
         let (mut validated_topology, mut settings) = (None, Pairs::new());
         reader.tagged_fields(|tag, field| {

@@ -73,7 +73,7 @@ impl TransactionalOffsets {
         for (key, undecided) in &self.by_key {
             let is_for = |topic: &DeletedTopic| {
                 let mut ids = undecided.iter().map(|undecided| undecided.value.as_ref()?.topic_id);
-                *topic.name == *key.topic && ids.any(|id| topic.may_be(id))
+                *topic.name == *key.topic && ids.any(|id| topic.may_have_id(id))
             };
             if topics.iter().any(is_for) {
                 by_group.entry(key.group_id.clone()).or_default().push((key.topic.clone(), key.partition));

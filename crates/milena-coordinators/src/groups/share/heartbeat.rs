@@ -50,7 +50,7 @@ impl<R> Group<R> {
         if last != Some(&metadata) {
             self.put(ShareRecord::Member(id.clone(), Some(metadata)), &mut records);
         }
-        self.follow_topics(has_subscribed, &mut records, cx);
+        self.bump_epoch_if_changed(has_subscribed, &mut records, cx);
         self.write(&records, cx);
         self.renew_session(id.clone(), cx);
         self.start_work(cx);
@@ -163,7 +163,7 @@ impl<R> Group<R> {
             let (group_id, member_id) = (self.group_id.to_string(), id.to_string());
             cx.out.events.push(Event::MemberRemoved { group_id, member_id, reason });
         }
-        self.follow_topics(true, &mut records, cx);
+        self.bump_epoch_if_changed(true, &mut records, cx);
         if self.is_empty() {
             // An empty group's share state may be deleted at any time. Discard a running assignment, because
             // it could assign partitions that no longer have state.

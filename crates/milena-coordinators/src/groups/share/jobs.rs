@@ -240,7 +240,7 @@ impl<R> Group<R> {
         if matches!(running.purpose, Purpose::DeleteGroup) && !has_failed {
             return Some(client);
         }
-        self.note_outcome(job, &failures, cx);
+        self.record_job_outcome(job, &failures, cx);
         let response = match running.purpose {
             Purpose::Subscribed | Purpose::SubscribedAgain => {
                 if has_failed {
@@ -263,7 +263,7 @@ impl<R> Group<R> {
         None
     }
 
-    fn note_outcome(&mut self, job: &StateJob, failures: &Failures, cx: &mut Context<'_, R>) {
+    fn record_job_outcome(&mut self, job: &StateJob, failures: &Failures, cx: &mut Context<'_, R>) {
         let mut partitions = self.state_partitions();
         let failed: BTreeSet<Uuid> = failures.keys().map(|(topic_id, _)| *topic_id).collect();
         for (&(topic_id, index), change) in job.changes.iter().filter(|(key, _)| !failures.contains_key(*key))

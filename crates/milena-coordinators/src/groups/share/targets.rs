@@ -11,7 +11,7 @@ use crate::groups::log::{GroupEpoch, ShareRecord, TargetEpoch};
 
 impl<R> Group<R> {
     /// Bumps the group epoch if subscriptions or subscribed topics have changed.
-    pub(super) fn follow_topics(
+    pub(super) fn bump_epoch_if_changed(
         &mut self,
         has_subscribed: bool,
         records: &mut Vec<ShareRecord>,

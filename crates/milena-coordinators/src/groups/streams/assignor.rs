@@ -23,10 +23,10 @@ pub(super) fn assign(tasks: &[(Task, bool)], members: &[Candidate], standby_repl
     order.sort_unstable();
 
     table.set_quota(jobs.len());
-    for takes_copies in [false, true] {
+    for allows_standby_state in [false, true] {
         for (_, index) in &order {
             let Some(job) = jobs.get_mut(*index).filter(|job| job.processes.is_empty()) else { continue };
-            table.place_with_state(job, Role::Active, takes_copies);
+            table.place_with_state(job, Role::Active, allows_standby_state);
         }
     }
     for job in jobs.iter_mut().filter(|job| job.processes.is_empty()) {
@@ -139,14 +139,20 @@ impl AssignmentTable {
     }
 
     /// Assigns a task to the best member that has the task's state and is below its task quota. Members with
-    /// only a standby replica or state on disk are candidates only if `takes_copies` is true.
-    fn place_with_state(&mut self, job: &mut TaskPlacement<'_>, role: Role, takes_copies: bool) -> bool {
+    /// only a standby replica or state on disk are candidates only if `allows_standby_state` is true.
+    fn place_with_state(
+        &mut self,
+        job: &mut TaskPlacement<'_>,
+        role: Role,
+        allows_standby_state: bool,
+    ) -> bool {
         let fits = |slot: &MemberLoad| {
             let count = slot.tasks.len();
             (count < self.share || (count == self.share && self.spare > 0))
                 && !job.processes.contains(&slot.process)
         };
-        let holders = job.holders.iter().filter(|(claim, ..)| takes_copies || *claim <= Claim::Active);
+        let holders =
+            job.holders.iter().filter(|(claim, ..)| allows_standby_state || *claim <= Claim::Active);
         let slot = holders.map(|(.., slot)| *slot).find(|slot| self.loads.get(*slot).is_some_and(fits));
         self.place(job, role, slot)
     }

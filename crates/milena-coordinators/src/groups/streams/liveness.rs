@@ -41,7 +41,7 @@ impl Session {
     }
 
     /// Returns true once, for the member's first response after the log was loaded.
-    pub(super) fn take_loaded(&mut self) -> bool {
+    pub(super) fn take_is_first_response(&mut self) -> bool {
         std::mem::take(&mut self.is_loaded)
     }
 

@@ -22,12 +22,12 @@ impl<R> Group<R> {
         let member = self.state.members.get(request.member_id.as_str()).ok_or(Error::UnknownMemberId)?;
         let (named, own) = (request.generation_id, member.current.epoch);
         // The member epoch may have been bumped while the request was in flight.
-        let has_all = || request.topics.iter().all(|topic| self.has_run(member, topic, named));
+        let has_all = || request.topics.iter().all(|topic| self.has_run_since(member, topic, named));
         if named == own || (named < own && has_all()) { Ok(()) } else { Err(Error::StaleMemberEpoch) }
     }
 
     /// Returns whether the member runs the tasks of these partitions and already ran them in `epoch`.
-    fn has_run(&self, member: &Member, topic: &CommitTopic, epoch: i32) -> bool {
+    fn has_run_since(&self, member: &Member, topic: &CommitTopic, epoch: i32) -> bool {
         let part = self.state.topology.as_ref().and_then(|topology| topology.reader_of(&topic.name));
         topic.partitions.iter().all(|one| {
             let Some(part) = part else { return false };

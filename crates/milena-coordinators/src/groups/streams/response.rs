@@ -107,7 +107,8 @@ impl<R> Group<R> {
         // A member's first response from this coordinator may have to repeat its tasks and endpoints. The
         // previous coordinator's last response may have been lost, and each coordinator counts endpoint
         // epochs separately.
-        let is_first_here = self.sessions.get_mut(&context.id).is_some_and(|session| session.take_loaded());
+        let is_first_here =
+            self.sessions.get_mut(&context.id).is_some_and(|session| session.take_is_first_response());
         let member = self.member(&context.id)?;
         let has_endpoint = member.metadata.endpoint.is_some();
         let may_have_missed_tasks = (is_first_here

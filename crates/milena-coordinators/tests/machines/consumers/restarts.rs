@@ -245,7 +245,7 @@ fn vacancy_is_reassigned_on_protocol_migration() {
 }
 
 #[test]
-fn new_partitions_are_read_though_the_leader_has_gone() {
+fn new_partitions_are_assigned_after_leader_left() {
     for mut pods in Deployment::of_each_protocol(GRACE_MS) {
         for old in 0..PODS {
             pods.stop(old, true);
@@ -287,7 +287,7 @@ fn the_group_is_empty_as_soon_as_its_last_member_has_left() {
 }
 
 /// Generates short bursts of operations. The group settles between bursts, so most faults hit a stable group.
-fn ops_between_calm() -> impl Strategy<Value = Vec<Vec<Op>>> {
+fn op_bursts() -> impl Strategy<Value = Vec<Vec<Op>>> {
     proptest::collection::vec(proptest::collection::vec(op(), 1..60), 1..6)
 }
 
@@ -298,7 +298,7 @@ proptest! {
 
     #[test]
     fn with_a_grace_no_partition_has_two_owners_and_none_is_left_out(
-        rounds in ops_between_calm(),
+        rounds in op_bursts(),
         all_classic in proptest::option::weighted(0.8, any::<bool>()),
         grace_ms in prop_oneof![Just(5_000), Just(GRACE_MS)],
     ) {

@@ -127,7 +127,7 @@ impl Classic {
                     .into_iter()
                     .map(|member| (member.member_id, subscribed(&member.metadata)))
                     .collect();
-                self.step = Step::Sync(if leads { share_out(&members, topics) } else { Vec::new() });
+                self.step = Step::Sync(if leads { assign_round_robin(&members, topics) } else { Vec::new() });
                 *member_id = id;
                 Ok(None)
             }
@@ -154,7 +154,7 @@ impl Classic {
 }
 
 /// Assigns partitions round-robin to their subscribers, as a leader would.
-fn share_out(members: &[(String, BTreeSet<String>)], topics: &TopicList) -> Vec<(String, Bytes)> {
+fn assign_round_robin(members: &[(String, BTreeSet<String>)], topics: &TopicList) -> Vec<(String, Bytes)> {
     let mut shares = BTreeMap::<&str, BTreeMap<&str, Vec<i32>>>::new();
     for (topic, count) in &topics.0 {
         let wanting: Vec<&str> =

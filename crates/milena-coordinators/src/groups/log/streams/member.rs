@@ -1,5 +1,5 @@
 use super::{
-    Pairs, VERSION, begin_value, end_struct, put_pairs, read_pairs, read_text, skip_tags, versioned,
+    Pairs, VERSION, begin_value, end_struct, put_pairs, read_pairs, read_text, skip_tags, versioned_reader,
 };
 use crate::groups::log::codec::{
     DecodeError, EncodeError, put_compact_nullable_string, put_compact_string, put_i32,
@@ -63,7 +63,7 @@ impl MemberMetadata {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let reader = &mut versioned(bytes, VERSION)?;
+        let reader = &mut versioned_reader(bytes, VERSION)?;
         let mut member = Self {
             instance_id: reader.compact_nullable_string()?.map(str::to_owned),
             rack_id: reader.compact_nullable_string()?.map(str::to_owned),

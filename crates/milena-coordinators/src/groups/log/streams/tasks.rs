@@ -1,7 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{VERSION, begin_value, end_struct, put_list, read_list, skip_tags, versioned};
+use super::{VERSION, begin_value, end_struct, put_list, read_list, skip_tags, versioned_reader};
 use crate::groups::log::codec::{
     DecodeError, EncodeError, Reader, put_compact_length, put_compact_string, put_i32, put_tagged_field,
 };
@@ -101,7 +101,7 @@ impl CurrentTasks {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let reader = &mut versioned(bytes, VERSION)?;
+        let reader = &mut versioned_reader(bytes, VERSION)?;
         let (epoch, previous_epoch) = (reader.i32()?, reader.i32()?);
         let state = match reader.i8()? {
             1 => MemberState::Stable,
@@ -123,7 +123,7 @@ pub(super) fn encode_target(tasks: &Tasks) -> Result<Vec<u8>, EncodeError> {
 }
 
 pub(super) fn decode_target(bytes: &[u8]) -> Result<Tasks, DecodeError> {
-    let reader = &mut versioned(bytes, VERSION)?;
+    let reader = &mut versioned_reader(bytes, VERSION)?;
     let tasks = read_tasks(reader, 0)?;
     skip_tags(reader)?;
     Ok(without_epochs(&tasks))

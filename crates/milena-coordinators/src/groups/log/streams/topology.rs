@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use super::{
     Pairs, VERSION, begin_value, end_struct, put_list, put_pairs, read_list, read_pairs, read_text,
-    skip_tags, versioned,
+    skip_tags, versioned_reader,
 };
 use crate::groups::log::codec::{DecodeError, EncodeError, Reader, put_compact_string, put_i16, put_i32};
 
@@ -93,7 +93,7 @@ impl Topology {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let reader = &mut versioned(bytes, VERSION)?;
+        let reader = &mut versioned_reader(bytes, VERSION)?;
         let topology = Self::new(reader.i32()?, read_list(reader, read_subtopology)?);
         skip_tags(reader)?;
         Ok(topology)

@@ -267,7 +267,11 @@ impl Call {
     fn check_table(&self, operation: AclOperation, kind: AclResourceType) {
         let listed =
             || table::find(self.head.api_key).is_some_and(|row| row.needs.contains(&(operation, kind)));
-        debug_assert!(listed(), "the table lacks {operation:?} {kind:?} for API {}", self.head.api_key);
+        debug_assert!(
+            listed(),
+            "`needs` in api/table.rs lacks {operation:?} {kind:?} for API {}",
+            self.head.api_key
+        );
     }
 
     /// Writes a change that the client made to the audit log.

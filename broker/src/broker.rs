@@ -24,9 +24,9 @@ use crate::{
     schemas::{SchemaMetrics, Schemas},
 };
 
-/// A broker.
+/// One Kafka broker, with all the components that serve its requests.
 pub struct Broker {
-    /// State shared by all components.
+    /// State that all components of the broker share, such as its ID, configuration, metadata and replicas.
     pub node: Arc<Node>,
     /// Connections to other brokers.
     pub peers: Arc<Peers>,

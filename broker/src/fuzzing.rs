@@ -20,8 +20,8 @@ pub fn exchange(input: &[u8]) {
     match kind % 4 {
         0 => {
             if let Ok(hello) = wire::Hello::decode(frame.clone()) {
-                assert!(wire::is_exchange(&frame), "a decoded hello is not recognized as one");
-                assert!(frame.starts_with(&hello.encode()), "hello does not round-trip");
+                assert!(wire::is_exchange(&frame), "is_exchange rejects a frame that decodes as Hello");
+                assert!(frame.starts_with(&hello.encode()), "Hello does not re-encode to the same bytes");
             }
         }
         1 => drop(wire::Welcome::decode(frame)),
@@ -45,7 +45,8 @@ pub fn exchange(input: &[u8]) {
     }
 }
 
-/// Encodes the responses without the length prefix. Returns no bytes if they exceed one frame.
+/// Encodes a leader's replication responses as one frame, without its length prefix. Returns no bytes if they
+/// do not fit in a frame.
 fn written(all: Vec<PartitionResponse<Bytes>>) -> Vec<u8> {
     let placed = all.into_iter().map(|PartitionResponse { slot, leader_epoch, offset, answer, records }| {
         let records = Records::Memory(records);
@@ -69,13 +70,13 @@ pub fn exchange_examples() -> Vec<Vec<u8>> {
     vec![hello, welcome, ask, told(0, &[]), told(1, &[1; 12]), told(2, &[1; 8]), told(3, &records)]
 }
 
-/// Reads a KRaft metadata log in a directory.
+/// Fuzz target that parses the KRaft metadata log in `folder` and discards the result.
 pub fn quorum(folder: &Path) {
     let _ = quorum::position(folder);
     let _ = quorum::read(folder);
 }
 
-/// Reads a broker's saved cluster state, then updates it.
+/// Fuzz target that parses `file` as a broker's saved cluster state, and then saves the state again.
 pub fn remembered(file: &Path) {
     let generation = Generation { disk: 1, unclean_starts: 0 };
     if let Ok(mut memory) = MetadataCache::open(vec![CacheLocation::file(file.to_path_buf())], 1, generation)

@@ -22,7 +22,8 @@ use crate::{page::ConsoleHost, process::BrokerProcess, traffic::Recorder};
 const MAX_CONNECTIONS: usize = 256;
 /// Maximum number of concurrent console requests. Others wait, without delaying probes.
 const MAX_PAGE_REQUESTS: usize = 16;
-/// Separate limit for console requests with a body, so that slow uploads cannot block reads.
+/// Maximum number of concurrent console requests that have a body. They are limited separately, so that slow
+/// uploads cannot block other console requests.
 const MAX_PAGE_CHANGES: usize = 4;
 /// HTTP server config. It allows large headers, because they may include bearer tokens and proxy cookies.
 const HTTP: ServerConfig = ServerConfig { max_head_bytes: 64 * 1024, ..ServerConfig::DEFAULT };

@@ -71,7 +71,7 @@ pub struct Logins {
 }
 
 impl Logins {
-    /// Creates the state for a broker.
+    /// Creates the authentication state that all connections of a broker share.
     pub fn new(node: Arc<Node>) -> Logins {
         Logins {
             node,
@@ -122,7 +122,7 @@ impl Logins {
 /// A SASL mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mechanism {
-    /// PLAIN.
+    /// SASL/PLAIN, which sends the password itself.
     Plain,
     /// SCRAM-SHA-256 or SCRAM-SHA-512.
     Scram(ScramMechanism),
@@ -166,7 +166,7 @@ pub struct Login {
     stage: Stage,
     /// Session expiry, before which the client must re-authenticate.
     ends: Option<Instant>,
-    /// Start of the last re-authentication.
+    /// Time at which the client last started to re-authenticate.
     begun_again: Option<Instant>,
 }
 
@@ -175,13 +175,13 @@ enum Stage {
     Greeting,
     /// Expecting the mechanism's messages. After SaslHandshake v0 they are raw, without Kafka headers.
     Exchange { exchange: Exchange, is_raw: bool },
-    /// Authenticated, or no authentication is required.
+    /// The client has authenticated, or the listener requires no authentication.
     Done,
 }
 
 /// A failed authentication.
 pub struct Failure {
-    /// The reason.
+    /// Why authentication failed.
     pub reason: Denied,
     /// Response to send before closing the connection.
     pub answer: Option<ResponseFrame>,
@@ -313,7 +313,8 @@ impl Login {
         body: Bytes,
     ) -> Result<ResponseFrame, Failure> {
         let request: SaslHandshakeRequest = decode(head, body)?;
-        // As in Kafka, re-authentication must use the same mechanism.
+        // A listener may offer several mechanisms, but only for the first authentication. As in Kafka,
+        // re-authentication must use the mechanism that the client chose then.
         let several = logins.mechanisms.get().and_then(|all| all.get(&self.listener.name));
         let several = several.filter(|_| self.mechanism.is_some() && self.ends.is_none());
         let mut served = several.map_or(self.mechanism.as_slice(), Vec::as_slice).to_vec();
@@ -329,7 +330,9 @@ impl Login {
         }
         let response = response.with_error_code(ResponseError::UnsupportedSaslMechanism.code());
         let reason = match (self.mechanism, served.first()) {
-            (Some(_), None) => "passwords and tokens would be sent in plain text: set tls: true".to_owned(),
+            (Some(_), None) => {
+                "passwords and tokens would be sent in plain text: set tls: true on the listener".to_owned()
+            }
             _ => {
                 format!(
                     "the client requested mechanism {:?}, but the listener uses {}",

@@ -12,6 +12,6 @@ pub trait BrokerProcess: Send + Sync + 'static {
     fn metrics(&self) -> String;
     /// Returns the brokers that run in this process.
     fn brokers(&self) -> Vec<Arc<Node>>;
-    /// Returns the host names of this process, besides localhost.
+    /// Returns the host names, besides `localhost`, that the web console accepts in the `Host` header.
     fn names(&self) -> Vec<String>;
 }

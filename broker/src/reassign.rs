@@ -110,11 +110,11 @@ fn check(
     Ok(replicas)
 }
 
-/// Returns the replication factor to write to the KafkaTopic's spec, if all partitions will have the same
-/// number of replicas and it differs from the spec.
+/// Returns the new replication factor for the KafkaTopic's spec, if all partitions will have the same number
+/// of replicas after `moves` and the spec has a different number.
 ///
-/// Returns `None` if the partitions' replica counts differ from each other, or if the spec sets no
-/// replication factor. The control plane then leaves the replica counts alone.
+/// Otherwise, or if the spec sets no replication factor, returns `None`. The control plane then does not
+/// adjust the partitions' replica counts.
 fn new_count(topic: &Topic, moves: &BTreeMap<i32, Vec<i32>>) -> Option<i32> {
     let count = |index: i32| match moves.get(&index) {
         Some(target) => target.len(),

@@ -72,8 +72,9 @@ pub fn mirror_reports(broker: &Broker) -> Vec<MirrorReport> {
 pub fn log_ends(node: &Node, asked: &BTreeMap<PartitionKey, i32>) -> BTreeMap<PartitionKey, Report> {
     let view = node.view();
     if view.image.unkept {
-        // The latest metadata is not saved on disk. A replica that reports its log end promises to reject
-        // older leader epochs, and a restart would forget that promise. Report nothing.
+        // Report nothing while the latest metadata is not saved on disk. By reporting its log end offset, a
+        // replica promises to reject older leader epochs, and the broker would forget that promise if it
+        // restarted now.
         return BTreeMap::new();
     }
     let report = |(key, epoch): (&PartitionKey, &i32)| {
@@ -107,7 +108,9 @@ fn disk_topics(node: &Node, after: Option<Uuid>) -> Option<BTreeMap<Uuid, DiskTo
     }
     for dir in node.dirs.in_service() {
         let logs = unserved(dir, &view.image, &view.hosted);
-        let logs = logs.inspect_err(|error| warn!(%error, "cannot list the topics on disk")).ok()?;
+        let logs = logs
+            .inspect_err(|error| warn!(%error, "cannot list the topics on disk for the operator"))
+            .ok()?;
         for log in logs {
             let Some(id) = log.topic_id.filter(|id| is_wanted(*id)) else { continue };
             let tp = &log.topic_partition;
@@ -125,9 +128,12 @@ fn disk_topics(node: &Node, after: Option<Uuid>) -> Option<BTreeMap<Uuid, DiskTo
     Some(topics)
 }
 
-/// Returns the latest known states of these partitions. A request to fence a partition is honored only once
-/// this broker sees that the partition is on hold after an etcd restore. Otherwise a delayed request could
-/// stop a leader that was elected since.
+/// Returns the latest states that this broker knows of these partitions, which the operator needs after an
+/// etcd restore.
+///
+/// The operator may also ask the broker to fence a partition. The broker does so only once its own metadata
+/// shows the partition as on hold for that recovery. Otherwise a delayed request could stop a leader that was
+/// elected in the meantime.
 fn known_states(
     node: &Node,
     asked: &BTreeMap<PartitionKey, PartitionRequest>,

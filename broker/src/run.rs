@@ -41,7 +41,8 @@ use settings::StartupConfig;
 
 /// Maximum time to wait for leadership to move at shutdown.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time to keep redirecting clients to the new leaders. Active clients send requests more often than this.
+/// Time for which a stopping broker keeps redirecting clients to the new leaders. It is long enough for every
+/// active client to send a request.
 const REDIRECT_PERIOD: Duration = Duration::from_secs(1);
 /// Maximum time to wait for in-flight requests at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -148,14 +149,15 @@ impl Running {
     /// until leadership has moved. Partitions without another in-sync replica cannot move.
     ///
     /// The broker then keeps redirecting clients to the new leaders for a short time. Otherwise a client
-    /// would only see a closed connection, and would refresh its metadata from another broker. That response
+    /// would only see a closed connection, and would ask another broker for metadata. That Metadata response
     /// omits the stopped broker, which makes librdkafka forget the new leaders.
     pub async fn hand_over(&self, ask: impl FnOnce()) {
         let can_move = || {
             let view = self.broker.node.view();
             view.hosted.replicas().any(|replica| replica.is_leader() && replica.state().isr.len() > 1)
         };
-        // Check for movable leaderships before calling `ask`, because leadership may move immediately.
+        // Check whether any leadership can move before calling `ask`. Afterward it may already have moved,
+        // and the broker would skip redirecting its clients.
         let leads = can_move();
         ask();
         if !leads {

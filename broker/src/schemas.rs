@@ -30,14 +30,15 @@ use tokio::{
 use reader::Reader;
 pub use validation::{Freshness, check_records};
 
-/// How long a request waits for the topic to have a leader that answers.
+/// Maximum time that a registry request waits for `_schemas` to have a leader that responds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Wait between two attempts.
+/// Delay before a registry request is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
-/// Body size in bytes above which parsing moves off the network threads.
+/// Size of a request body, in bytes, above which it is not parsed on a thread that also serves network I/O.
 const LONG_BODY: usize = 16 * 1024;
 
-/// Held while a request parses or lists schemas, because the memory limit for that applies to the whole process.
+/// Lock that lets only one request in the process parse or list schemas at a time, because the memory limit
+/// for that work covers the whole process.
 static PARSING: Mutex<()> = Mutex::const_new(());
 
 /// Takes the process-wide lock for parsing or listing schemas, if this request may need to do either. The
@@ -71,7 +72,7 @@ impl SchemaMetrics {
     }
 }
 
-/// Answers requests to the registry.
+/// A broker's schema registry, which handles the requests of the REST API.
 pub struct Schemas {
     node: Arc<Node>,
     peers: Arc<Peers>,
@@ -90,7 +91,8 @@ impl Schemas {
         Schemas { node: peers.node.clone(), peers, reader, reads_started, writing, metrics }
     }
 
-    /// Handles a request from the operator or this process, without authorization.
+    /// Handles a request without checking ACLs. It comes from the operator, or from this process when it
+    /// registers KafkaSchemas.
     pub async fn answer(&self, question: SchemaRequest) -> SchemaResponse {
         let Reply { status, body } = self.answer_client(&question, None).await;
         SchemaResponse { status, body }
@@ -154,8 +156,9 @@ impl Schemas {
         let snapshot = match self.catch_up().await {
             Ok(snapshot) => snapshot,
             Err(error) => {
-                // If `_schemas` has no leader, serve the last snapshot to keep serializers working. The
-                // snapshot may be stale, so never answer "not found" from it.
+                // If `_schemas` cannot be read, respond from the last snapshot of the registry, so that
+                // serializers keep working. That snapshot may lack recent schemas, so use it only for
+                // successful responses, never for "not found".
                 let may_be_old = request.reads_by_id() || (is_last && request.method != Method::Put);
                 let Some(old) = self.node.schemas.snapshot.load_full().filter(|_| may_be_old) else {
                     return Err(error);
@@ -169,8 +172,9 @@ impl Schemas {
         if outcome.records.is_empty() {
             return Ok(outcome.reply);
         }
-        // Reserve memory for the records to write. Even a small request can inherit a large schema from the
-        // subject's latest version, and many such requests can be waiting to write.
+        // Reserve memory for the records to write. Even a small request can produce a large record, because
+        // it can inherit the schema of the subject's latest version, and many such requests can be waiting to
+        // write.
         let records = outcome.records.iter().filter_map(|record| record.value.as_ref()).map(String::len);
         let bytes = outcome.reply.body.len() + records.sum::<usize>();
         let _memory = self.node.request_memory.reserve(bytes).map_err(|error| match error {

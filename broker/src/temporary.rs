@@ -17,10 +17,11 @@ use tokio::sync::oneshot;
 
 use crate::{cli::Cli, run::embedded};
 
-/// Maximum number of start attempts. Additional brokers and listeners use the following ports, which may be
-/// in use.
+/// Maximum number of attempts to start, each on other ports. Additional brokers and listeners need the ports
+/// right after the first port, and those may be in use.
 const PORT_ATTEMPTS: usize = 20;
-/// Ports for retries. They are outside Linux's ephemeral range, so outgoing connections never use them.
+/// Ports to choose from after a start has failed because a port was in use. They are outside Linux's
+/// ephemeral range, so outgoing connections never occupy them.
 const SPARE_PORTS: Range<u16> = 61_000..65_000;
 
 /// A loopback address whose port the system chooses.
@@ -36,7 +37,7 @@ pub struct StartError(String);
 pub struct TemporaryBroker {
     address: SocketAddr,
     schemas: Option<SocketAddr>,
-    // Dropped in this order.
+    // Fields are dropped in order, so the brokers stop before their data is deleted.
     _threads: Threads,
     data: DataDir,
 }

@@ -15,9 +15,9 @@ use crate::process::BrokerProcess;
 
 /// Sampling interval.
 const STEP: Duration = Duration::from_secs(5);
-/// Number of samples kept, which covers 10 minutes.
+/// Number of throughput samples to keep, which cover the last 10 minutes.
 const SAMPLES: usize = 120;
-/// Idle time after which an application's traffic counters may be evicted.
+/// Time without traffic after which the byte counters of a client application may be removed.
 const ACCOUNT_IDLE_TIME: Duration = Duration::from_secs(300);
 
 /// Bytes received and sent per interval, newest last.
@@ -76,7 +76,8 @@ async fn record(recorder: Weak<Recorder>, process: Arc<dyn BrokerProcess>) {
         ticks.tick().await;
         let Some(recorder) = recorder.upgrade() else { return };
         let now = count();
-        // The totals drop when a broker is stopped.
+        // Use saturating subtraction, because the byte totals of the process decrease when one of its brokers
+        // is stopped.
         recorder.note((now.0.saturating_sub(before.0), now.1.saturating_sub(before.1)));
         before = now;
     }

@@ -34,7 +34,7 @@ use tracing::{debug, warn};
 
 use cluster_view::ClusterView;
 
-/// Maximum number of connections and of sessions.
+/// Maximum number of ZooKeeper client connections, and also of ZooKeeper sessions.
 const MAX_CLIENTS: usize = 10_000;
 /// One connection is allowed per this many bytes of the memory limit. This covers a connection's small
 /// frames, which `Shared::buffers` does not count.
@@ -54,13 +54,14 @@ struct Shared {
     outgoing: Mutex<HashMap<ConnectionId, mpsc::Sender<Bytes>>>,
     /// Memory of requests that are arriving and of responses that are not sent yet.
     buffers: Arc<MemoryPool>,
-    /// Limits the rate of warnings that `buffers` is exhausted.
+    /// Rate limiter for the warning that a connection was closed because `buffers` is full.
     refusals: LogLimiter,
     control: Arc<dyn ControlPlane>,
     serving: Serving,
     started: Instant,
     connections: AtomicU64,
-    /// Notified when a session starts, because it may expire before the others.
+    /// Wakes the task that expires sessions when a new session starts, because the new session may be the
+    /// next to expire.
     began: Notify,
 }
 
@@ -141,12 +142,14 @@ impl Shared {
         self.connections.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Runs `act` on the server with the latest metadata image, and sends the resulting output.
+    /// Refreshes the ZooKeeper server's metadata and runs `act` on the server. Then queues the resulting
+    /// responses and watch events for the clients.
     fn with<T>(&self, act: impl FnOnce(&mut Server<ClusterView>, Now) -> T) -> T {
         let mut server = self.server.lock();
         self.refresh_metadata(&mut server);
         let done = act(&mut server, self.now());
-        // Queue under the server's lock, so that each client receives events in order.
+        // Queue the output while the server is still locked, so that each client receives responses and watch
+        // events in order.
         let mut outgoing = self.outgoing.lock();
         for output in server.take_output() {
             match output {
@@ -201,7 +204,8 @@ impl Shared {
             });
             match next {
                 None => self.began.notified().await,
-                // After a timeout or a new session, the next iteration recomputes the deadline.
+                // Wait until the next session is due to expire or a new session starts, and then compute the
+                // deadline again.
                 Some(wait) => drop(timeout(wait, self.began.notified()).await),
             }
         }

@@ -182,7 +182,7 @@ fn allocations_per_request_are_bounded() {
             takes(&format!("{what}, beside {others} topics"), *most, 100, || send(&mut client, request));
         }
         for (batches, times) in [(1, 100), (50, 10)] {
-            // Each batch is produced in a separate request.
+            // Allow 3 allocations per batch, because each batch is produced in a separate request.
             let most = f64::from(batches) * 3.0 + 25.0;
             takes(&format!("Fetch of {batches} batches, beside {others} topics"), most, times, || {
                 (0..batches).for_each(|_| send(&mut client, &produced));

@@ -142,8 +142,8 @@ pub async fn delete(call: &Call, request: DeleteAclsRequest) -> DeleteAclsRespon
     };
     let found: Vec<_> = request.filters.iter().map(found).take_while(fits).collect();
     if call.memory.error().is_some() {
-        // The matches exceed the memory budget. Delete nothing, because the client gets an error for the
-        // whole request.
+        // The ACLs that match the filters exceed the memory budget. Delete nothing, because the client gets
+        // an error for the whole request.
         return DeleteAclsResponse::default();
     }
     let remove: Vec<Binding> = found.iter().flatten().flatten().cloned().collect();
@@ -243,7 +243,8 @@ struct AclFilterCodes {
 impl AclFilterCodes {
     /// Returns the parsed filter, or `None` if it cannot match any ACL.
     fn filter(self) -> Result<Option<Filter>, Refusal> {
-        /// Returns `None` for the code that matches any value.
+        /// Validates one numeric field of an ACL filter. Returns `found`, its parsed value, or `None` if
+        /// `number` is the wildcard `ANY`.
         fn one<T>(number: i8, found: Option<T>, what: &str) -> Result<Option<T>, Refusal> {
             match found {
                 None if number != ANY => Err(invalid(format!("Unknown {what} {number} in the filter"))),

@@ -85,8 +85,9 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
             .with_min_version_level(level)
             .with_max_version_level(level)
     });
-    // Clients use the feature levels with the highest epoch, so the epoch must not decrease. The epoch is
-    // therefore the sum of the levels before any config lowers them.
+    // Clients keep the feature levels from the response with the highest finalized features epoch, so this
+    // epoch must never decrease. It is therefore the sum of the levels that all brokers support, ignoring any
+    // config that lowers a level.
     let epoch = levels().map(|(_, level)| i64::from(level)).sum();
     ApiVersionsResponse::default()
         .with_api_keys(served(call).to_vec())

@@ -200,8 +200,9 @@ async fn apply_to_group(
     in_force.await.ok_or_else(late)
 }
 
-/// Drops deletions of keys that are not set, even unknown keys. Tools that copy topics from another cluster
-/// delete every key that has its default value there.
+/// Removes from `changes` the deletions of config keys that are not set, so that deleting even an unknown key
+/// succeeds. Tools that copy topics from another cluster delete every key that has its default value in that
+/// cluster.
 fn drop_redundant_deletions(set: &Config, changes: &mut ConfigChanges) {
     changes.retain(|name, value| value.is_some() || set.contains_key(name));
 }

@@ -64,7 +64,7 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteRecordsReques
         topics.push(DeleteRecordsTopicResult::default().with_name(topic.name).with_partitions(partitions));
     }
     loop {
-        // Do not wait for brokers that are down.
+        // Wait for the followers to raise their log start offsets, except for followers whose broker is down.
         let view = call.node.view();
         let is_up = |id| view.image.live_broker(id).is_some();
         waits.retain(|(_, replica, start)| replica.low_watermark(is_up) < *start);

@@ -33,7 +33,7 @@ async fn one(
     id: Uuid,
     wait: Duration,
 ) -> DeletableTopicResult {
-    // If the request has an ID, an empty name counts as absent.
+    // If the request gives a topic ID, treat an empty topic name as no name.
     let name = name.filter(|name| id.is_nil() || !name.is_empty());
     let answer = DeletableTopicResult::default().with_name(name.clone()).with_topic_id(id);
     if name.is_some() && !id.is_nil() {

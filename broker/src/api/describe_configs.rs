@@ -201,7 +201,7 @@ fn describe(
             Ok(all)
         }
         BROKER_LOGGER | CLIENT_METRICS | GROUP if name.is_empty() => {
-            Err(Refusal::new(ResponseError::InvalidRequest, "The name must not be empty."))
+            Err(Refusal::new(ResponseError::InvalidRequest, "The resource name must not be empty."))
         }
         BROKER_LOGGER => check_broker_name(call, name).map(|()| broker_loggers::describe()),
         CLIENT_METRICS => Ok(Vec::new()),

@@ -37,8 +37,8 @@ pub async fn describe(
             states.push(refused.with_transactional_id(id));
             continue;
         }
-        // Other brokers need the local coordinator's state, even while clients are proxied to a mirror's
-        // source.
+        // While a KafkaMirror proxies transactions to its source cluster, clients get the transaction's state
+        // from that cluster. Other brokers always get the state of the local coordinator.
         let at_source =
             if call.peer().is_broker() { None } else { mirrors.relay.describe_transaction(&id).await.ok() };
         let found = match at_source {

@@ -123,8 +123,10 @@ fn judge(
                 .first()
                 .is_some_and(|first| lives(*first) && state.in_isr(*first).is_some()) =>
         {
-            let message =
-                format!("the first replica of {}-{index} is down or not in sync: {state}", topic.name);
+            let message = format!(
+                "the preferred (first) replica of {}-{index} is down or not in sync: {state}",
+                topic.name
+            );
             refuse(ResponseError::PreferredLeaderNotAvailable, message)
         }
         ElectionType::Unclean if !state.replicas.iter().any(|replica| lives(*replica)) => {

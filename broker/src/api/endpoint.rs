@@ -13,7 +13,7 @@ pub struct Endpoint {
     pub host: StrBytes,
     /// Port.
     pub port: i32,
-    /// Failure domain.
+    /// The broker's rack, if it has one.
     pub rack: Option<StrBytes>,
 }
 

@@ -81,11 +81,11 @@ async fn answer_in_time(
     }
 }
 
-/// Reserves a response's memory before its records are read, because one append can wake thousands of
-/// fetches. This applies only if the broker has a memory limit.
+/// Reserves memory for a fetch response before its records are read, because one append can wake thousands of
+/// fetches at once. Does nothing unless the broker has a memory limit.
 ///
-/// If the memory budget is full, a response that needs conversion to an old format waits. Any other response
-/// sends its records directly from the log files.
+/// If the memory budget for responses is full, a fetch whose records must be converted to an old format waits
+/// for memory. Any other fetch proceeds, and sends its records directly from the log files.
 async fn reserve_memory<'a>(limits: &'a Limits, asking: &mut FetchParams) -> Option<QueuedResponse<'a>> {
     let budgets = memory::budgets();
     budgets.limit()?;

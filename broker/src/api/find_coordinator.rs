@@ -38,8 +38,8 @@ pub async fn handle(call: &Call, peers: &Peers, request: FindCoordinatorRequest)
         return FindCoordinatorResponse::default().with_coordinators(coordinators);
     }
     let one = coordinators.pop().unwrap_or_default();
-    // In these versions, Kafka sends "NONE" as the error message on success, and some clients' tests expect
-    // it.
+    // Before version 4, Kafka sends "NONE" as the error message on success, and the test suites of some
+    // clients expect that.
     let message =
         if one.error_code == 0 { Some(StrBytes::from_static_str("NONE")) } else { one.error_message };
     FindCoordinatorResponse::default()
@@ -97,7 +97,7 @@ async fn check_share_key(call: &Call, key: &str) -> Result<(), Refusal> {
         return Err(unauthorized(AclResourceType::Cluster));
     }
     SharePartitionKey::parse(key)
-        .map_or_else(|| invalid("the key must be GROUP:TOPIC_ID:PARTITION"), |_| Ok(()))
+        .map_or_else(|| invalid("a share coordinator key must be GROUP:TOPIC_ID:PARTITION"), |_| Ok(()))
 }
 
 fn refused(key: StrBytes, refusal: Refusal) -> Coordinator {

@@ -55,7 +55,8 @@ pub async fn handle(
         return answer(nobody, ResponseError::TransactionalIdAuthorizationFailed.code());
     }
     if request.keep_prepared_txn {
-        // As in Kafka, a new producer cannot keep a prepared two-phase transaction.
+        // As in Kafka, `keep_prepared_txn` is not supported: a restarted producer cannot resume a transaction
+        // that was prepared for two-phase commit (KIP-939).
         return answer(nobody, ResponseError::UnsupportedVersion.code());
     }
     let producer = Some(known).filter(|known| *known != nobody);

@@ -46,7 +46,7 @@ const LATEST_TIERED: i64 = -5;
 /// Special timestamp that requests the first offset that is not uploaded to tiered storage yet (KIP-1023).
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
-/// The special timestamps, each with the version that introduced it.
+/// The special timestamps of ListOffsets, each with the first API version that accepts it.
 const SPECIAL: &[(i64, i16)] = &[
     (LATEST, 0),
     (EARLIEST, 0),
@@ -218,7 +218,11 @@ fn repeated(asked: &[ListOffsetsPartition]) -> HashSet<i32> {
 }
 
 fn asked_twice(index: i32) -> PartitionError {
-    PartitionError::new(index, ResponseError::InvalidRequest, "the partition is named more than once")
+    PartitionError::new(
+        index,
+        ResponseError::InvalidRequest,
+        "the partition is named more than once in the request",
+    )
 }
 
 /// Implements version 0, which returns the base offsets of the segments before a timestamp.

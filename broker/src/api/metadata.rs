@@ -28,7 +28,8 @@ use uuid::Uuid;
 
 use super::{Call, endpoint, operations};
 
-/// Maximum wait for current metadata. It is short because the same request may be looking for the leaders of other topics.
+/// Maximum time that a Metadata request for an unknown topic waits for a refresh from the control plane. It
+/// is short because the client may also need the leaders of other topics in the same request.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Handles Metadata.
@@ -103,8 +104,8 @@ fn asked_names(call: &Call, request: &MetadataRequest) -> RequestedTopics {
 /// error code to report for the missing topics.
 async fn catch_up(call: &Call, asked: &RequestedTopics) -> Result<(), ResponseError> {
     let RequestedTopics::Topics(topics) = asked else { return Ok(()) };
-    // Skip the refresh for producers and consumers. They retry an unknown topic, and waiting for the control
-    // plane would delay the records on their connection.
+    // Skip the metadata refresh on a connection that is used to produce or fetch. Such clients retry an
+    // unknown topic, and waiting for the control plane would delay their records.
     if call.requester.carries_records.load(Ordering::Relaxed) {
         return Ok(());
     }

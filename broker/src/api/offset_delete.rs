@@ -81,7 +81,7 @@ pub async fn handle(
         Err(Error::GroupIdNotFound) if passed.is_ok() => OffsetDeleteResponse::default().with_topics(answers),
         Err(error) => OffsetDeleteResponse::default().with_error_code(error.code()),
         Ok(deleted) => {
-            // The result lists the partitions that exist, in request order.
+            // The coordinator returned one result for each partition that has no error yet, in request order.
             let partitions = answers.iter_mut().flat_map(|topic| &mut topic.partitions);
             let partitions = partitions.filter(|answer| answer.error_code == 0);
             for (answer, deleted) in partitions.zip(deleted) {

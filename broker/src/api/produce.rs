@@ -146,9 +146,9 @@ impl Appended {
         }
     }
 
-    /// Appends each partition's records. If the transaction coordinator was consulted, `guards` holds the
-    /// transaction check that each append must pass, in request order. If `guards` is `None`, all partitions
-    /// are left to the slow path in the `diverted` module.
+    /// Appends each partition's records. `guards` lists, in request order, the transaction check that each
+    /// append must pass; it is filled if the transaction coordinator was consulted. If `guards` is `None`,
+    /// nothing is appended here, and [`Appended::divert`] handles all partitions later.
     fn produce_to_partitions(&mut self, refused: &Codes, guards: Option<&[Guard]>) {
         let (call, acks) = (&self.call, self.request.acks);
         let unasked = transactions::guard(call, &self.request);

@@ -17,7 +17,8 @@ const NO_QUORUM: &str = "Milena has no KRaft quorum, so there are no voters to a
 /// Handles UnregisterBroker.
 pub async fn unregister_broker(call: &Call, request: UnregisterBrokerRequest) -> UnregisterBrokerResponse {
     let id = request.broker_id.0;
-    // Not UNSUPPORTED_VERSION, after which `kafka-cluster.sh unregister` exits with 0.
+    // Do not return UNSUPPORTED_VERSION, because `kafka-cluster.sh unregister` would then exit with status 0
+    // as if it had succeeded.
     let (error, message) = if call.node.view().image.brokers.contains_key(&id) {
         let advice = "To remove a broker, scale down the KafkaCluster.";
         (ResponseError::InvalidRequest, format!("Broker {id} cannot be unregistered by a client. {advice}"))

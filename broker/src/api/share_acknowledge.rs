@@ -27,7 +27,8 @@ use super::{Call, endpoint};
 /// Maximum length of a member ID, which is the length of a UUID as text.
 const MAX_MEMBER_ID_CHARS: usize = 36;
 
-/// A partition's parsed acknowledgements, or `None` if the request has none for it.
+/// A partition and the result of parsing its acknowledgements: `Ok(None)` if the request has none for the
+/// partition.
 pub type Read = (PartitionId, Result<Option<Acknowledgements>, AcknowledgeError>);
 /// A partition's acknowledgements that were applied and may not be stored yet.
 pub type Taken = (PartitionId, Result<Option<PendingAcknowledgements>, Refusal>);
@@ -140,7 +141,8 @@ pub async fn prefetch_permissions(call: &Call, view: &View, ids: Vec<Uuid>) {
     call.prefetch_permissions(AclOperation::Read, AclResourceType::Topic, names).await;
 }
 
-/// Applies acknowledgements to their share partitions.
+/// Applies a consumer's parsed acknowledgements to the share partitions that this broker leads, without
+/// waiting for the share coordinator to store them.
 pub async fn take_all(
     call: &Call,
     queues: &Queues,

@@ -105,7 +105,8 @@ async fn open_session(
     let connection = held.downcast_ref().ok_or(ResponseError::UnknownServerError)?;
     let opened = queues.open_session(group_id, member_id, connection);
     if opened.is_err() {
-        // Clients retry without a back-off, so delay the error.
+        // Delay the error response, because share consumers would retry opening the session without a
+        // back-off.
         sleep(request_wait(request.max_wait_ms)).await;
     }
     opened
@@ -157,8 +158,8 @@ async fn fetch(
                 if call.node.limits.responses.is_full() { most.min(LOW_MEMORY_RESPONSE_BYTES) } else { most };
             let asking = FetchParams {
                 wish,
-                // Cap `min_bytes` at half of `max_bytes`. Batches rarely fill `max_bytes` exactly, so a
-                // larger minimum might never be reached.
+                // Cap `min_bytes` at half of `max_bytes`. Whole batches rarely add up to exactly `max_bytes`,
+                // so a minimum close to `max_bytes` might never be reached.
                 min_bytes: size(request.min_bytes).min(max_bytes / 2),
                 max_bytes,
                 is_late: Instant::now() >= deadline,

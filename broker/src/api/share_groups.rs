@@ -13,7 +13,8 @@ use super::{Call, strings::text};
 /// UNSUPPORTED_VERSION or GROUP_AUTHORIZATION_FAILED.
 pub async fn admit(call: &Call, operation: AclOperation, group_id: &str) -> Result<(), Refusal> {
     if call.node.feature_level(SHARE_VERSION) == 0 {
-        let message = "share.version is 0: finish this cluster's upgrade, or raise it with kafka-features.sh";
+        let message = "share groups are disabled because share.version is 0: finish this cluster's upgrade, \
+                       or raise the feature level with kafka-features.sh";
         return Err(Refusal { error: Error::UnsupportedVersion, message: message.to_owned() });
     }
     match call.authorize(operation, AclResourceType::Group, group_id).await {

@@ -151,8 +151,8 @@ async fn ask(
     key: SharePartitionKey,
     request: &Request,
 ) -> Result<State, Refusal> {
-    // The topic need not exist if another broker asks, because it may be deleting a deleted topic's state. As
-    // in Kafka, reads and writes fail later if there is no state.
+    // Skip the check that the topic exists in two cases. Another broker may be deleting the share state of a
+    // topic that was deleted. Reads and writes, as in Kafka, fail later if the partition has no share state.
     let is_exempt =
         call.peer().member.get().is_some() || matches!(request, Request::Read { .. } | Request::Write(_));
     let is_known = |image: &ClusterImage| {

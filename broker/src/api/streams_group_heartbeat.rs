@@ -39,7 +39,8 @@ pub async fn handle(
         Err(refusal) => return refused(refusal),
     };
     if !internal_topics::may_have_source_create(call, mirrors, &member).await {
-        let message = "This group's internal topics would be created at a mirror's source, which requires Create permission on them.";
+        let message = "This group's missing internal topics would be created in a mirror's source cluster, \
+                       but the client lacks the Create permission on them.";
         return refused(Refusal { error: Error::TopicAuthorizationFailed, message: message.to_owned() });
     }
     let passed = mirrors.relay.streams_heartbeat(call.head.api_version, &request).await;
@@ -71,8 +72,8 @@ pub async fn handle(
 /// Checks that Streams groups are enabled and that the client may join this one.
 pub async fn check_member(call: &Call, group_id: &str) -> Result<(), Refusal> {
     if call.node.feature_level(STREAMS_VERSION) == 0 {
-        let message =
-            "streams.version is 0: finish this cluster's upgrade, or raise it with kafka-features.sh";
+        let message = "Streams groups are disabled because streams.version is 0: finish this cluster's \
+                       upgrade, or raise the feature level with kafka-features.sh";
         return Err(Refusal { error: Error::UnsupportedVersion, message: message.to_owned() });
     }
     match call.authorize(AclOperation::Read, AclResourceType::Group, group_id).await {

@@ -248,11 +248,11 @@ const _: () = {
     let (mut rows, mut seen) = (TABLE, 0_u128);
     while let [row, rest @ ..] = rows {
         let bit = 1 << row.key;
-        assert!(seen & bit == 0, "an API has two rows");
+        assert!(seen & bit == 0, "an API is listed twice in TABLE");
         let last = row.max + row.is_next_unstable as i16;
         assert!(
             matches!(supported_versions(row.key), Some(known) if known.min <= row.min && last <= known.max),
-            "a row names an API or a version that crates/milena-protocol/src/api.rs lacks"
+            "TABLE lists an API or a version that is missing from crates/milena-protocol/src/api.rs"
         );
         (rows, seen) = (rest, seen | bit);
     }
@@ -273,7 +273,8 @@ fn decode<R: ApiRequest>(call: &Call, mut body: Bytes) -> Result<R, CallError> {
     decode_request_within(call.head.api_version, &mut body, reserve)
 }
 
-/// Encodes a response, or refuses the request in `body` if its handler ran out of memory or the response is too large.
+/// Encodes a response. If the handler exceeded the memory budget or the response is too large, rejects the
+/// request instead, which needs the request's `body`.
 fn encode<R: ApiRequest>(call: &Call, body: Bytes, response: R::Response) -> Answer {
     let encoded = match call.memory.error() {
         Some(error) => Err(error),

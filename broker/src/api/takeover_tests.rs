@@ -82,7 +82,7 @@ async fn a_group_is_not_given_to_partition_0_while_the_topic_is_unknown() {
         Some(answer) => answer,
         None => asked.await,
     };
-    assert!(answer.is_err(), "offsets committed to partition 0 would never be found again");
+    assert!(answer.is_err(), "the group must not be served by the wrong partition of __consumer_offsets");
 }
 
 /// Returns a TxnOffsetCommit request in the version that implicitly adds its partition to the transaction.
@@ -109,14 +109,15 @@ async fn new_coordinator_rejects_unverified_transactional_offsets() {
     let shard = start(&only).await;
     show(&broker, &[(OFFSETS_TOPIC, 1, None), ("t", 1, None)]);
     let mut asked = api::answer(&broker, &client(), offsets_of_a_transaction());
-    assert!(asked.as_mut().now_or_never().is_none(), "it waits for the next leader");
+    assert!(asked.as_mut().now_or_never().is_none(), "the request must wait for the coordinator");
     show(&broker, &[(OFFSETS_TOPIC, 1, Some(&only)), ("t", 1, None)]);
     install(&broker.coordinators, shard);
     asked.await.unwrap();
     assert_eq!(only.reader().log_end_offset(), 0);
 }
 
-/// Only `a` is verified with the coordinator, because the broker does not lead `b` yet.
+/// A Produce request writes to the topics `a` and `b`. Only `a` is verified with the transaction coordinator,
+/// because the broker does not lead `b` yet.
 #[tokio::test(start_paused = true)]
 async fn new_leader_rejects_unverified_transactional_records() {
     let folder = tempfile::tempdir().unwrap();

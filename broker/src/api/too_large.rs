@@ -136,7 +136,7 @@ fn respond<R: ApiRequest>(call: &Call, mut body: Bytes, response: impl FnOnce(R)
     Ok(response_frame::<R>(call.head.api_version, call.head.correlation_id, &response(request))?)
 }
 
-/// Builds one response entry per distinct key, from the key's first occurrence.
+/// Calls `entry` once for each distinct key, in request order, and returns the resulting response entries.
 fn each_distinct<K: Clone + Eq + Hash, T>(
     keys: impl IntoIterator<Item = K>,
     entry: impl FnMut(K) -> T,

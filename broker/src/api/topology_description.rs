@@ -42,7 +42,8 @@ async fn keep(call: &Call, coordinators: &Coordinators, request: &Request) -> Re
     kept.await?
 }
 
-/// Validates a request, and returns the bytes to store.
+/// Validates a topology description update, and returns the encoded request for the group coordinator to
+/// store.
 fn check(request: &Request) -> Result<Bytes, String> {
     for (id, name) in [(&request.member_id, "MemberId"), (&request.group_id, "GroupId")] {
         if id.trim().is_empty() {
@@ -62,12 +63,12 @@ fn check(request: &Request) -> Result<Bytes, String> {
     }
     let mut bytes = Vec::<u8>::new();
     if request.encode(&mut bytes, KEPT_VERSION).is_err() || bytes.len() > MAX_BYTES {
-        return Err(format!("The description has more than {MAX_BYTES} bytes."));
+        return Err(format!("The topology description is larger than {MAX_BYTES} bytes."));
     }
     Ok(bytes.into())
 }
 
-/// Converts a stored description for StreamsGroupDescribe.
+/// Decodes a stored topology description into the type of the StreamsGroupDescribe response.
 pub fn read(mut kept: Bytes) -> Option<shown::TopologyDescription> {
     let description = Request::decode(&mut kept, KEPT_VERSION).ok()?.topology_description;
     let parts = description.subtopologies.into_iter().map(|part| shown::TopologyDescriptionSubtopology {

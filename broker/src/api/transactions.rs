@@ -143,7 +143,8 @@ async fn add_to_one(
             false => ResponseError::UnknownTopicOrPartition.code(),
         });
     }
-    // The transaction's marker creates producer state in each of its partitions, even without a write.
+    // Adding a partition counts against the memory budget for producer state even if the producer never
+    // writes to it, because the commit or abort marker creates producer state there.
     let admits = |(topic, indexes): (&Arc<str>, &BTreeSet<i32>)| {
         let mut replicas = indexes.iter().filter_map(|index| call.node.partition(topic, *index));
         replicas.all(|replica| call.admit_producer(&replica, producer.id).is_ok())
@@ -151,7 +152,9 @@ async fn add_to_one(
     if ClientState::Producers.is_full() && !partitions.iter().all(admits) {
         return answer(&transaction.topics, |_, _| Error::CoordinatorNotAvailable.code());
     }
-    // A producer that adds its own partitions keeps its epoch between transactions, whichever version it sends.
+    // Only a broker's request means that the producer bumps its epoch in every transaction (KIP-890). A
+    // producer that sends AddPartitionsToTxn itself keeps its epoch, even if it uses the version meant for
+    // brokers.
     let is_implicit = call.head.api_version >= BATCHED && call.peer().is_broker();
     let generation = if is_implicit { Generation::EpochPerTransaction } else { Generation::First };
     let code = add(call, coordinators, mirrors, Add { id, producer, partitions, generation }, None).await;
@@ -255,9 +258,10 @@ pub async fn end(
     });
     let (producer, code) = match ended.await.and_then(|response| response) {
         Ok(producer) => (Some(producer).filter(|_| has_epoch), 0),
-        // The producer's AddPartitionsToTxn may have been lost or delayed. INVALID_TXN_STATE is fatal for
-        // librdkafka, so send INVALID_PRODUCER_ID_MAPPING. The producer then continues with a new epoch,
-        // which fences any delayed request.
+        // The producer aborts a transaction that the coordinator has not seen, perhaps because
+        // AddPartitionsToTxn was lost or delayed. INVALID_TXN_STATE is fatal for librdkafka, so send
+        // INVALID_PRODUCER_ID_MAPPING. The producer then continues with a new epoch, which fences any delayed
+        // request.
         Err(Error::InvalidTxnState) if !request.is_commit && call.head.api_version < KNOWS_FENCED => {
             (None, Error::InvalidProducerIdMapping.code())
         }

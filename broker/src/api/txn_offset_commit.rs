@@ -135,8 +135,8 @@ async fn join_transaction(
     if !adds && !call.node.config().transaction_verification {
         return Ok(Guard::Epoch);
     }
-    // Wait until this broker is the group's coordinator. If it became the coordinator only after this step,
-    // it would accept the offsets unverified.
+    // First wait until this broker is the group's coordinator. Otherwise it could skip the verification
+    // below, become the coordinator just afterward, and accept offsets that are not part of the transaction.
     coordinators.groups.check_here(group_id).await.map_err(Error::code)?;
     let partition = coordinators.groups.replica_of(group_id).ok_or(Error::NotCoordinator.code())?;
     let unasked = if adds { Guard::Epoch } else { Guard::Open };

@@ -23,7 +23,7 @@ fn message() -> Option<StrBytes> {
     Some(StrBytes::from_static_str("Cluster authorization failed."))
 }
 
-/// A request that is authorized as a whole.
+/// A request that needs a permission on the cluster, and is rejected as a whole without it.
 pub trait Refuse: Request {
     /// Builds a response that reports CLUSTER_AUTHORIZATION_FAILED.
     fn refused(self, api_version: i16) -> Self::Response;

@@ -40,7 +40,7 @@ pub async fn handle(call: &Call, request: UpdateFeaturesRequest) -> UpdateFeatur
     UpdateFeaturesResponse::default().with_error_message(None).with_results(results.collect())
 }
 
-/// Changes all levels or none.
+/// Changes the levels of all requested features, or of none if one of the updates is invalid.
 async fn update(call: &Call, request: &UpdateFeaturesRequest) -> Result<(), Refusal> {
     let mut changes = ConfigChanges::new();
     for update in &request.feature_updates {
@@ -76,13 +76,15 @@ fn setting_for(node: &Node, update: &FeatureUpdateKey) -> Result<Option<(String,
     }
     let common = node.view().image.features().level(name);
     if !(0..=common).contains(&wanted) {
-        return Err(format!("the brokers of this cluster all support only levels 0 to {common} of {name}"));
+        return Err(format!(
+            "only levels 0 to {common} of {name} are supported by all brokers of this cluster"
+        ));
     }
     if wanted < level && !update.allow_downgrade && !DOWNGRADES.contains(&update.upgrade_type) {
-        return Err(format!("{name} is at level {level}; a lower level requires a downgrade"));
+        return Err(format!("{name} is at level {level}; to lower it, request a downgrade"));
     }
-    // Remove the `milena.max.*` config if possible, so that later releases raise the level automatically
-    // again.
+    // The config `milena.max.<feature>` caps the feature's level. Remove it if no cap is needed, so that
+    // later releases can raise the level automatically again.
     let setting = format!("milena.max.{name}");
     let is_needed = wanted < highest || node.config().layers.start.all().contains_key(&setting);
     Ok(Some((setting, is_needed.then(|| wanted.to_string()))))

@@ -176,8 +176,8 @@ impl Client {
         self.answer_request(frame, timer).await
     }
 
-    /// Handles a Produce request that must wait for a KafkaMirror or for a refresh of the schema registry
-    /// cache. Earlier requests are answered meanwhile.
+    /// Handles a Produce request whose batches cannot be appended at once, because of a KafkaMirror or
+    /// because the schema registry cache needs a refresh. Meanwhile, sends the responses to earlier requests.
     async fn divert(&mut self, request: &mut api::Appended) -> io::Result<()> {
         let (broker, mut relay) = (self.broker.clone(), self.relay.take().unwrap_or_default());
         {

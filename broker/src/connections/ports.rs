@@ -29,7 +29,8 @@ struct Ports {
     broker: Arc<Broker>,
     /// Sockets bound at startup and not yet in use.
     bound: Vec<Listener>,
-    /// Bind address for new listeners. Its port is that of the default plaintext listener.
+    /// Address of the first socket that was bound at startup. New listeners bind to its IP address, and the
+    /// default plaintext listener uses its port.
     first: SocketAddr,
     open: BTreeMap<u16, Port>,
     tasks: JoinSet<()>,
@@ -47,7 +48,8 @@ pub async fn serve_clients(bound: Vec<Listener>, broker: Arc<Broker>, mut stop: 
         tokio::select! {
             () = stopped(&mut stop) => break,
             changed = wanted.changed() => if changed.is_err() {
-                // The control plane is gone, so the listeners can no longer change.
+                // The control plane has shut down, so the listeners can no longer change. Keep serving until
+                // the broker stops.
                 stopped(&mut stop).await;
                 break;
             },
@@ -185,7 +187,8 @@ fn admit(
         match admitted {
             Ok(connection) => {
                 if let Err(error) = client::serve(connection, broker.clone(), closed).await {
-                    // Not the Kafka protocol, for example TLS on a plaintext listener.
+                    // `InvalidData` means that the client does not speak the Kafka protocol, for example
+                    // because it uses TLS on a plaintext listener.
                     if error.kind() == io::ErrorKind::InvalidData
                         && broker.node.limits.misunderstood.is_due_for(&error.to_string())
                     {

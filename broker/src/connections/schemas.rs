@@ -89,7 +89,8 @@ pub async fn serve_schemas(listener: Listener, broker: BrokerProvider) {
 
 impl Port {
     async fn serve(&self, connection: Connection) -> io::Result<()> {
-        // Do not hold on to the broker, which may stop while the connection stays open.
+        // Drop the reference to the broker at the end of this block, because the broker may stop while the
+        // connection stays open.
         let (connection, client) = {
             let node = (self.broker)().ok_or(io::ErrorKind::NotConnected)?.node.clone();
             connection.prepare(&node.config(), 1)?;

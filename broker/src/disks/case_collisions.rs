@@ -8,8 +8,9 @@ use tracing::error;
 
 use super::open::Opening;
 
-/// Prevents a replica from opening, by clearing its `dir`, if its path collides with the log of a topic for
-/// which `is_in_use` is true. Colliding logs of other topics are set aside, as for an exact name match.
+/// Keeps a replica from opening, by clearing its `dir`, if its path differs only in case from the log of a
+/// topic for which `is_in_use` is true. If the colliding log's topic is not in use, the log is renamed to a
+/// stray directory instead.
 pub fn reject_case_collisions(dirs: &LogDirs, openings: &mut [Opening], is_in_use: impl Fn(&str) -> bool) {
     let ignores_case = |opening: &Opening| opening.dir.as_ref().is_some_and(|dir| dir.ignores_case());
     if !openings.iter().any(ignores_case) {
@@ -41,7 +42,8 @@ fn folded_path(tp: &TopicPartition) -> String {
     tp.to_string().to_ascii_lowercase()
 }
 
-/// Returns the logs of topics in use that occupy the paths of `wanted`, and sets the others aside.
+/// Finds the existing logs whose paths equal those of `wanted` when case is ignored. Returns the logs whose
+/// topic is in use, by lowercase path, and renames the other logs to stray directories.
 fn occupied_paths(
     dirs: &LogDirs,
     wanted: &[TopicPartition],

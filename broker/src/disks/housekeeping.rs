@@ -15,8 +15,9 @@ use super::{cleaner::Cleaner, soft_deleted::purge_if_low_on_space};
 const PERSIST_TIME_INTERVAL: Duration = Duration::from_secs(300);
 /// Environment variable that the kubelet sets in every container.
 const POD_ENV_VAR: &str = "KUBERNETES_SERVICE_HOST";
-/// In a pod, paths on the kubelet's file system and on the node's image file system.
+/// A path that, inside a pod, is on the kubelet's file system.
 const KUBELET_FS_PATH: &str = "/etc/hosts";
+/// A path that, inside a pod, is on the file system that holds the node's container images.
 const IMAGE_FS_PATH: &str = "/";
 
 /// Timers of the maintenance tasks.
@@ -123,8 +124,9 @@ impl Housekeeping {
         }
     }
 
-    /// Raises the log mark counter at shutdown, so that every earlier volume snapshot has a lower value than
-    /// the Lease and is detected if it is restored.
+    /// Increments the `log-mark` counter, which is stored on disk and in the Lease, once more at shutdown.
+    /// Every earlier volume snapshot then has a lower value than the Lease, so the broker notices if such a
+    /// snapshot is restored.
     pub fn raise_last_mark(&self, dirs: &LogDirs) {
         let _marking = self.marking.lock();
         dirs.raise_mark();

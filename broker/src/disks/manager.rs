@@ -72,12 +72,13 @@ pub struct Manager {
     orphans_scanned: bool,
     /// Topics that may have closed logs on disk; `None` before the first scan.
     closed_topics: Option<HashSet<Uuid>>,
-    /// Replicas of restored topics whose leader is not known yet.
+    /// Replicas of soft-deleted topics that were restored. They stay here until their partition has a leader,
+    /// which must abort the transactions that were left open.
     returned: Vec<Arc<Partition>>,
     /// Whether the replica metrics are out of date.
     metrics_stale: bool,
-    /// Partial log copies from moves between log directories that the last shutdown interrupted, with their
-    /// directories.
+    /// Partial log copies, each with its log directory. They were left by replica moves that the last
+    /// shutdown interrupted.
     interrupted: Vec<(Arc<LogDir>, PartitionDir)>,
 }
 
@@ -335,8 +336,8 @@ impl Manager {
         (hosted, moved)
     }
 
-    /// Deletes the logs of topics that were hidden because their KafkaTopic was missing, once the control
-    /// plane has recorded their deletion.
+    /// Deletes the logs of hidden topics once the control plane has recorded that the topic was deleted. A
+    /// topic is hidden from clients as soon as its KafkaTopic is missing.
     fn drop_deleted(&mut self, image: &ClusterImage) {
         let deleted: Vec<Uuid> =
             self.hidden.keys().copied().filter(|id| image.deleted.contains(id)).collect();
@@ -348,8 +349,9 @@ impl Manager {
         }
     }
 
-    /// Closes the logs of a topic that is hidden from clients if it is soft-deleted, if another topic took
-    /// its name, or if it was restored under a new name.
+    /// Closes the logs of hidden topics (those whose KafkaTopic went missing) and keeps them on disk. This
+    /// happens once the topic is soft-deleted, another topic has taken its name, or it was restored under a
+    /// new name.
     fn close_soft_deleted(&mut self, image: &ClusterImage) {
         let closes = |(id, hidden): (&Uuid, &Arc<HostedTopic>)| {
             let name = hidden.open.values().next().map(|replica| &replica.topic);
@@ -372,8 +374,8 @@ impl Manager {
         }
     }
 
-    /// Aborts the transactions that were left open in restored soft-deleted topics, in the partitions that
-    /// this broker now leads.
+    /// Aborts the transactions that were open when a topic was soft-deleted, once the topic is restored and
+    /// this broker leads the partition.
     fn end_transactions(&mut self) {
         self.returned.retain(|replica| {
             if replica.is_leader() {
@@ -426,7 +428,8 @@ impl Manager {
             .filter(is_mine)
             .filter(|index| !open.open.contains_key(index) && !open.offline.contains_key(index))
             .collect();
-        // Avoid resolving every topic's configuration when thousands of leaders change at once.
+        // No config changed and no replica must be opened. Return early, because resolving every topic's
+        // config is slow when thousands of leaders change at once.
         if settled && missing.is_empty() {
             return Vec::new();
         }
@@ -456,7 +459,8 @@ impl Manager {
         }
     }
 
-    /// Closes all logs, and writes the clean shutdown marker where that is safe.
+    /// Closes all logs. Writes a directory's clean shutdown marker only if its logs closed without error and
+    /// the latest partition states are saved on disk.
     fn close(&mut self) {
         self.moves.stop();
         let view = self.node.view();
@@ -468,7 +472,10 @@ impl Manager {
             .collect();
         let is_remembered = self.node.control.is_remembered();
         if !is_remembered {
-            error!("unclean shutdown: the latest partition states could not be saved to disk");
+            error!(
+                "unclean shutdown: the latest partition states could not be saved to disk; the next start \
+                 will recover all logs"
+            );
         }
         self.housekeeping.raise_last_mark(&self.dirs);
         for dir in self.dirs.in_service() {
@@ -512,8 +519,8 @@ fn lead(hosted: &Hosted, topics: &[Arc<Topic>], from_memory: bool) {
     let act = |part: &[(&Arc<Partition>, Option<&PartitionState>)]| {
         part.iter().for_each(|(replica, state)| match state {
             Some(state) => replica.act_on(state, source),
-            // The control plane's partition state is older than a state that this broker has acted on (rule
-            // 13).
+            // The image has no state for the partition, because the control plane's state is older than a
+            // state that this broker has already acted on, as after an etcd restore (rule 13).
             None => replica.suspend(),
         });
     };

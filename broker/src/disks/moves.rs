@@ -51,7 +51,7 @@ struct State {
 
 /// The move of one replica to another log directory.
 pub struct Move {
-    /// The replica.
+    /// The replica that is being moved.
     pub replica: Arc<Partition>,
     /// Destination directory.
     pub to: Arc<LogDir>,
@@ -60,7 +60,8 @@ pub struct Move {
     begun: Option<PartitionDir>,
     throttle: Arc<Throttle>,
     cancelled: AtomicBool,
-    /// Set at shutdown, so that the partial copy is kept for the next run.
+    /// Whether the move was interrupted by a broker shutdown. Its partial log copy is then kept for the next
+    /// start.
     stopped: AtomicBool,
     copied_bytes: AtomicI64,
     copied_end: AtomicI64,
@@ -127,8 +128,9 @@ impl Moves {
         }
     }
 
-    /// Remembers the preferred directory of a partition until shutdown. A reassignment names the directory
-    /// before the replica is assigned to this broker.
+    /// Remembers, until shutdown, the log directory that a client requested for a partition that this broker
+    /// does not host yet. Reassignment tools choose the directory before they assign the replica to the
+    /// broker.
     pub fn wish(&self, partition: PartitionKey, to: Arc<LogDir>) {
         let mut state = self.state.lock();
         state.preferred_dirs.retain(|(wished, _)| *wished != partition);
@@ -233,7 +235,8 @@ impl Move {
         let garbage = old.delete();
         match self.to.finish_move(&tp, &self.from) {
             Ok(rest) => clear(garbage.and(rest)),
-            // The new log is in use, and the next start will recognize it as the current one.
+            // The move has succeeded despite this error: the destination log is in use, and the next start
+            // will recognize it as the current log.
             Err(error) => {
                 error!(partition = %tp, %error, "cannot remove the old log after the move; retrying at the next start")
             }
@@ -276,9 +279,10 @@ impl Move {
         Ok(false)
     }
 
-    /// Sleeps until the throttle allows more. Returns false if the move was canceled. Blocking is fine on
-    /// this dedicated thread. Each pause lasts at most 1 second, so that rate changes and cancellation are
-    /// noticed.
+    /// Sleeps until the throttle allows more bytes to be copied. Returns false if the move was canceled.
+    ///
+    /// Blocking is fine, because moves run on a dedicated thread. Each pause lasts at most 1 second, so that
+    /// a new rate or a cancellation is noticed.
     fn wait(&self) -> bool {
         while !self.cancelled.load(Ordering::Acquire) {
             let pause = self.throttle.pause();
@@ -301,8 +305,8 @@ impl Move {
         usize::try_from(left).is_ok_and(|left| left < self.chunk())
     }
 
-    /// Copies the rest and swaps the logs. Returns the old log, or `None` if the replica was closed
-    /// meanwhile.
+    /// Copies the remaining records, and replaces the replica's log with the destination log. Returns the old
+    /// log, or `None` if the replica was closed meanwhile.
     fn swap(&self, mut copy: Copy, tp: &TopicPartition) -> Result<Option<Log>, StorageError> {
         self.replica.swap_log(|source| {
             let reader = source.reader();
@@ -327,9 +331,9 @@ struct Copy {
 }
 
 impl Copy {
-    /// Resumes a partial copy. The source may have diverged since, so the copy is truncated to the common
-    /// prefix by leader epoch, as on a follower. It starts over if there is no common prefix or the source
-    /// was compacted.
+    /// Resumes copying into `log`, the partial copy that an interrupted move left. The source log may have
+    /// diverged since, so `log` is first truncated by leader epoch, as on a follower. Copying starts over if
+    /// the two logs have no common prefix or the source was compacted.
     fn resumed(mut log: Log, source: &LogReader) -> Result<Copy, StorageError> {
         let truncations = source.truncations();
         while let Some(latest) = log.latest_epoch().filter(|_| !source.was_cleaned()) {
@@ -364,7 +368,7 @@ impl Copy {
         }
         let bytes = match source.read(at, chunk, end, true) {
             Ok(slice) => slice.bytes,
-            // Retention advanced the log start offset during the read.
+            // Retention advanced the source's log start offset during the read. Retry in the next step.
             Err(StorageError::OffsetOutOfRange { .. }) if source.log_start_offset() > start => {
                 return Ok(true);
             }
@@ -412,8 +416,8 @@ mod tests {
         }
     }
 
-    /// Resumes a partial log copy that has these batch counts per leader epoch. Returns the end offset it
-    /// kept, and whether it was reused.
+    /// Builds a partial log copy from `epochs`, given as (leader epoch, batch count), and resumes it against
+    /// `source`. Returns the copy's end offset afterward, and whether the copy was reused.
     fn resume(source: &Log, epochs: &[(i32, usize)]) -> (i64, bool) {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("copy");

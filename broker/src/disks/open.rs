@@ -31,14 +31,16 @@ pub struct Opening {
 pub struct Opener<'a> {
     /// This broker, and the generation of its logs.
     pub me: Member,
-    /// Returns the last leader epoch in which an earlier run of this broker led the partition. The
-    /// partition's log may have no record of that epoch.
+    /// Callback that returns the last leader epoch in which this broker led a partition before its current
+    /// start. The partition's log may contain no trace of that epoch.
     pub led_before: &'a (dyn Fn(&PartitionKey) -> i32 + Sync),
     /// The log directories.
     pub dirs: &'a LogDirs,
-    /// Returns whether a topic may have closed logs on disk, under any name.
+    /// Callback that returns whether a topic ID may have logs on disk that are not open, even under another
+    /// topic name.
     pub may_have_closed_logs: &'a (dyn Fn(Uuid) -> bool + Sync),
-    /// Attaches object storage to a replica. The `bool` argument is true if the replica's log is new.
+    /// Callback that connects a replica to object storage. Its `bool` argument is true if the replica's log
+    /// was just created.
     pub give_bucket: &'a (dyn Fn(&Topic, Partition, bool) -> Partition + Sync),
 }
 
@@ -49,13 +51,13 @@ enum Opened {
     /// The partition's path is missing or holds another topic's log. The log must be found by topic ID, or
     /// created.
     Elsewhere,
-    /// Opening failed, and the error has been logged.
+    /// The log could not be opened. The error has already been reported in the broker's log output.
     Failed,
 }
 
 impl Opener<'_> {
-    /// Opens the replicas and records each in `hosted` as open or failed. Returns the replicas of restored
-    /// topics.
+    /// Opens the replicas, and records each in `hosted` as open or failed. Returns the replicas whose topic
+    /// had been soft-deleted and is now restored.
     pub fn open(&self, hosted: &mut Hosted, openings: Vec<Opening>) -> Vec<Arc<Partition>> {
         let opened = if openings.len() < OPENERS {
             openings.iter().map(|opening| self.open_one(opening)).collect()
@@ -73,7 +75,8 @@ impl Opener<'_> {
         returned
     }
 
-    /// Looks up logs by topic ID and opens them. Creates those that are not found.
+    /// Searches all log directories for the replicas' logs by topic ID, and opens them. Creates a new log for
+    /// each replica that has none.
     fn find(&self, hosted: &Hosted, openings: Vec<Opening>) -> Vec<(Opening, Opened)> {
         let wanted: Vec<(TopicPartition, Uuid)> =
             openings.iter().map(|opening| (opening.partition(), opening.topic.id)).collect();
@@ -152,7 +155,8 @@ impl Opener<'_> {
             Ok(None) => Opened::Elsewhere,
             Err(error) => {
                 error!(partition = %tp, %error, "cannot open the log; will retry");
-                // A disk error here will affect the directory's other logs too.
+                // If this is a disk failure, take the whole directory offline, because its other logs are
+                // affected too.
                 dir.fail(&error);
                 Opened::Failed
             }
@@ -166,7 +170,8 @@ impl Opening {
     }
 }
 
-/// Records the results in `hosted`, and returns the replicas of restored topics.
+/// Records in `hosted` which replicas opened and which failed. Returns the replicas whose topic had been
+/// soft-deleted and is now restored.
 fn record_results(hosted: &mut Hosted, openings: Vec<(Opening, Opened)>) -> Vec<Arc<Partition>> {
     let mut returned = Vec::new();
     let mut topics: HashMap<Uuid, HostedTopic> = HashMap::new();
@@ -192,7 +197,8 @@ fn record_results(hosted: &mut Hosted, openings: Vec<(Opening, Opened)>) -> Vec<
     returned
 }
 
-/// Opens a partition's log, or creates it if `is_new`. Returns `None` if it must be looked up by topic ID.
+/// Opens a partition's log, or creates it if `is_new`. Returns `None` if the partition's path is missing or
+/// holds another topic's log. The caller must then search for the log by topic ID.
 fn open_log(
     dir: &LogDir,
     tp: &TopicPartition,
@@ -207,11 +213,12 @@ fn open_log(
     }
     let (mut log, report) = dir.open_log(tp, settings.clone(), now_ms)?;
     if log.topic_id().is_some_and(|on_disk| on_disk != id) {
-        // The log belongs to an older topic of the same name, whose data is kept.
+        // The log at this path belongs to an older topic with the same name. Leave it intact.
         return Ok(None);
     }
     if log.topic_id().is_none() {
-        // The file with the topic ID was lost in a power failure.
+        // The log has no topic ID, because the file that stores it was lost in a power failure. Write it
+        // again.
         log.set_topic_id(id)?;
     }
     restore_log_start(&mut log, dir.open_mode())?;

@@ -1,7 +1,8 @@
 //! Stops replicas that were reassigned to other brokers, so that their logs can be deleted (rules 12 and 14).
 //!
-//! A partition state that omits this broker cannot be stale. The broker saves each state on disk and ignores
-//! older states, so this state has a higher leader epoch than any state that included the broker.
+//! It is safe to trust a partition state that no longer lists this broker as a replica. The broker saves each
+//! state on disk and ignores older states, so such a state has a higher leader epoch than any state that
+//! listed the broker.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -123,7 +123,8 @@ pub fn sizes(dirs: &LogDirs, view: &View) -> Result<HashMap<Uuid, u64>, StorageE
 pub fn purge_if_low_on_space(dirs: &LogDirs, node: &Node) {
     let view = node.view();
     let mut short = dirs.in_service().filter(|dir| dir.is_low_on_space()).peekable();
-    // A removal in progress may not have freed its space yet.
+    // Do not purge another topic while files are still being removed, because that removal may free enough
+    // space.
     if view.image.away.is_empty() || short.peek().is_none() || retention::is_being_removed() {
         return;
     }
@@ -159,8 +160,8 @@ mod tests {
             dirs.opened()[dir].create_log(&tp, id, Arc::new(LogConfig::default()), 0).unwrap();
             tp
         };
-        // The old topic's log occupies the new topic's path. The new topic's log has another name, in another
-        // directory.
+        // The log of topic `old` is at `sample-0`, the path that topic `new` needs. The log of `new` is at
+        // `elsewhere-0`, in the second log directory.
         let (sample, other) = (create(0, "sample", old), create(1, "elsewhere", new));
         let wanted = [
             (sample.clone(), new),

@@ -66,7 +66,7 @@ pub struct CachedSession {
 /// The mutable state of a cached session.
 #[derive(Debug)]
 pub struct State {
-    /// The epoch that the next request must have.
+    /// The session epoch that the client's next fetch request must carry.
     pub epoch: i32,
     /// The session's partitions.
     pub session: Session,

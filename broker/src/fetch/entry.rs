@@ -13,9 +13,9 @@ use super::{Nearby, convert};
 /// How a request identifies a topic. From Fetch version 13 on, it uses the ID.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum TopicKey {
-    /// By name.
+    /// The topic's name, before Fetch version 13.
     Name(Arc<str>),
-    /// By ID.
+    /// The topic's ID, from Fetch version 13 on.
     Id(Uuid),
 }
 
@@ -24,7 +24,7 @@ pub enum TopicKey {
 pub struct PartitionParams {
     /// The fetch offset.
     pub offset: i64,
-    /// Maximum number of bytes.
+    /// Maximum number of record bytes to return for this partition.
     pub max_bytes: usize,
     /// Leader epoch that the client knows, or -1.
     pub leader_epoch: i32,
@@ -47,7 +47,8 @@ pub struct FetchParams {
     pub any_replica: bool,
     /// The consumer's zone, if it should be redirected to a replica there.
     pub nearby: Option<Nearby>,
-    /// Whether an empty response still waits for reads from the bucket.
+    /// Whether a fetch that has no records yet keeps waiting for reads from object storage that are in
+    /// progress.
     pub waits_for_bucket: bool,
     /// The client's permissions.
     pub rights: Permissions,
@@ -77,13 +78,13 @@ impl SentOffsets {
         SentOffsets { high_watermark: -1, last_stable_offset: -1, log_start_offset: -1 };
 }
 
-/// One partition of a session.
+/// The state of one partition in a fetch session.
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) topic: TopicKey,
     pub(super) index: i32,
     pub(super) wanted: PartitionParams,
-    /// Number of bytes that were available in the partition when the current request last checked.
+    /// Number of record bytes that the current fetch request found in this partition when it last checked.
     pub(super) found: usize,
     told: SentOffsets,
     watched: Option<Weak<Partition>>,
@@ -102,7 +103,7 @@ impl Entry {
         FetchFrom { offset, leader_epoch, last_fetched_epoch, reach, any_replica }
     }
 
-    /// Returns whether the read has not been authorized yet.
+    /// Returns whether the client's permission to read this partition still has to be checked.
     pub(super) fn is_undecided(&self) -> bool {
         self.may_read.is_none()
     }
@@ -231,7 +232,8 @@ impl Entry {
     /// response: it has records, an error, a diverging epoch, a preferred read replica, or changed offsets.
     pub(super) fn record_response(&mut self, outcome: &Outcome) -> bool {
         let Ok(found) = outcome else {
-            // After an error, the next response must report all offsets again.
+            // Forget which offsets the client was sent, so that the first response after this error includes
+            // them again.
             self.told = SentOffsets::NOTHING;
             return true;
         };

@@ -12,7 +12,7 @@ use milena_replicas::{Partition, PartitionError, View};
 /// Client libraries that need special handling for follower fetching.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Library {
-    /// Milena's own tools and mirrors, which always read from leaders.
+    /// Milena's own clients, such as its tools and KafkaMirrors, which always read from leaders.
     Own,
     /// kafka-python keeps reading from a follower only while every response names it as the preferred read
     /// replica, and then ignores its errors. Other clients must not get such responses: librdkafka would drop
@@ -49,12 +49,12 @@ pub struct Nearby {
     zone: Arc<str>,
     /// Whether this broker is in the consumer's zone.
     is_here: bool,
-    /// The consumer's connection, if the zone was derived from its address. Such a client may ignore
-    /// redirects.
+    /// The consumer's connection, set only if the consumer sent no `client.rack` and its zone was derived
+    /// from its IP address. Such a consumer may ignore redirects to a follower.
     unasked: Option<Arc<Peer>>,
-    /// Whether both `client.rack` and `replica.selector.class` are set, which Kafka requires for follower
-    /// fetching. If not, the consumer did not opt in, so a redirect must never serve it worse than the leader
-    /// would.
+    /// Whether the consumer opted in to follower fetching as Kafka requires: both `client.rack` and
+    /// `replica.selector.class` are set. A consumer that did not opt in is redirected only to a follower that
+    /// serves it as well as the leader would.
     is_chosen: bool,
     library: Library,
 }
@@ -81,21 +81,23 @@ impl Nearby {
         Some(Nearby { is_here: geography.own.as_ref() == Some(&zone), zone, unasked, is_chosen, library })
     }
 
-    /// Returns whether every response must name this broker as the preferred read replica.
+    /// Returns whether every fetch response must name this broker as the preferred read replica. kafka-python
+    /// needs that to keep reading from a follower.
     pub fn needs_confirming(&self) -> bool {
         self.library == Library::KafkaPython && self.is_here
     }
 
-    /// Returns whether the consumer sends ListOffsets to this broker even if it is a follower, and would
-    /// retry there forever.
+    /// Returns whether the consumer is an old librdkafka, which sends ListOffsets to the follower that it
+    /// reads from. If the follower rejected the request, the consumer would retry it forever.
     pub fn asks_follower_for_offsets(&self) -> bool {
         self.library == Library::OldLibrdkafka && self.is_here
     }
 
-    /// Returns the replica to redirect the consumer to, if any.
+    /// Returns the broker ID to send the consumer as its preferred read replica, or `None` if it should keep
+    /// reading here.
     ///
     /// # Errors
-    /// As [`Nearby::check_in_sync`].
+    /// This broker is a follower that has fallen behind ([`Nearby::check_in_sync`]).
     pub(super) fn refer(
         &self,
         view: &View,
@@ -127,8 +129,9 @@ impl Nearby {
         nearer().inspect(|_| referrals.add(partition, now))
     }
 
-    /// Fails if this follower has fallen behind, which sends the consumer back to the leader. It would
-    /// otherwise stay here for minutes.
+    /// Fails if this follower has fallen behind and the consumer did not opt in to follower fetching. The
+    /// error sends the consumer back to the leader; without it, the consumer would keep reading from this
+    /// follower for minutes.
     pub(super) fn check_in_sync(&self, replica: &Partition) -> Result<(), PartitionError> {
         if self.is_chosen { Ok(()) } else { replica.check_in_sync() }
     }

@@ -140,7 +140,8 @@ impl Session {
         }
         if !self.watching {
             self.watch_all(view);
-            // The mailbox knows nothing of changes from before the watch started, so queue every partition.
+            // The partitions may have changed before the session started to watch them, so queue all of them
+            // to be read.
             (0..count).for_each(|number| self.enqueue(number));
         }
     }
@@ -160,7 +161,7 @@ impl Session {
         self.watching
     }
 
-    /// Returns the topics for which the read has not been authorized yet.
+    /// Returns the session's topics for which the client's Read permission still has to be checked.
     pub fn undecided_topics(&self, view: &View, rights: &Permissions) -> Vec<Arc<str>> {
         let all = self.decided != rights.stamp();
         let entries = self.slots.iter().filter_map(|slot| slot.entry.as_ref());
@@ -201,8 +202,9 @@ impl Session {
                 break;
             }
             let Some(entry) = entry_of(&mut self.slots, number) else { break };
-            // Return a whole batch to an old client if the client's own size limit allows it. Otherwise a
-            // batch above the broker's limit would block the client forever.
+            // Before Fetch version 3, a batch that exceeds the limit is normally cut off. Still return it
+            // whole if the client's own limit is higher than the broker's. Otherwise the client could never
+            // read past a batch that exceeds the broker's limit.
             let takes_whole =
                 asking.version >= FIRST_BATCH_WHOLE || entry.wanted.max_bytes > asking.max_bytes;
             let limits = ReadLimits {
@@ -298,7 +300,8 @@ impl Session {
         }
     }
 
-    /// Drops removed partitions from the queue, and frees their slots.
+    /// Drops the partitions that were removed from the session from the read queue, and makes their entries
+    /// in `slots` reusable.
     fn sweep(&mut self) {
         if self.slots.len() == self.free.len() + self.live {
             return;

@@ -14,7 +14,7 @@ use super::{Logins, Mechanism};
 
 /// The next message expected from the client.
 pub enum Exchange {
-    /// PLAIN: the username and password.
+    /// PLAIN: the client's only message, with the username and password.
     Plain,
     /// SCRAM: the client's first message, with the username.
     ScramFirst(ScramMechanism),
@@ -22,11 +22,12 @@ pub enum Exchange {
     ScramLast(Box<Challenged>),
     /// OAUTHBEARER: the bearer token.
     Bearer,
-    /// OAUTHBEARER: the client's acknowledgment that its token was rejected.
+    /// OAUTHBEARER: the message with which the client acknowledges the broker's error response, after its
+    /// token was rejected.
     BearerRefused(Denied),
 }
 
-/// Result of handling a message.
+/// What the broker does after it has accepted one SASL message from the client.
 pub enum Step {
     /// Send this response and expect another message.
     Next(Exchange, Vec<u8>),
@@ -39,12 +40,12 @@ pub enum Step {
 pub struct Proven {
     /// The user.
     pub principal: Principal,
-    /// Remaining validity, if the credentials expire.
+    /// Time until the credentials expire, or `None` if they never do.
     pub lifetime: Option<Duration>,
 }
 
 impl Exchange {
-    /// Returns the initial state of a mechanism.
+    /// Returns the state in which the broker expects the first SASL message of `mechanism`.
     pub fn begin(mechanism: Mechanism) -> Exchange {
         match mechanism {
             Mechanism::Plain => Exchange::Plain,

@@ -28,9 +28,9 @@ pub struct Shown<'a> {
 pub struct Admitted<'a> {
     /// The listener that accepts the client's credentials.
     pub listener: &'a ServedListener,
-    /// The user.
+    /// The principal that the client authenticated as.
     pub principal: Principal,
-    /// Remaining validity, if the credentials expire.
+    /// Time until the credentials expire, or `None` if they never do.
     pub lifetime: Option<Duration>,
 }
 

@@ -55,7 +55,8 @@ mod tests {
 
     use super::*;
 
-    /// The certificate has the CA flag, like those from `openssl req -x509`.
+    /// The issuer's self-signed server certificate has the CA flag set, as certificates from `openssl req
+    /// -x509` do.
     #[tokio::test]
     async fn an_issuer_may_be_trusted_by_its_own_certificate() {
         let key = KeyPair::generate().unwrap();

@@ -26,7 +26,7 @@ use super::https::Https;
 const MIN_FETCH_INTERVAL: Duration = Duration::from_secs(10);
 /// Age at which keys are refreshed, so that a withdrawn key is not trusted forever.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(900);
-/// Maximum time that an authenticating client waits for a fetch.
+/// Maximum time that an authenticating client waits while the broker fetches the issuer's signing keys.
 const ISSUER_KEYS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Path of the OpenID Connect discovery document.
@@ -63,7 +63,7 @@ pub struct Issuer {
 enum Source {
     /// The Kubernetes API server. `file` caches the keys that were last fetched.
     ApiServer { client: ApiClient, file: PathBuf },
-    /// The URL from OpenID Connect discovery.
+    /// The JWKS URL that the issuer names in its OpenID Connect discovery document.
     Discovered { issuer: String, https: Https },
     /// The listener's `jwksEndpointUri`.
     Given { keys: String, https: Https },
@@ -121,13 +121,14 @@ impl Issuer {
         let keys = self.keys.load();
         if keys.is_empty() {
             return Err(VerifyError::NoKeys(
-                "the last attempt failed, and it is too early to retry".to_owned(),
+                "the last JWKS fetch failed, and it is too early to retry".to_owned(),
             ));
         }
         keys.verify(token).map_err(VerifyError::Refused)
     }
 
-    /// Refreshes stale keys in the background.
+    /// Starts a background fetch of the issuer's signing keys if the last fetch is older than
+    /// `REFRESH_INTERVAL`.
     pub fn keep_fresh(self: &Arc<Self>) {
         let is_fresh =
             |asked: &Option<Instant>| asked.is_some_and(|asked| asked.elapsed() < REFRESH_INTERVAL);

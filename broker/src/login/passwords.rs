@@ -17,7 +17,8 @@ const MAX_CACHED_PASSWORDS: usize = 10_000;
 
 /// Checks passwords.
 pub struct Passwords {
-    /// Limits checks to half of the CPUs, which leaves the rest for authenticated clients.
+    /// Limits concurrent password checks to half the number of CPUs, which leaves the other CPUs for serving
+    /// authenticated clients.
     at_a_time: Semaphore,
     /// Random per-process HMAC key, from which the cache keys of verified passwords are computed.
     secret: hmac::Key,

@@ -41,7 +41,7 @@ pub struct ApiServer {
     client: ApiClient,
     keys: Arc<Issuer>,
     at_a_time: Semaphore,
-    /// Time until which reviews are skipped after a failed request.
+    /// Time until which no TokenReviews are sent, because the last TokenReview request failed.
     skip_until: Mutex<Option<Instant>>,
 }
 
@@ -79,7 +79,8 @@ impl ApiServer {
     ) -> Result<Checked, Denied> {
         let signed = match self.keys.verify(jwt).await {
             Err(refused @ VerifyError::Refused(_)) => return Err(refused.into()),
-            // A broker may lack permission to read the keys, and still be allowed to create TokenReviews.
+            // Continue even if the signing keys are unavailable. The broker may lack the permission to read
+            // them, and still be allowed to create TokenReviews.
             signed => signed,
         };
         Ok(match self.review(token, audience).await.map(|status| principal_from_review(status, audience)) {

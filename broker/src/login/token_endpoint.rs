@@ -49,7 +49,7 @@ async fn answer(logins: &Logins, peer: &Peer, request: Request<Incoming>) -> Res
         return refused(StatusCode::METHOD_NOT_ALLOWED, "invalid_request", "only POST is supported");
     }
     let Ok(form) = read_body(request.into_body(), MAX_FORM).await else {
-        return refused(StatusCode::PAYLOAD_TOO_LARGE, "invalid_request", "the form is too long");
+        return refused(StatusCode::PAYLOAD_TOO_LARGE, "invalid_request", "the request body is too large");
     };
     let token = match asserted(&form) {
         Ok(token) => token,
@@ -82,7 +82,7 @@ fn asserted(form: &[u8]) -> Result<String, (&'static str, &'static str)> {
     if field("grant_type").as_deref() != Some(GRANT) {
         return Err(("unsupported_grant_type", GRANT));
     }
-    field("assertion").ok_or(("invalid_request", "the form has no assertion"))
+    field("assertion").ok_or(("invalid_request", "the request has no assertion parameter"))
 }
 
 fn refused(status: StatusCode, error: &str, why: &str) -> Response<Full<Bytes>> {

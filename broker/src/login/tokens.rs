@@ -25,7 +25,8 @@ use super::{
 /// Default audience if the listener sets none.
 const AUDIENCE: &str = "milena";
 
-/// File that caches the API server's keys. Apache Kafka ignores it in a log directory.
+/// Name of the file that caches the keys with which the API server signs ServiceAccount tokens. It is stored
+/// in a log directory, where Apache Kafka would ignore it.
 const KEYS: &str = "service-account-keys";
 
 /// Maximum number of cached results.
@@ -54,7 +55,8 @@ struct CachedResult {
 type IssuerKey = [Option<String>; 3];
 
 impl Tokens {
-    /// Enables ServiceAccount tokens, validated by this API server. Its keys are cached in `folder`.
+    /// Enables authentication with ServiceAccount tokens, which are validated by the API server behind
+    /// `client`. The server's signing keys are cached in `folder`.
     pub fn ask(&self, client: ApiClient, folder: &Path) {
         // The result is ignored, because this is called only once, at startup.
         let _ = self.api_server.set(ApiServer::new(client, folder.join(KEYS)));
@@ -112,8 +114,8 @@ impl Tokens {
         let expected = Expected {
             issuer: way.valid_issuer_uri.as_deref(),
             audience: way.audience.as_deref().unwrap_or(AUDIENCE),
-            // Unless the listener sets an audience, accept a token without one. Some issuers set none, and
-            // such a token is not meant for another service.
+            // If the listener configures no audience, also accept a token without an `aud` claim. Some
+            // issuers never set that claim, and a token without it is not meant for another service.
             takes_unaddressed: way.audience.is_none(),
             user_claim: way.user_name_claim.as_deref().unwrap_or("sub"),
         };
@@ -178,8 +180,8 @@ fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs())
 }
 
-/// Returns a token's remaining lifetime. It is at least 1 second, because clock skew allows just-expired
-/// tokens.
+/// Returns a token's remaining lifetime, at least 1 second. A token that has just expired can still be
+/// accepted, because validation allows for clock skew.
 fn left(identity: &Identity) -> Duration {
     Duration::from_secs(identity.expires.saturating_sub(now()).max(1))
 }

@@ -14,7 +14,8 @@ pub fn measure(node: &Node) -> Response {
     if !node.is_ready() {
         return answer;
     }
-    // Rack-aware consumers read from their own rack, whichever broker leads.
+    // With the rack-aware replica selector, consumers read from their own rack whichever broker leads. Their
+    // traffic would not move with the leadership, so it is not counted as the leader's.
     let readers_stay = node.config().replica_selector == ReplicaSelector::RackAware;
     let (now, view, geography) = (Instant::now(), node.view(), Arc::clone(&node.geography()));
     let is_elsewhere = |id: &i32| view.image.brokers.get(id).is_some_and(|one| one.rack != geography.own);

@@ -106,7 +106,7 @@ async fn serve(stream: UnixStream, orders: &mpsc::Sender<Request>) -> std::io::R
         Some(order) => {
             let (answer, answered) = oneshot::channel();
             let _ = orders.send(Request { order, answer }).await;
-            answered.await.unwrap_or_else(|_| Err("the process is stopping".to_owned()))
+            answered.await.unwrap_or_else(|_| Err("the broker process is stopping".to_owned()))
         }
     };
     let text = match said {
@@ -128,7 +128,10 @@ pub fn send_command(data_dir: &Path, command: &Command) -> Result<(), String> {
         Command::Brokers => "brokers\n".to_owned(),
     };
     let failed = |error: std::io::Error| {
-        format!("no milena-broker runs on {}: {error} (see --data-dir)", data_dir.display())
+        format!(
+            "cannot reach a running milena-broker with the data directory {}: {error} (see --data-dir)",
+            data_dir.display()
+        )
     };
     let mut stream = BlockingStream::connect(&path).map_err(failed)?;
     let mut text = String::new();

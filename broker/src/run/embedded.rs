@@ -49,7 +49,7 @@ use mirrors::AppliedFile;
 pub struct Serving {
     /// Address of the first broker.
     pub address: SocketAddr,
-    /// Address of the schema registry, if it has a port.
+    /// Address of the schema registry, or `None` if it is not listening.
     pub schemas: Option<SocketAddr>,
     /// The startup banner.
     pub greeting: String,
@@ -91,8 +91,9 @@ pub async fn serve(
     })?;
     if first.has_missing_dirs() && !has_objects(main_path) {
         return Err(format!(
-            "the log directory with the cluster metadata is missing; list all directories in --data-dir. If its disk is \
-             lost, create the directory {}: the remaining topics then start with the default configuration",
+            "the log directory with the cluster metadata is missing; list all directories in --data-dir. \
+             If its disk is lost, create the empty directory {} and start again: the topics in the other log \
+             directories then get the default configuration",
             main_path.join(OBJECTS).display()
         ));
     }
@@ -108,7 +109,8 @@ pub async fn serve(
     let ids = new_ids.of_brokers(first_id, brokers)?;
     embedded.set_broker_ids(&ids);
     check_racks(&cli, brokers)?;
-    // A manifest written for Kubernetes must not make a standalone broker write to that cluster's bucket.
+    // Ignore `spec.objectStorage`. The manifest may have been written for a cluster in Kubernetes, and a
+    // standalone broker must not write to that cluster's bucket.
     if embedded.cluster().spec.object_storage.is_some() && cli.archive.object_storage.is_none() {
         warn!(
             "spec.objectStorage, restoreFrom and copyOf are ignored in standalone mode; use --object-storage instead"
@@ -188,7 +190,7 @@ pub async fn serve(
                 break Err(reason);
             },
             Some(request) = orders.recv() => {
-                // The requesting process may have exited.
+                // A failed send is ignored, because the process that sent the command may have exited.
                 let _ = request.answer.send(fleet.execute(request.order).await);
             }
             () = embedded.until_due() => fleet.decide(),
@@ -208,7 +210,8 @@ async fn listen_page(cli: &Cli) -> Result<Option<Listener>, String> {
     }
 }
 
-/// Data adopted from Apache Kafka, and the IDs of the newly adopted topics.
+/// What was adopted from data directories that Apache Kafka wrote, and the IDs of the newly adopted topics.
+/// `None` if there is no such data.
 type Adopted = Option<(Adoption, BTreeSet<Uuid>)>;
 
 /// Adopts Kafka's data in the directories and applies the manifests. The KafkaCluster goes first because it
@@ -299,8 +302,8 @@ fn check_racks(cli: &Cli, brokers: i32) -> Result<(), String> {
         0 | 1 => Ok(()),
         racks if i32::try_from(racks) == Ok(brokers) => Ok(()),
         racks => Err(format!(
-            "--config broker.rack={} names {racks} racks, and there are {brokers} broker(s); give one for all, or one for \
-             each",
+            "--config broker.rack={} names {racks} racks, and there are {brokers} broker(s); give either one \
+             rack for all brokers or one rack per broker",
             cli.racks.join(",")
         )),
     }
@@ -344,12 +347,12 @@ async fn start_all(
         let id = dir.node_id();
         let InternalPort { identity, listener: internal, endpoint } = InternalPort::open(alone).await?;
         let info = broker_info(cli, number, lowest, endpoint);
-        // A single broker that shut down cleanly keeps its leader epochs, because no other broker led or
-        // followed meanwhile. If Apache Kafka also runs on this directory, the epochs that Kafka uses next
-        // are higher.
+        // A broker that shut down cleanly may keep its leader epochs in two cases. If it is the only broker,
+        // no other broker has led or followed meanwhile. If it shares its directory with Apache Kafka, Kafka
+        // continues with higher epochs.
         let in_order = dirs.opened().iter().all(|dir| dir.open_mode() == OpenMode::Clean);
-        // A copied data directory gets new epochs, so that its records in the bucket differ from the
-        // original's (rule 20).
+        // A broker on a copy of another broker's data directory gets new leader epochs, so that the records
+        // that it uploads to the bucket can be told from the original's (rule 20).
         let same_life = in_order
             && (alone || dirs.kafka_metadata().is_some())
             && !milena_archive_io::is_copy_of_bucket_owner(&dirs);
@@ -379,7 +382,8 @@ async fn start_all(
     Ok(running)
 }
 
-/// A broker's identity and internal listener. A single broker needs no listener.
+/// A broker's identity toward other brokers, and the listener that they connect to. There is no listener if
+/// the cluster has only one broker.
 struct InternalPort {
     identity: Identity,
     listener: Option<Listener>,
@@ -393,7 +397,7 @@ impl InternalPort {
         if alone {
             return Ok(InternalPort { identity, listener: None, endpoint: None });
         }
-        // The system chooses the port.
+        // Bind to port 0, so that the operating system picks a free port.
         let listener = Listener::bind((Ipv4Addr::LOCALHOST, 0).into(), "--brokers").await?;
         let endpoint = Endpoint { port: listener.address().port(), key: key.public() };
         Ok(InternalPort { identity, listener: Some(listener), endpoint: Some(endpoint) })

@@ -1,4 +1,4 @@
-//! One broker in a pod, started by the operator.
+//! Runs a single broker in a Kubernetes pod that the operator created.
 
 mod leadership;
 mod properties;
@@ -45,9 +45,9 @@ const TOKEN_CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum size of the configuration file in bytes, which is the limit of a ConfigMap.
 const MAX_CONFIG_FILE_BYTES: u64 = 1024 * 1024;
 
-/// Minimum time that a terminating pod keeps serving. It lets the operator remove the pod from its Services
-/// and every node learn of that, so that a reconnecting client is refused instead of hanging. A force-deleted
-/// pod has only 2 seconds in total.
+/// Minimum time that a terminating pod keeps serving. In this time the operator removes the pod from its
+/// Services, and every Kubernetes node learns of the removal. A client that reconnects is then refused
+/// instead of hanging. The delay is short because a force-deleted pod has only 2 seconds in total.
 const TERMINATION_DELAY: Duration = Duration::from_millis(1500);
 
 /// Runs until SIGTERM or Ctrl-C.
@@ -134,7 +134,8 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
         }
         reason = broker.node.failed() => Err(reason),
     };
-    // From here on, only this function decides whether the broker accepts leadership.
+    // Stop the task that publishes whether this broker accepts leadership, so that it cannot undo the
+    // handover below.
     willing.abort();
     let _ = willing.await;
     let left = outcome.is_ok().then(|| sleep(TERMINATION_DELAY));
@@ -153,8 +154,9 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     outcome
 }
 
-/// Listens on IPv4 and IPv6, because the operator's template says 0.0.0.0 whatever the pod's IP families. The
-/// other client listeners and the internal one follow `cli.listen`.
+/// Makes wildcard listen addresses accept both IPv4 and IPv6. The operator's pod template always says
+/// 0.0.0.0, even if the pod has an IPv6 address. Listeners without an address of their own use the IP address
+/// of `cli.listen`.
 fn listen_on_both_families(cli: &mut Cli) {
     let optional = [
         &mut cli.http_listen,
@@ -186,7 +188,8 @@ async fn join_cluster(
             Ok(kubernetes) => return Ok((dirs, Arc::new(kubernetes))),
             Err(StartError::Outdated(snapshot)) => {
                 warn!(
-                    "{snapshot}. The broker stays out of every ISR until it catches up, or a recovery election finds that its log is the longest"
+                    "{snapshot}. The broker stays out of every ISR until it has caught up, or until a \
+                     recovery election finds that its log is the longest"
                 );
                 snapshot.renew_generation(&dirs).map_err(|error| error.to_string())?;
             }
@@ -195,7 +198,8 @@ async fn join_cluster(
     }
 }
 
-/// Returns the internal listener's address. The operator's pod templates do not set it.
+/// Returns the address of the listener for other brokers and the operator. Pods use the default, because the
+/// operator's pod templates set no address.
 fn internal_address(cli: &Cli) -> SocketAddr {
     let usual = SocketAddr::new(cli.listen.ip(), names::INTERNAL_PORT);
     cli.kubernetes.internal_listen.unwrap_or(usual)
@@ -232,8 +236,8 @@ fn read_file(path: &Path) -> Result<Values, String> {
     Ok(values)
 }
 
-/// Tracks the registration: updates the broker epoch and the reachability metric, and fails the broker if its
-/// data is outdated.
+/// Watches this broker's registration in the cluster. Keeps the broker epoch and the metric for API server
+/// reachability up to date, and stops the broker if its data turns out to be restored from a snapshot.
 async fn follow_registration(broker: Arc<Broker>, kubernetes: Arc<Kubernetes>, dirs: Arc<LogDirs>) {
     let mut states = kubernetes.registration();
     loop {
@@ -243,8 +247,8 @@ async fn follow_registration(broker: Arc<Broker>, kubernetes: Arc<Kubernetes>, d
             broker.node.set_epoch(i64::from(epoch));
         }
         if let Some(snapshot) = state.outdated {
-            // The API server was down at startup, so the stale data is detected only now. The next start uses
-            // a new log generation.
+            // The data was restored from a snapshot, which is detected only now because the API server was
+            // down at startup. Record a new log generation for the next start, and stop the broker.
             let noted =
                 block_in_place(|| snapshot.renew_generation(&dirs)).err().map(|error| error.to_string());
             broker.node.fail(noted.unwrap_or_else(|| snapshot.to_string()));

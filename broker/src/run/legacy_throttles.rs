@@ -15,7 +15,7 @@ use tracing::{info, warn};
 
 /// File in the first data directory, with one `name=value` per line.
 const FILE: &str = "dynamic-settings";
-/// Delay between attempts.
+/// Delay between attempts to copy the throttle rates to the cluster's configuration.
 const MIGRATION_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The replication throttle rates in an earlier release's file. They apply until they are migrated.
@@ -47,13 +47,13 @@ impl LegacyThrottles {
         LegacyThrottles { path: Some(path), values }
     }
 
-    /// Returns the rates.
+    /// Returns the replication throttle rates as broker config values.
     pub fn values(&self) -> Values {
         self.values.clone()
     }
 
-    /// Copies the rates that are not set yet to the cluster's configuration. Never completes if there is
-    /// nothing to migrate.
+    /// Copies the throttle rates from the file to this broker's dynamic configuration, except rates that are
+    /// already set there. Never completes if there is nothing to migrate.
     pub async fn hand_over(&mut self, node: &Node) {
         let Some(path) = &self.path else { return std::future::pending().await };
         loop {

@@ -15,7 +15,8 @@ use tracing::{info, warn};
 
 use super::legacy_throttles::LegacyThrottles;
 
-/// A broker's startup configuration, which the cluster's dynamic configuration overrides.
+/// The configuration that a broker was started with. Dynamic configuration from the cluster takes precedence
+/// over it.
 pub struct StartupConfig {
     /// The KafkaCluster's configuration as the operator wrote it. Empty in standalone mode.
     file: Values,
@@ -26,13 +27,15 @@ pub struct StartupConfig {
 }
 
 impl StartupConfig {
-    /// Combines the operator's file and the command line.
+    /// Combines the config file that the operator wrote, the values from the command line, and the throttle
+    /// rates that an earlier release saved.
     pub fn new(file: Values, given: Values, former: LegacyThrottles) -> StartupConfig {
         StartupConfig { file, given, former, waiting: BTreeSet::new() }
     }
 
-    /// Replaces the file's values with the KafkaCluster's if the API server is reachable, so that permission
-    /// to write ConfigMaps is not enough to configure brokers.
+    /// Replaces the values from the mounted config file with those of the KafkaCluster, if `image` came from
+    /// the API server. The file comes from a ConfigMap, and the permission to write ConfigMaps must not be
+    /// enough to configure brokers.
     #[must_use]
     pub fn in_cluster(self, image: &ClusterImage) -> StartupConfig {
         match image.from_memory || image.cluster_id.is_empty() {
@@ -45,8 +48,8 @@ impl StartupConfig {
     pub fn layers(&self, broker: i32, image: &ClusterImage) -> Layers {
         let former = self.former.values();
         if image.cluster_id.is_empty() {
-            // No metadata was loaded yet, so the cluster's configuration is unknown rather than empty. Use
-            // the startup values.
+            // No metadata has been loaded yet. The image's empty configuration does not mean that nothing is
+            // set, so use the startup values.
             let (start, all) = (self.file.with(&self.given), Values::default());
             return Layers { own: former, all, start, ..Layers::default() };
         }
@@ -60,7 +63,8 @@ impl StartupConfig {
         }
     }
 
-    /// Returns the changed keys that need a restart. Each is returned only once.
+    /// Returns the config keys that have changed since startup and take effect only after a restart, except
+    /// those that the previous call already found.
     fn newly_waiting(&mut self, image: &ClusterImage) -> Vec<String> {
         if image.cluster_id.is_empty() {
             return Vec::new();
@@ -110,7 +114,7 @@ fn only(config: &Config, wanted: impl Fn(&str) -> bool) -> Config {
         .collect()
 }
 
-/// Returns the valid entries, and logs the invalid ones.
+/// Returns the valid config entries, and logs a warning for each invalid entry.
 fn checked(config: &Config) -> Values {
     let (values, errors) = Values::lenient(config);
     for error in errors {

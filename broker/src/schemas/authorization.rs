@@ -14,7 +14,8 @@ const MAX_ROUNDS: usize = 5;
 
 type Need = (AclOperation, AclResourceType, String);
 
-/// Evaluates `answer` with the requester's permissions, or with all permissions if there is no requester.
+/// Evaluates a registry request by calling `answer` with the requester's permissions. Without a requester,
+/// everything is allowed.
 pub async fn decide(
     node: &Node,
     requester: Option<&Requester>,
@@ -44,7 +45,8 @@ pub async fn decide(
         round += 1;
         if denied.is_empty() || round == MAX_ROUNDS {
             if let Some((operation, kind, name)) = last.filter(|_| outcome.reply.status == 403) {
-                // Repeat the check, so that the denial reaches the audit log.
+                // Repeat the check that was denied, this time with `allow`, which writes the denial to the
+                // audit log.
                 rights.allow(operation, kind, &name);
             }
             return outcome;

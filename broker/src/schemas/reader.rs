@@ -14,7 +14,8 @@ use super::{SchemaSnapshot, Schemas, source::Source, unavailable};
 
 /// Maximum decompressed size of a batch in bytes.
 const MAX_DECOMPRESSED_BYTES: usize = 64 * 1024 * 1024;
-/// Read size in bytes above which applying the records moves off the network threads.
+/// Size of one read from `_schemas`, in bytes, above which its records are not applied on a thread that also
+/// serves network I/O.
 const LONG_READ: usize = 64 * 1024;
 
 /// State for reading `_schemas`, which one task holds at a time. Canceling a read loses nothing.
@@ -22,7 +23,7 @@ const LONG_READ: usize = 64 * 1024;
 pub struct Reader {
     /// The registry snapshot being built. It is published once it reaches the high watermark.
     read: SchemaSnapshot,
-    /// Time of the last read, by the monotonic clock.
+    /// Time at which `_schemas` was last read, in milliseconds of the monotonic clock.
     read_at_ms: i64,
     /// Sequence number and result of the last completed read.
     last: Option<(u64, Result<Arc<SchemaSnapshot>, Error>)>,
@@ -39,7 +40,8 @@ impl Schemas {
             // Another broker may just have created the topic for the first schema.
             self.node.catch_up(Scope::Topics).await.map_err(|refusal| unavailable(refusal.message))?;
         }
-        // Fast path: the leader can tell without locking that nothing is new.
+        // Fast path: if this broker leads `_schemas` and the cached snapshot already reaches the high
+        // watermark, return it without taking the reader's lock.
         if let Some(source) = Source::find(&self.node)?.filter(|source| source.replica.is_some())
             && let Some(known) =
                 self.node.schemas.snapshot.load_full().filter(|known| is_from(known, &source))
@@ -49,7 +51,8 @@ impl Schemas {
         }
         let before = self.reads_started.load(Ordering::SeqCst);
         let mut reader = self.reader.lock().await;
-        // Reuse the result of another task's read if it started after this call, because it is fresh enough.
+        // Another task may have read `_schemas` while this call waited for the lock. If that read started
+        // after this call did, it includes everything that this call must see, so reuse its result.
         if let Some((_, found)) = reader.last.as_ref().filter(|(number, _)| *number > before) {
             return found.clone();
         }
@@ -73,8 +76,8 @@ impl Schemas {
             return Ok(());
         }
         let log = TopicConfig::resolve(&self.node.config(), &source.topic.config).log;
-        // Start over if the leader changed (an unclean election may replace the log), or if compaction may
-        // have removed an unread tombstone.
+        // Read `_schemas` again from the start if its leader changed, because an unclean election may have
+        // replaced the log. Do the same if compaction may have removed a tombstone that was not read yet.
         let may_miss_tombstones = steady_ms() - reader.read_at_ms > (log.delete_retention_ms / 2).max(1000);
         if !is_from(&reader.read, &source) || reader.read.end > end || may_miss_tombstones {
             if log.cleanup_delete && reader.read.topic != source.topic.id {

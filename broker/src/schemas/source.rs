@@ -23,8 +23,8 @@ use super::unavailable;
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Bytes per read.
 const READ_BYTES: i32 = 1024 * 1024;
-/// The ListOffsets and Fetch versions to use. Brokers of every release serve them, and they have leader
-/// epochs.
+/// The ListOffsets and Fetch versions for reading `_schemas` from another broker. Every Milena release
+/// supports these versions, and both carry the leader epoch.
 const LIST_OFFSETS_VERSION: i16 = 5;
 const FETCH_VERSION: i16 = 11;
 /// The timestamps that stand for the two ends of a log in ListOffsets.
@@ -50,7 +50,8 @@ impl Source {
         let Some(topic) = view.image.topic(TOPIC) else { return Ok(None) };
         if topic.partition_count() > 1 {
             let message = format!(
-                "The topic {TOPIC} has {} partitions, but the registry needs exactly one: delete it, or copy it again",
+                "The topic {TOPIC} has {} partitions, but the schema registry needs exactly one: delete \
+                 the topic, or copy it again into a topic with one partition",
                 topic.partition_count()
             );
             return Err(Error::new(500, message));
@@ -118,9 +119,10 @@ impl Source {
         ResponseError::try_from_code(code).map_or(Ok(()), |error| Err(self.failed(&error)))
     }
 
-    /// Returns a retriable error that names the leader.
+    /// Returns a retriable error for a failed request to the leader of `_schemas`. The message includes the
+    /// leader's broker ID.
     pub fn failed(&self, why: &dyn std::fmt::Display) -> Error {
-        unavailable(format!("its leader, broker {}: {why}", self.leader))
+        unavailable(format!("the request to its leader, broker {}, failed: {why}", self.leader))
     }
 }
 

@@ -16,11 +16,11 @@ use super::Schemas;
 /// Milliseconds for which a registry snapshot is used without a refresh. A schema deleted through another
 /// broker may be accepted for this long.
 const TRUST_MS: i64 = 1000;
-/// Maximum time that a producer waits for a refresh.
+/// Maximum time that a Produce request waits for the cached registry snapshot to be refreshed.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum decompressed size of a batch in bytes.
 const MAX_DECOMPRESSED_BYTES: usize = 100 << 20;
-/// Maximum number of lookups cached per batch.
+/// Maximum number of schema IDs whose lookup result is cached while one batch is validated.
 const MAX_CACHED_LOOKUPS: usize = 64;
 
 /// Freshness of the registry snapshot for a Produce request.
@@ -28,7 +28,8 @@ const MAX_CACHED_LOOKUPS: usize = 64;
 pub enum Freshness {
     /// Not refreshed for this request. A batch that fails validation waits for a refresh if that could help.
     Unchecked,
-    /// Includes everything registered before the request arrived.
+    /// The snapshot was refreshed, so it includes every schema that was registered before the request
+    /// arrived.
     Current,
     /// `_schemas` could not be read, so the snapshot may be stale.
     Old,
@@ -37,8 +38,8 @@ pub enum Freshness {
 impl Schemas {
     /// Refreshes the registry snapshot for a produced batch that waits for schema validation.
     pub async fn refresh_for_producer(&self) -> Freshness {
-        // Extend the cached registry snapshot's validity before refreshing it, so that other producers do not
-        // also wait if the leader of `_schemas` is slow.
+        // Mark the cached snapshot as valid before the refresh starts. If the leader of `_schemas` is slow,
+        // only this producer waits, and other producers keep using the cached snapshot.
         self.node.schemas.trusted_until_ms.store(steady_ms() + TRUST_MS, Ordering::Relaxed);
         match timeout(REFRESH_TIMEOUT, self.catch_up()).await {
             Ok(Ok(_)) => Freshness::Current,
@@ -107,8 +108,8 @@ pub fn check_records(
 
 fn schema_id(record: &Record<'_>, is_key: bool, bytes: &[u8]) -> Option<SchemaId> {
     let name = if is_key { wire::KEY_HEADER } else { wire::VALUE_HEADER };
-    // Deserializers take the schema ID from the last such header, and from the payload prefix only if there
-    // is none.
+    // Like a deserializer, take the schema ID from the last record header with this name. Use the prefix of
+    // the key or value only if there is no such header.
     let header = record.headers.filter(|header| header.key == name.as_bytes()).last();
     let named = header.and_then(|header| header.value).unwrap_or(bytes);
     let by_id = wire::split(named).map(|(id, _)| SchemaId::Id(id));

@@ -45,9 +45,10 @@ impl Schemas {
         let frame =
             self.peers.ask_frame(source.leader, frame, FORWARD_TIMEOUT).await.map_err(|why| match why {
                 PeerRequestError::NotSent(_) => source.failed(&why),
-                PeerRequestError::Lost(_) => {
-                    undecided(&format!("broker {}, which may run an earlier release: {why}", source.leader))
-                }
+                PeerRequestError::Lost(_) => undecided(&format!(
+                    "no response from its leader, broker {}, which may run an earlier release: {why}",
+                    source.leader
+                )),
             })?;
         let SchemaResponse { status, body } =
             SchemaResponse::decode(&frame).map_err(|error| undecided(&error))?;
@@ -72,7 +73,7 @@ impl Schemas {
         decided: Option<(&SchemaSnapshot, Outcome)>,
     ) -> Result<Reply, Error> {
         let turn = timeout(COMMIT_TIMEOUT, self.writing.lock()).await;
-        let _turn = turn.map_err(|_| unavailable("other writes take too long"))?;
+        let _turn = turn.map_err(|_| unavailable("timed out waiting for other writes to finish"))?;
         let now = self.catch_up().await?;
         let source = Source::find(&self.node)?.filter(|source| source.topic.id == now.topic);
         let replica =
@@ -90,7 +91,7 @@ impl Schemas {
             let produced = replica.append_behind(&batch, now.leader_epoch, now.end).map_err(unavailable)?;
             let committed = timeout(COMMIT_TIMEOUT, replica.replicated(&produced)).await;
             committed
-                .map_err(|_| undecided(&"its followers are slow"))?
+                .map_err(|_| undecided(&"timed out waiting for replication to the followers"))?
                 .map_err(|error| undecided(&error))?;
             // Refresh the snapshot that producers are validated against. If this fails, the next request
             // refreshes it.

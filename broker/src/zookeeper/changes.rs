@@ -18,8 +18,8 @@ use tracing::info;
 
 use super::cluster_view::to_settings;
 
-/// Maximum wait for an accepted change to become visible. A client with a 4-second session would consider the
-/// server dead after longer.
+/// Maximum time to wait for an accepted change to appear in this broker's metadata. If the response took
+/// longer, a ZooKeeper client with a 4-second session timeout would consider the server dead.
 const WAIT: Duration = Duration::from_millis(2500);
 
 /// An anonymous client and the broker that serves it.
@@ -35,7 +35,8 @@ impl Caller<'_> {
         self.node.trail.changed(&Principal::anonymous(), self.from, operation, object, change);
     }
 
-    /// Writes a topic change to the audit log if it was made.
+    /// Returns `done`, the result of a topic change, and writes the change to the audit log if the control
+    /// plane stored it.
     fn changed_topic(
         &self,
         done: Result<(), Refusal>,
@@ -139,7 +140,8 @@ async fn configure_topic(by: Caller<'_>, name: &str, config: &Config) -> Result<
     }
     node.control.alter_topic(name, changes.clone()).await?;
     by.changed(AclOperation::AlterConfigs, format_args!("topic/{name}"), Some(shown(&changes)));
-    // The change was accepted, so a timeout here is not an error.
+    // Wait until this broker sees the new config. A timeout is not an error, because the control plane has
+    // already accepted the change.
     let id = topic.id;
     node.wait_for(WAIT, |view| (view.image.topic_by_id(id)?.config == wanted).then_some(())).await;
     Ok(())
@@ -184,7 +186,8 @@ fn replaced(now: &settings::Config, wanted: &settings::Config) -> ConfigChanges 
 
 async fn delete_topic(by: Caller<'_>, name: &str) -> Result<(), Refusal> {
     let node = by.node;
-    // Kafka's tools print that deletion has no impact in this case, and expect no error.
+    // If topic deletion is disabled, succeed without deleting. Kafka's tools expect no error, and print a
+    // note that the request then has no impact.
     if !node.config().delete_topics {
         info!(
             topic = name,

@@ -26,7 +26,8 @@ const ZOOKEEPER_WRITE_TIMEOUT: Duration = Duration::from_secs(40);
 /// Size of a frame's length prefix in bytes.
 const HEAD: usize = 4;
 
-/// A cluster change in progress.
+/// A change to the cluster that a ZooKeeper client requested and that is in progress. It resolves to the
+/// request and its result.
 type Pending = BoxFuture<'static, (PendingRequest, Result<(), Code>)>;
 
 impl Shared {
@@ -125,7 +126,8 @@ impl Shared {
         }
     }
 
-    /// Reserves the receive buffer while the connection waits for more bytes. An empty buffer is freed.
+    /// Reserves memory for the receive buffer while the connection waits for more bytes. An empty buffer is
+    /// freed first.
     fn reserve_buffer(&self, received: &mut BytesMut) -> io::Result<Reservation> {
         if received.is_empty() {
             *received = BytesMut::new();
@@ -155,14 +157,16 @@ async fn send(connection: &Connection, bytes: &[u8]) -> io::Result<()> {
 fn take_frame(received: &mut BytesMut) -> io::Result<Option<Bytes>> {
     let Some(length) = received.first_chunk().map(|head| u32::from_be_bytes(*head)) else { return Ok(None) };
     let length = usize::try_from(length).ok().filter(|length| *length <= MAX_FRAME);
-    let length = length.ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "a frame longer than 1 MB"))?;
+    let length = length
+        .ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "the ZooKeeper request is larger than 1 MB"))?;
     if received.len() < HEAD + length {
         return Ok(None);
     }
     received.advance(HEAD);
     let frame = received.split_to(length).freeze();
     if length > received.len() {
-        // The few bytes that follow would keep the whole allocation of a large frame alive.
+        // Copy the remaining bytes to a new buffer. Otherwise they would keep the whole allocation of the
+        // large frame alive.
         *received = BytesMut::from(&**received);
     }
     Ok(Some(frame))

@@ -269,7 +269,8 @@ async fn requests_see_changes_that_the_watch_has_not_delivered_yet() {
         assert_eq!(cluster.code(api, "missing", request).await, UNKNOWN, "{api}");
     }
 
-    // According to the lagging broker's stale config, these requests would change nothing.
+    // The following requests set a config to the value that the lagging broker still has cached. The broker
+    // must store them anyway, because the real value has changed.
     cluster.pause();
     cluster.configure_topic("alterconfigs", json!({ "retention.ms": "2000" })).await;
     assert_eq!(cluster.code("AlterConfigs", "alterconfigs", alter_topic).await, 0);
@@ -293,7 +294,8 @@ async fn requests_see_changes_that_the_watch_has_not_delivered_yet() {
     );
     assert_ne!(cluster.scene.api::<KafkaTopic>().get("again").await.unwrap().topic_id(), Some(id));
 
-    // Without the API server, known topics are served and no topic is reported as unknown.
+    // While the API server is down, the broker still serves the topics that it knows. For other topics it
+    // returns a retriable error, never UNKNOWN_TOPIC_OR_PARTITION.
     cluster.scene.plane.stop_api_server();
     let client = &mut cluster.lagging.connect();
     for (api, request, _) in requests {

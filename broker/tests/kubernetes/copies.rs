@@ -95,7 +95,8 @@ impl Scene {
         belongs_to(&restored).await;
     }
 
-    /// A second Kubernetes cluster that is restored from a backup of etcd has the original's uids, and old volumes and Leases.
+    /// Simulates a second Kubernetes cluster that is restored from an etcd backup. Its resources have the
+    /// same UIDs as the original's, but its volumes and Leases are out of date.
     pub async fn a_restored_etcd_is_fenced_until_it_takes_over(&self) {
         const TOKENS: &str = "milena.dev/owner-tokens";
         let folder = self.data_dir.path().join("bucket");
@@ -143,9 +144,9 @@ impl Scene {
         assert_ne!(owner()["series"], series, "the annotation must not work a second time");
     }
 
-    /// Restores a cluster from an etcd backup that is only seconds old, and so holds the token that currently
-    /// proves ownership of the bucket prefix. The restored broker starts as after a crash, or with an empty
-    /// volume.
+    /// Restores a cluster from an etcd backup that is only seconds old. The backup therefore contains the
+    /// token with which the original cluster still proves that it owns the bucket prefix. The restored broker
+    /// starts either as after a crash or with an empty volume.
     pub async fn a_recent_backup_waits_for_the_original(&self) {
         let file = self.data_dir.path().join("bucket/owner.json");
         let url = format!("file://{}", file.parent().unwrap().display());
@@ -196,7 +197,7 @@ impl Scene {
         topics_go_with(Some(&first)).await;
 
         self.api::<KafkaCluster>().delete("demo", &DeleteParams::orphan()).await.unwrap();
-        // Do the garbage collector's work.
+        // Remove the finalizer, as Kubernetes' garbage collector would. The test has only an API server.
         self.patch_cluster(json!({ "finalizers": null })).await;
         topics_go_with(None).await;
         assert!(!watch.is_deleted().await);
@@ -208,7 +209,7 @@ impl Scene {
         assert!(watch.is_deleted().await);
     }
 
-    /// Starts broker 1 as a process.
+    /// Starts the broker binary with the environment of the pod `demo-1`, plus the variables in `more`.
     fn start_pod(&self, more: &[(&str, &str)]) -> Process {
         let kubeconfig = self.data_dir.path().join("kubeconfig");
         std::fs::write(&kubeconfig, self.plane.kubeconfig()).unwrap();

@@ -40,7 +40,8 @@ impl Scene {
         fs::write(self.data_dir.path().join("token"), token).unwrap();
     }
 
-    /// Returns the plugin's input for each run since the last call.
+    /// Returns the input that the credential plugin received, one entry for each time that it ran since the
+    /// last call.
     fn take_runs(&self) -> Vec<String> {
         let file = self.data_dir.path().join("token.runs");
         let runs = fs::read_to_string(&file).unwrap();

@@ -102,7 +102,7 @@ impl Scene {
             ("MILENA_NAMESPACE", "default"),
             ("MILENA_POD_NAME", &pod),
             ("MILENA_POD_IP", &address),
-            // These tests use the default internal port for metrics.
+            // Move the internal listener to 9093, because these tests serve metrics on its default port.
             ("MILENA_INTERNAL_LISTEN", &format!("{address}:9093")),
         ];
         Process::start_at(host, names::KAFKA_PORT, &[], &variables)

@@ -217,7 +217,8 @@ impl Scene {
         assert_eq!(refused.code, ResponseError::InvalidTopicException);
     }
 
-    /// Covers name conflicts with another cluster's KafkaTopic and with one that is not reconciled yet.
+    /// Creates topics whose names conflict with a KafkaTopic of another cluster, and with a KafkaTopic that
+    /// the operator has not reconciled yet.
     async fn name_conflicts_are_detected(&self, broker: &Kubernetes) {
         let id = broker.create_topic(topic("others", 1)).await.unwrap();
         let made = self.api::<KafkaTopic>().get(&names::object_name_in("demo", "others")).await.unwrap();
@@ -230,8 +231,8 @@ impl Scene {
             loop {
                 match broker.create_topic(topic("Claimed", 1)).await {
                     Err(refused) => return refused,
-                    // The watch has not delivered the other KafkaTopic yet, and the default resource name was
-                    // free.
+                    // The creation succeeded because the broker has not seen the KafkaTopic
+                    // `claimed-by-kubectl` yet. Delete the KafkaTopic that the broker created, and retry.
                     Ok(_) => {
                         let object = names::object_name("Claimed");
                         self.api::<KafkaTopic>().delete(&object, &DeleteParams::default()).await.unwrap();
@@ -290,8 +291,8 @@ impl Scene {
         self.lead(topic_id, 1, 3).await;
     }
 
-    /// Removing a dead broker from any number of ISRs takes one write per resource, plus one more after a
-    /// conflict.
+    /// Removing a dead broker from any number of ISRs takes one write per KafkaPartitions resource, plus one
+    /// more write after a conflict.
     async fn many_changes_of_one_object_are_one_write(&self, broker: &Kubernetes) {
         const COUNT: i32 = 256;
         let topic_id = self.api::<KafkaTopic>().get("mine").await.unwrap().topic_id().unwrap();
@@ -322,7 +323,7 @@ impl Scene {
         let outcomes = change_isr(broker, (0..half).map(|index| leaves(index, 5)).collect()).await;
         assert!(outcomes.iter().all(|outcome| *outcome == Outcome::Succeeded), "{outcomes:?}");
         assert_eq!(generation().await, before + 1);
-        // Ten of the changes are based on stale state.
+        // The first ten ISR changes repeat changes that were just made, so their partition epoch is stale.
         let outcomes = change_isr(broker, (half - 10..COUNT).map(|index| leaves(index, 5)).collect()).await;
         assert!(outcomes[..10].iter().all(|outcome| *outcome == Outcome::Conflict), "{outcomes:?}");
         assert!(outcomes[10..].iter().all(|outcome| *outcome == Outcome::Succeeded), "{outcomes:?}");
@@ -463,7 +464,8 @@ impl Scene {
         assert!(image.topic("kept").is_some());
         assert!(image.brokers[&0].alive);
 
-        // A request sent just before the API server returns either succeeds or fails with a retriable error.
+        // A request that is sent just before the API server is back up either succeeds or fails with a
+        // retriable error.
         let (made, ()) =
             tokio::join!(broker.create_topic(topic("patient", 1)), self.plane.start_api_server());
         if let Err(refused) = &made {
@@ -506,7 +508,8 @@ impl Scene {
         let kept = known.topic("kept").unwrap();
         assert_eq!(kept.partition(0).unwrap().leader_epoch, 3);
         assert_eq!(known.settings.all["num.partitions"].as_str(), "3");
-        // The request is retried for longer than the Lease duration, and the cached image stays.
+        // With the API server down, the broker retries this request for longer than the Lease duration. It
+        // must keep its cached metadata image all that time.
         let refused = broker.grow_topic("kept", 9, Moves::default()).await.unwrap_err();
         assert_eq!(refused.code, ResponseError::NotController);
         assert!(Arc::ptr_eq(&known, &images.borrow()));

@@ -90,7 +90,8 @@ impl Scene {
         self.set_conditions(json!([condition])).await;
     }
 
-    /// Removes the membership condition, which earlier operator releases do not write.
+    /// Removes the `Members` condition from the KafkaCluster's status, to simulate an earlier operator
+    /// release, which does not write it.
     async fn members_are_of_an_earlier_release(&self) {
         self.set_conditions(json!([])).await;
     }

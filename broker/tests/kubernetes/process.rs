@@ -24,8 +24,8 @@ use uuid::Uuid;
 use crate::scene::{Scene, wait_for};
 
 impl Scene {
-    /// The broker registers, leads, keeps leading after a kill and restart without the API server, and
-    /// releases its Lease on shutdown.
+    /// Checks the life cycle of a broker process. It registers, leads a partition, still leads after it is
+    /// killed and restarted while the API server is down, and releases its Lease on shutdown.
     pub async fn a_process_serves(&mut self) {
         let internal_port = free_ports(1);
         let mut process = self.start_process(internal_port);
@@ -81,7 +81,8 @@ impl Scene {
         Process::start_with(&[], &[&variables, more].concat())
     }
 
-    /// All resources are deleted, and the volume joins a new cluster with the same name.
+    /// Deletes all Kubernetes resources, and restarts the broker with its old data in a new KafkaCluster of
+    /// the same name.
     async fn disk_topics_are_reported_to_a_new_cluster(&self, process: &mut Process, port: u16, id: Uuid) {
         let later = self.api::<KafkaTopic>().get("later").await.unwrap().topic_id().unwrap();
         assert!(process.terminate());

@@ -45,7 +45,8 @@ impl Scene {
         (Kubernetes::start(place, GENERATION, &dirs, names::INTERNAL_PORT, access).await.unwrap(), dirs)
     }
 
-    /// Sets or clears the membership condition, which the 0.1.0 operator does not write.
+    /// Sets or clears the `Members` condition in the KafkaCluster's status. The 0.1.0 operator does not write
+    /// that condition.
     async fn say_members_are_known(&self, are_known: bool) {
         let condition = json!({
             "type": members::CONDITION, "status": "True", "reason": "Known", "message": "",
@@ -107,13 +108,15 @@ async fn brokers_watch_lease_changes_but_not_renewals() {
     let mut brokers = join_all((1..count).map(|id| scene.start_control_plane(id))).await;
     wait_for("renewals are sent to no broker", async || match scene.events_per_renewal(renewals).await {
         0.0 => Ok(()),
-        // With many brokers, some watch is always restarting and receives the current state.
+        // With many brokers, allow a few events: at any time some broker is restarting its Lease watch, and
+        // receives the current Leases again.
         events if simulated.is_some() && events < 1.0 => Ok(()),
         events => Err(events),
     })
     .await;
 
-    // A new broker discovers the others although they only renew, and they discover it.
+    // A new broker discovers the existing brokers, although their Leases change only through renewals, which
+    // are not sent to brokers. The existing brokers also discover the new one.
     brokers.insert(0, scene.start_control_plane(0).await);
     let (first, second) = (&brokers[0].0, &brokers[1].0);
     for broker in [first, second] {
@@ -126,12 +129,14 @@ async fn brokers_watch_lease_changes_but_not_renewals() {
     sees(first, |image| !image.brokers[&1].alive).await;
     brokers.remove(1);
     drop(brokers.remove(1));
-    // The operator marks a broker as dead if it stopped without releasing its Lease.
+    // Broker 2 stopped without releasing its Lease. Annotate the Lease as the operator does for a dead
+    // broker.
     let mark = json!({ "metadata": { "labels": { names::RENEWAL: null }, "annotations": { names::BELIEVED_DEAD: "1" } } });
     let (leases, first) = (scene.api::<Lease>(), &brokers[0].0);
     wait_for("the broker is considered dead", async || {
         leases.patch("demo-2", &PatchParams::default(), &Patch::Merge(&mark)).await.unwrap();
-        // Broker 2 leaves the image, because the KafkaCluster has only two brokers.
+        // Once dead, broker 2 disappears from the metadata image, because the KafkaCluster's spec has only
+        // two brokers.
         if first.image().borrow().brokers.contains_key(&2) {
             Err(leases.get("demo-2").await.unwrap().annotations().clone())
         } else {
@@ -140,7 +145,7 @@ async fn brokers_watch_lease_changes_but_not_renewals() {
     })
     .await;
 
-    // With a 0.1.0 operator, brokers watch every renewal, as that version does.
+    // Under a 0.1.0 operator, brokers fall back to watching every Lease renewal, as 0.1.0 brokers do.
     scene.say_members_are_known(false).await;
     wait_for("renewals are sent to every broker", async || match scene.events_per_renewal(renewals).await {
         events if events >= f64::from(count - 2) / 2.0 => Ok(()),

@@ -76,11 +76,12 @@ async fn subject_access_follows_topic_permissions() {
     let port = internal_port + 1;
     let _process =
         scene.start_process_with(internal_port, &[("MILENA_SCHEMAS_LISTEN", &format!("127.0.0.1:{port}"))]);
-    // Add the listener after the broker has started, because it replaces the port that the test waits for at
-    // startup.
+    // Add the ServiceAccount listener only after the broker has started. It replaces the default plaintext
+    // listener, whose port the test waits for at startup.
     scene.let_orders_write(internal_port + 2).await;
     let lease = scene.registered_in("demo-1", 1).await;
-    // Use the name that the broker would choose if a request arrived before it saw the topic.
+    // Give the KafkaTopic the resource name that the broker would choose. If a request arrives before the
+    // broker sees the topic, the broker then cannot create a second KafkaTopic for `_schemas`.
     let object = names::object_name("_schemas");
     scene.make(&object, "demo", Some("_schemas")).await;
     let id = scene.api::<KafkaTopic>().get(&object).await.unwrap().topic_id().unwrap();

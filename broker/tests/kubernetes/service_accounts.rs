@@ -83,7 +83,8 @@ async fn service_account_token_authenticates_a_client() {
     .await;
     make_account(&plane).await;
 
-    // During an outage, both known and new tokens work, also on a broker that started during it.
+    // While the API server is down, both cached and previously unseen tokens are accepted, even by a broker
+    // that has just restarted.
     let second = token(&plane, "milena").await;
     wait_for("the API server's keys are kept", async || {
         let kept = std::fs::read_dir(folder.path()).unwrap().count();

@@ -152,7 +152,8 @@ async fn restored_snapshot_gets_a_new_generation() {
     broker.process.kill_and_restart();
     broker.assert_rollback_detected(&scene, "started while the API server was down").await;
 
-    // Without the Lease, nothing records the log generations that the broker used after the snapshot.
+    // Restore the snapshot and also delete the Lease, the only record of the log generations that the broker
+    // used after the snapshot. The broker must still not reuse one of them.
     assert!(broker.process.terminate());
     scene.api::<Lease>().delete("demo-1", &DeleteParams::default()).await.unwrap();
     broker.process.kill_change_restart(|data| {
@@ -182,7 +183,8 @@ async fn a_rollback_that_the_lease_cannot_show_gets_a_new_generation() {
     let before = snapshot(&broker.process);
     produce(&mut broker.process.connect(), broker.topic, 0, batch(10));
     broker.process.kill_change_restart(|data| {
-        // Simulate a snapshot that was taken after the last increase of the `log-mark` counter.
+        // Give the snapshot the current `log-mark` counter, as if it was taken after the counter's last
+        // increment. The counter alone then cannot reveal the rollback.
         fs::copy(data.join("log-mark"), before.path().join("log-mark")).unwrap();
         mirror(before.path(), data);
     });

@@ -130,7 +130,7 @@ async fn soft_deleted_topic_keeps_its_log_when_its_name_is_reused() {
     assert_eq!((&all[0]["name"], &all[0]["id"]), (&json!("orders"), &json!(id)));
     assert!(all[0]["bytes"].as_u64().unwrap() > 0 && all.as_array().unwrap().len() == 1, "{all}");
 
-    // Restore it under another name, after killing the broker.
+    // Kill and restart the broker, and then restore the soft-deleted topic under the name `back`.
     process.kill_and_restart();
     ends(&process, "orders", (0, 0)).await;
     scene.make("back", "demo", None).await;
@@ -156,7 +156,7 @@ async fn soft_deleted_topic_keeps_its_log_when_its_name_is_reused() {
     assert!(data.join("orders-0").exists());
 }
 
-/// KafkaPartitions are lost when the CRDs are deleted, and with them the record of soft deletions.
+/// Deleting the CRDs also deletes the KafkaPartitions, which record which topics were soft-deleted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deleted_topic_is_not_offered_by_name_after_its_deletion_record_is_lost() {
     let Some(assets) = control_plane::assets() else { return };

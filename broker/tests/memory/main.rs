@@ -218,7 +218,7 @@ fn pipelined_requests_wait_in_the_socket() {
     assert_eq!(broker.asked("Fetch"), before + CLIENTS, "only one request per client is handled");
 }
 
-/// The minimum receive rate is defined in `server/frames.rs`.
+/// The minimum rate at which a request must arrive is defined by `MIN_PROGRESS_BYTES` in `milena-net`.
 #[test]
 fn stalled_request_releases_its_memory() {
     let settings = ["queued.max.request.bytes=2097152", "milena.request.progress.ms=2000"];

@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 
 use super::limit::{LIMIT_KIB, peak_kib};
 
-/// Starts a broker with one more listener, and returns its port.
+/// Starts a broker with the additional listener that `flag` enables. Returns the broker and that listener's
+/// port.
 fn start_with_listener(flag: &str) -> (Process, u16) {
     let port = free_ports(1);
     let broker = Process::start(&["--memory-limit", "128Mi", flag, &format!("127.0.0.1:{port}")]);

@@ -184,7 +184,8 @@ fn requests_with_too_many_entries_close_their_connection() {
     let keys = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(""); 250_000]);
     assert!(broker.connect().ask_raw(4, &keys).is_none());
 
-    // Each partition's error message could repeat the topic's name.
+    // The response would be huge if the error message of each of these partitions repeated the long topic
+    // name.
     let topic = elect_leaders_request::TopicPartitions::default()
         .with_topic(name(&"x".repeat(30_000)))
         .with_partitions((0..20_000).collect());

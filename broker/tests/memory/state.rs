@@ -1,4 +1,5 @@
-//! Producer, transaction and group state have budgets that refuse only new producers, transactional ids and groups.
+//! Producer, transaction and group state each have a memory budget. When a budget is full, new producers,
+//! transactional IDs or groups are refused, and existing ones keep working.
 
 use kafka_protocol::{
     ResponseError,
@@ -61,7 +62,7 @@ fn add_partition_as(client: &mut Client, id: TransactionalId, producer: &InitPro
     client.ask(3, &request).results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
 }
 
-/// Writes one batch with `sequence` for each of the producers.
+/// Produces one batch with the sequence number `sequence` for each producer ID in `producers`.
 fn write(
     client: &mut Client,
     producers: std::ops::Range<i64>,

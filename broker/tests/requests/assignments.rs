@@ -58,7 +58,8 @@ fn replicas(three: &Three) -> Vec<Vec<i32>> {
 fn manual_assignment_is_applied() {
     let three = Three::start();
     let wanted: &[(i32, &[i32])] = &[(1, &[1, 2]), (0, &[2, 0])];
-    // INVALID_REQUEST, INVALID_REPLICA_ASSIGNMENT
+    // An assignment combined with a partition count or replication factor gets INVALID_REQUEST (42). A
+    // malformed assignment gets INVALID_REPLICA_ASSIGNMENT (39).
     for numbers in [(2, -1), (-1, 2)] {
         assert_eq!(create(&three, wanted, numbers, false).error_code, 42);
     }

@@ -51,7 +51,7 @@ impl Scene {
     fn told(&self, message: &str, count: usize) -> Vec<Value> {
         wait_for("the audit log has the entries", || {
             let all = fs::read_to_string(self.trail()).unwrap();
-            // The last line may be incomplete.
+            // Skip lines that do not parse, because the broker may still be writing the last line.
             let lines = all.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
             let told: Vec<Value> = lines.filter(|line| line["message"] == message).collect();
             if told.len() >= count { Ok(told) } else { Err(all) }

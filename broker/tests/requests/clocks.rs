@@ -1,5 +1,5 @@
-//! A broker that starts with its clock days ahead. Tests cannot set the clock, so they backdate the broker's
-//! files.
+//! Tests of a broker that starts with its clock set days too far ahead. The tests cannot set the system
+//! clock, so they backdate the broker's files instead.
 
 use std::{
     fs::{self, File},
@@ -42,8 +42,8 @@ fn clock_jump_delays_retention_for_a_day() {
     done(&mut client, TOPIC, "week", &[("retention.ms", SET, "604800000")]);
     done(&mut client, TOPIC, "short", &[("retention.ms", SET, "1")]);
     until_span(&mut client, "short", (1, 1));
-    // New records still expire, whatever the producer's clock, so the disk does not fill. This also shows
-    // that retention has checked every log.
+    // Although the broker distrusts its clock, newly written records still expire, whatever their timestamps,
+    // so the disk does not fill up. Their expiry also proves that retention has checked every log.
     for (time_ms, end) in [(now_ms(), 2), (now_ms() - AHEAD, 3)] {
         produce(&mut client, topics[1], 0, record(time_ms, 10));
         until_span(&mut client, "short", (end, end));
@@ -51,7 +51,8 @@ fn clock_jump_delays_retention_for_a_day() {
     assert_eq!(span(&mut client, "week"), (0, 1));
     assert!(broker.metric("milena_clock_doubted_seconds") >= 8 * 86_400);
 
-    // Simulate a day of uptime, after which the broker trusts the clock.
+    // Edit the broker's record of the clock jump to simulate a day of uptime since the jump. The broker then
+    // trusts the new time.
     broker.kill_change_restart(|data| {
         let noted = fs::read_to_string(data.join(NOTE)).unwrap();
         assert_eq!(noted.lines().count(), 2, "the jump outlasts a restart: {noted}");

@@ -169,7 +169,8 @@ fn an_unclean_election_is_held_only_when_a_client_asks() {
     let nobody = Some(ResponseError::EligibleLeadersNotAvailable);
     assert_eq!(three.elect(UNCLEAN, Some(("t", &[0]))), [(0, nobody)]);
     three.order("start", other);
-    // Creating a topic makes the controller run all pending decisions.
+    // Create an unrelated topic to make the controller run, so that an automatic election would have happened
+    // by now.
     three.create("another", 1, 1, &[]);
     assert_eq!(three.partitions("t")[0].leader_id, -1, "it was not in sync");
     assert_eq!(three.elect(UNCLEAN, Some(("t", &[0]))), [(0, None)]);
@@ -250,7 +251,8 @@ fn longest_log_wins_after_total_power_loss() {
     let length = |dir: &PathBuf| file(dir).map_or(0, |file| file.len());
     let all = dirs(three.0.data.path());
     until("the followers have it", || all.iter().map(length).min() == all.iter().map(length).max());
-    // Only one replica keeps all records, and an ordinary election would not choose it.
+    // After the power loss only the last replica has all records. An ordinary election would not choose that
+    // replica.
     let furthest = three.partitions("t")[0].replica_nodes[2].0;
     three.0.kill_change_restart(|data| {
         for (broker, dir) in dirs(data).iter().enumerate() {

@@ -203,7 +203,7 @@ fn session_lifecycle_and_epochs() {
     let mut gone = session.request(topic, &[], &[]);
     gone.session_id = id;
     session.fails_with(&gone, ResponseError::FetchSessionIdNotFound);
-    // Opening a new session or removing the last partition also closes the session.
+    // A session is also closed when its client opens a new session, or removes the last partition from it.
     (session.id, session.epoch) = (0, 0);
     session.fetch(topic, &[(0, 0)], &[]);
     let first = session.id;
@@ -234,7 +234,8 @@ fn a_newer_request_takes_over() {
         let superseded = while_it_waits(&broker, first, || {
             newer = Some(scope.spawn(|| {
                 let request = second.request(topic, &[], &[]);
-                // The request metric increases just before the request reaches its session.
+                // Retry, because the broker counts the first fetch in its metrics slightly before that fetch
+                // has advanced the session's epoch.
                 wait_for("the first is in the session", || match second.client.ask(VERSION, &request) {
                     answer if answer.error_code == 0 => Ok(answer.responses),
                     answer => Err(answer.error_code),

@@ -42,7 +42,7 @@ fn group_config_applies_immediately() {
 
 #[test]
 fn group_config_overrides_broker_config_and_persists() {
-    // The group does not have to exist.
+    // A group can have configs without existing, and its ID can contain any character.
     const ID: &str = "Größe: a/b\n{c}";
     let mut broker = Process::start(&["--config", "group.consumer.session.timeout.ms=46000"]);
     let mut client = broker.connect();

@@ -71,8 +71,8 @@ fn follower_leaves(partition: &PartitionInfo, follower: i32) -> Vec<u8> {
     [frame(&hello), frame(&asks)].concat()
 }
 
-/// Returns the process's listening ports, except the first (probes and metrics) and the schema registry's,
-/// which is open only if no other test's broker holds it.
+/// Returns the ports that the process listens on, except two: the HTTP port for probes and metrics, and the
+/// schema registry's default port, which may belong to another test's broker instead.
 fn ports(three: &Three) -> Vec<u16> {
     let pid = three.process.pid();
     let own: Vec<String> = fs::read_dir(format!("/proc/{pid}/fd"))
@@ -137,7 +137,7 @@ fn internal_requests_are_rejected_on_every_port() {
     assert_eq!(read(&three, 0), ["0-0", "0-1"]);
 }
 
-/// The kubelet restarts a broker that fails its probes.
+/// Idle connections must not block probes, because the kubelet restarts a broker that fails them.
 #[test]
 fn idle_connections_do_not_block_probes() {
     let broker = Process::start(&[]);
@@ -162,7 +162,8 @@ async fn admitted(port: u16) -> bool {
     introduce(&mut stream, introduction).await.is_ok()
 }
 
-/// Checks Kafka's own inter-broker requests.
+/// Checks that a client cannot send the Kafka requests that are reserved for brokers, such as a commit marker
+/// in WriteTxnMarkers.
 fn ends_of_transactions_are_for_brokers(three: &Three, leader: i32) {
     let refused = ResponseError::ClusterAuthorizationFailed.code();
     let mut client = three.connect(leader).unwrap();

@@ -136,7 +136,8 @@ fn only_the_leader_serves_consumers() {
     let [not_leader, unknown_epoch] =
         [ResponseError::NotLeaderOrFollower, ResponseError::UnknownLeaderEpoch].map(|error| error.code());
     for broker in 0..3 {
-        // A follower starts fetching shortly before the topic appears in its metadata.
+        // A follower can be in sync shortly before the topic appears in its own metadata, so wait for the
+        // topic.
         let missing = ResponseError::UnknownTopicOrPartition.code();
         until("the broker knows the topic", || list_at(&three, broker, -2, -1, -2).0 != missing);
         for (time, offset) in [(-1, 1), (-2, 0), (-3, 0), (-4, 0), (-5, -1), (0, 0)] {

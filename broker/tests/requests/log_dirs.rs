@@ -52,7 +52,7 @@ fn new_replica_uses_the_requested_directory() {
     };
     let has_log = |dir: &PathBuf| dir.join("t-0").exists();
     let other = (0..2).find(|broker| !dirs(*broker).iter().any(has_log)).unwrap();
-    // An empty broker would choose the first directory by default.
+    // Request the second log directory, because a broker without logs would choose the first by default.
     let [first, second] = dirs(other);
     let not_here = ResponseError::ReplicaNotAvailable.code();
     let mut client = Client::connect(process.port + other).unwrap();
@@ -62,8 +62,8 @@ fn new_replica_uses_the_requested_directory() {
     assert!(has_log(&second) && !has_log(&first));
 }
 
-/// The resources are stored in the directory that was listed first. Without them, topics would get default
-/// configs.
+/// Custom resources such as KafkaTopics are stored in the data directory that was listed first. Starting
+/// without that directory would give all topics the default configs.
 #[test]
 fn startup_fails_without_the_resource_directory() {
     let second = tempfile::tempdir().unwrap();
@@ -134,8 +134,8 @@ fn replicas_in_a_failed_directory_are_offline() {
     let mut process = Process::start_several(3, &args);
     let topic = CreatableTopic::default().with_name(name("t")).with_num_partitions(PARTITIONS);
     let request = CreateTopicsRequest::default()
-        // Use one replica. If others were in sync, the broker would re-create its replica in the remaining
-        // directory.
+        // Use a replication factor of 1. With another in-sync replica, the broker would re-create its lost
+        // replica in the remaining log directory instead of reporting it as offline.
         .with_topics(vec![topic.with_replication_factor(1)])
         .with_timeout_ms(TEST_TIMEOUT_MS);
     assert_eq!(process.connect().ask(7, &request).topics[0].error_code, 0);
@@ -158,7 +158,8 @@ fn replicas_in_a_failed_directory_are_offline() {
     });
 }
 
-/// CI reruns these tests with `MILENA_PORTABLE`, so check that the variable has an effect.
+/// CI reruns these tests with `MILENA_PORTABLE` set, which replaces Linux-specific system calls with portable
+/// fallbacks. Checks that the variable really has that effect.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[test]
 fn milena_portable_selects_the_portable_fallbacks() {

@@ -244,7 +244,8 @@ fn replica_count_change_can_be_canceled_per_partition() {
     };
     three.until("each partition has its replica count", own_number);
     until("nothing moves", || moving(&three) == 0);
-    // Creating a topic makes the controller run all pending decisions.
+    // Create an unrelated topic to make the controller run, so that any unwanted reassignment would have
+    // started by now.
     create(&mut three.any(), "another", 1);
     assert_eq!(moving(&three), 0);
     assert!(three.partitions().iter().all(own_number));

@@ -56,14 +56,16 @@ fn empty_replica_is_throttled_but_catches_up_with_faster_producers() {
     three.done(&["stop", &lost.to_string()]);
     three.done(&["start", &lost.to_string()]);
 
-    // An ordinary restart is not throttled, even with the quota used up for hours.
+    // A broker that restarts with its data intact is not throttled, even though the rebuild of the lost
+    // replica has used up the throttle's quota for hours.
     stop(&three, other);
     write(5);
     three.done(&["start", &other.to_string()]);
     until("an ordinary restart is in sync", || is_in_sync(&three, other));
     assert!(copied() <= 6 && !is_in_sync(&three, lost), "{} batches", copied());
 
-    // Produce at 5 times the throttle rate, if the machine can.
+    // The replica must catch up even while records are produced at 5 times the throttle rate, or as close to
+    // that as the machine manages.
     done(&mut three.any(), BROKER, "", &[(RATE, SET, "1000000")]);
     let (begun, mut written) = (std::time::Instant::now(), 0);
     until("it catches up", || {

@@ -163,7 +163,8 @@ fn deleted_records_do_not_come_back_with_another_leader() {
     three.until("all replicas are in sync", all_in_sync);
     let mut writer = Writer { id: 1, partition: 0, sequence: 0 };
     (0..10).for_each(|_| writer.write(&three));
-    // No later write propagates the new log start offset.
+    // Nothing is produced after DeleteRecords, so followers must learn the new log start offset without new
+    // records.
     for (leader, offset) in [("0", 4), ("1", -1)] {
         assert_eq!(three.leader(0).to_string(), leader);
         let start = if offset < 0 { 10 } else { offset };
@@ -176,7 +177,7 @@ fn deleted_records_do_not_come_back_with_another_leader() {
             ![-1, leader.parse().unwrap()].contains(&partition.leader_id.0)
         });
         assert_eq!(earliest_at(&mut three.connect(three.leader(0)).unwrap(), -1), start);
-        // The request does not wait for a stopped broker, which catches up when it restarts.
+        // The next DeleteRecords would not wait for a stopped broker, so restart it and let it catch up.
         three.done(&["start", leader]);
         three.until("all replicas are in sync", all_in_sync);
     }

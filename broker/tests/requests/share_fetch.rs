@@ -1,4 +1,4 @@
-//! Share consumers do not acquire offsets that hold no record for them.
+//! Share consumers skip offsets that have no record to deliver, such as the gaps that compaction leaves.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -34,7 +34,8 @@ fn start() -> (Process, Uuid) {
     (process, topic_id)
 }
 
-/// Joins the group at the start of the log, and returns the offsets of the first fetches that acquire at least `count`.
+/// Joins the share group, and fetches from the start of the log until at least `count` offsets are acquired.
+/// Returns those offsets.
 fn acquire(process: &Process, topic_id: Uuid, max_records: i32, count: usize) -> Vec<i64> {
     let (group_id, member_id) = (StrBytes::from_static_str(NAME), StrBytes::from_static_str("member"));
     let mut client = Cluster(process).coordinator(GROUP_COORDINATOR, NAME);
@@ -86,7 +87,8 @@ fn share_fetch_skips_emptied_batches_and_compaction_gaps() {
     let mut client = process.connect();
     let configs = [("cleanup.policy", SET, "compact"), ("segment.bytes", SET, "1048576")];
     done(&mut client, TOPIC_RESOURCE, NAME, &configs);
-    // Compaction keeps the header of an idempotent producer's last batch, and removes the second batch entirely.
+    // Write three batches with the same keys. Compaction empties the first but keeps its header, because it
+    // is an idempotent producer's last batch. It removes the second batch entirely.
     for batch in [BatchBuilder::new(0).producer(7, 0, 0), BatchBuilder::new(0), BatchBuilder::new(0)] {
         write(&mut client, topic_id, batch, b"0123456789", 1);
     }

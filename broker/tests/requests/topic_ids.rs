@@ -13,8 +13,8 @@ use uuid::Uuid;
 
 const UNKNOWN: Uuid = Uuid::from_u128(7);
 
-/// Returns the names that clients send with an ID. The Java client sends an empty name in Metadata and null
-/// in DeleteTopics.
+/// Returns the values that clients put in the topic name field when they identify a topic by ID. The Java
+/// client sends an empty name in Metadata and null in DeleteTopics.
 fn beside_an_id() -> [Option<TopicName>; 2] {
     [Some(name("")), None]
 }

@@ -77,7 +77,8 @@ fn the_first_write_makes_a_partition_part_of_a_transaction() {
 fn a_partition_that_is_not_part_of_a_transaction_refuses_its_records() {
     let process = Process::start(&ONE_PARTITION);
     create(&mut process.connect(), "sample", 1);
-    // Simulate a client that skips AddPartitionsToTxn. Its transaction would never end on this partition.
+    // Simulate a client that skips AddPartitionsToTxn. If its records were accepted, the coordinator would
+    // never write a commit or abort marker to this partition.
     let producer = Producer::begin(&process, "one");
     assert_eq!(producer.produce("sample", 0, "never", 9), Err(ResponseError::InvalidTxnState.code()));
     let nameless = Producer { id: "", ..producer };
@@ -103,7 +104,7 @@ fn reused_sequence_after_an_abort_is_rejected() {
     until_committed(&Cluster(&process), "sample", 0, &["committed"]);
 }
 
-/// librdkafka, which sends EndTxn v1, treats INVALID_TXN_STATE as fatal.
+/// The error must not be INVALID_TXN_STATE, because librdkafka, which sends EndTxn v1, treats that as fatal.
 #[test]
 fn aborting_an_unstarted_transaction_requires_an_epoch_bump() {
     let process = Process::start(&ONE_PARTITION);
@@ -267,7 +268,8 @@ fn transactions_are_listed_by_pattern_and_duration() {
     assert_eq!(list("orders-(", -1), (ResponseError::InvalidRegularExpression.code(), BTreeSet::new()));
 }
 
-/// After a restart, Flink resumes with the producer ID and epoch before it has negotiated API versions.
+/// After a restart, Flink commits a transaction with its saved producer ID and epoch. It has not negotiated
+/// API versions by then, so it uses the older transaction protocol.
 #[test]
 fn another_process_ends_a_transaction_by_the_older_protocol() {
     let process = Process::start(&ONE_PARTITION);
@@ -276,7 +278,7 @@ fn another_process_ends_a_transaction_by_the_older_protocol() {
     first.write("sample", 0, "a").unwrap();
     let mut resumed = Producer { cluster: Cluster(&process), is_newer: false, ..first };
     resumed.end(true).unwrap();
-    // Retry, as if the first response were lost.
+    // Commit again, as a producer does if the first EndTxn response was lost.
     resumed.end(true).unwrap();
     assert_eq!(resumed.end(false), Err(ResponseError::InvalidTxnState.code()));
     let mut next = Producer::begin(&process, "one").newer();

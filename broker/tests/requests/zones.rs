@@ -56,7 +56,7 @@ fn fetch(client: &mut Client, version: i16, rack: &'static str) -> (i32, bool) {
 }
 
 fn fetch_partition(client: &mut Client, version: i16, rack: &'static str) -> PartitionData {
-    // kafka-python sends the epoch once it has read a record.
+    // Set the last fetched epoch (version 12 and later), as kafka-python does once it has read a record.
     let epoch = if version >= 12 { 0 } else { -1 };
     let partition =
         FetchPartition::default().with_partition_max_bytes(1 << 20).with_last_fetched_epoch(epoch);

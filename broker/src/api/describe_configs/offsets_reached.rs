@@ -1,5 +1,6 @@
-//! The virtual config `milena.offsets.reached`: when a group first committed each of its current offsets. The
-//! group's coordinator serves it, with the same authorization as OffsetFetch.
+//! The virtual config `milena.offsets.reached`: for each committed offset of a group, the time at which the
+//! group first committed that value. The group's coordinator serves this config, with the same authorization
+//! as OffsetFetch.
 
 use kafka_protocol::{
     ResponseError,
@@ -24,8 +25,9 @@ pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, GROUP, OFFSETS_REACHED_SETTING)
 }
 
-/// Lists the group's offsets in the topics that the client may describe. Each row gets the group's commit
-/// interval as a fifth element only if the client asks for it, because older clients reject such rows.
+/// Lists the group's committed offsets in the topics that the client may describe. A row has the topic,
+/// partition, offset and time of the first commit. The group's commit interval is added only if
+/// `with_intervals` is set, because older clients reject rows with five elements.
 pub async fn describe(
     call: &Call,
     coordinators: &Coordinators,
@@ -48,7 +50,7 @@ pub async fn describe(
     )
     .await;
     offsets.retain(|(topic, ..)| call.would_allow(describe, AclResourceType::Topic, topic));
-    let documentation = "Topic, partition, committed offset, and when the group first committed it.";
+    let documentation = "Topic, partition, committed offset, and when the group first committed that offset.";
     if with_intervals {
         return Ok(json_list(call, OFFSETS_REACHED_SETTING, documentation, offsets.iter()));
     }

@@ -106,8 +106,8 @@ impl Fetch {
             Kind::Incremental { session, epoch } => {
                 let mut state = session.state();
                 if state.epoch != *epoch {
-                    // This request may have consumed a wake-up that was meant for the session's newer
-                    // request, so pass it on.
+                    // A newer request has arrived in this fetch session. This request may have consumed a
+                    // wake-up that was meant for the newer request, so repeat the wake-up.
                     state.session.mailbox().pass_on();
                     return Err(ResponseError::InvalidFetchSessionEpoch);
                 }

@@ -33,8 +33,9 @@ enum Route {
 }
 
 impl Appended {
-    /// Returns whether some batches must be proxied, or must wait for a mirror or the schema registry cache.
-    /// If so, the caller must call [`Appended::divert`].
+    /// Returns whether some batches could not be appended at once: they must be proxied to a mirror's source
+    /// cluster, or must wait for a cutover, a failback or a refresh of the schema registry cache. If so, the
+    /// caller must call [`Appended::divert`].
     pub fn is_diverted(&self) -> bool {
         self.is_diverted
     }
@@ -170,7 +171,7 @@ impl Appended {
                 way,
             ) {
                 // The transaction coordinator is holding back new transactions, or has not seen the mirror's
-                // cutover yet.
+                // cutover yet. Both are temporary, so keep the batch and retry.
                 (Some(error), _) if error.code == ResponseError::NotEnoughReplicas => {
                     left.push((batch, Admission::Hold))
                 }

@@ -28,9 +28,10 @@ const KNOWS_ABORTABLE: i16 = 11;
 /// partition.
 const UNVERIFIED: Guard = Guard::Verified { leader_epoch: -1, last_marker: None };
 
-/// The step that must precede a transactional append.
+/// What must happen before the transactional records of a Produce request can be appended.
 pub enum Joins {
-    /// Consult the transaction coordinator.
+    /// Ask the transaction coordinator to verify that the partitions are part of the transaction, or to add
+    /// them.
     Verify {
         /// The partitions that the transaction has not written to yet.
         asked: Membership,
@@ -66,17 +67,20 @@ impl VerificationBuilder {
             && (adds || unasked != Guard::Epoch);
         let Some(now) = asks.then(|| replica.guard(writer(batch))).flatten() else { return unasked };
         if call.admit_producer(replica, batch.producer_id).is_err() {
-            // The budget for producer state is full, so the append will be refused. Keep the partition out of
-            // the transaction, because the transaction marker would create producer state anyway.
+            // The memory budget for producer state is full, so the append will be refused. Do not add the
+            // partition to the transaction, because the commit or abort marker would then create producer
+            // state in the partition after all.
             return unasked;
         }
         self.add(replica, batch);
         if adds { Guard::Epoch } else { now }
     }
 
-    /// Records a batch that is proxied to a mirror's source cluster, so that its partition is added to the
-    /// transaction. The source only verifies the partition and does not add it. The partition is added for
-    /// every batch, because the local log lags behind the source and cannot show whether it was added before.
+    /// Records that the partition of a batch must be added to the transaction before the batch is proxied to
+    /// a mirror's source cluster. The source only verifies that the partition was added, and does not add it.
+    ///
+    /// This is repeated for every batch, because the local log lags behind the source and cannot show whether
+    /// the transaction already includes the partition.
     pub fn note_passed_on(&mut self, call: &Call, replica: &Partition, batch: &BatchHeader) {
         if batch.is_transactional() && call.head.api_version >= ADDS_PARTITIONS {
             self.add(replica, batch);
@@ -160,7 +164,8 @@ pub fn refusal(
     refusal_of(call, refused, &topic.ok()?.name, index)
 }
 
-/// Like [`refusal`], for a topic name.
+/// Converts the transaction coordinator's error for a partition, if any, to an error that the producer
+/// understands. Unlike [`refusal`], it takes the topic's name.
 pub fn refusal_of(call: &Call, refused: &Codes, topic: &Arc<str>, index: i32) -> Option<PartitionError> {
     if refused.is_empty() {
         return None;
@@ -178,8 +183,8 @@ pub fn refusal_of(call: &Call, refused: &Codes, topic: &Arc<str>, index: i32) ->
         Error::NotCoordinator,
     ]) || code == ResponseError::OperationNotAttempted.code()
     {
-        // Producers retry this error. The coordinator returns OPERATION_NOT_ATTEMPTED if it does not know
-        // another topic of the request yet.
+        // These coordinator errors are temporary, so return NOT_ENOUGH_REPLICAS, which producers retry.
+        // OPERATION_NOT_ATTEMPTED means that the coordinator does not know another topic of the request yet.
         ResponseError::NotEnoughReplicas
     } else {
         code.err()?
@@ -191,9 +196,11 @@ pub fn refusal_of(call: &Call, refused: &Codes, topic: &Arc<str>, index: i32) ->
     ))
 }
 
-/// Converts a log error to one that the client can recover from. With one epoch per transaction,
-/// UNKNOWN_PRODUCER_ID can only mean that the log has forgotten a batch that is being retried. Aborting the
-/// transaction gives the producer a new epoch.
+/// Replaces UNKNOWN_PRODUCER_ID from the log with TRANSACTION_ABORTABLE if the producer bumps its epoch in
+/// every transaction (KIP-890).
+///
+/// For such a producer, the error can only mean that the log has forgotten a batch that is being retried. The
+/// producer can recover by aborting the transaction, which gives it a new epoch.
 pub fn as_understood(call: &Call, error: PartitionError) -> PartitionError {
     let has_epoch = call.head.api_version >= ADDS_PARTITIONS;
     match error.code {

@@ -50,8 +50,9 @@ pub async fn create(call: &Call, mirrors: &Arc<Mirrors>, heartbeat: &mut Heartbe
     }
 }
 
-/// Returns whether the heartbeat may be proxied to a mirror's source. The source creates missing topics with
-/// the mirror's permissions, so the client's permissions are checked here.
+/// Returns whether the heartbeat may be proxied to a mirror's source cluster. That cluster would create the
+/// group's missing internal topics with the mirror's credentials, so this broker must check that the client
+/// itself may create them.
 pub async fn may_have_source_create(call: &Call, mirrors: &Mirrors, member: &HeartbeatRequest) -> bool {
     let Some(topology) = &member.topology else { return true };
     if !mirrors.relay.follows_group(&member.group_id) {

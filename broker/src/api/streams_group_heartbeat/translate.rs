@@ -86,8 +86,8 @@ fn pairs(pairs: &[asked::KeyValue]) -> Pairs {
     pairs.iter().map(|pair| (pair.key.to_string(), pair.value.to_string())).collect()
 }
 
-/// Flattens task lists. It stops at one task over the limit, which is enough for the coordinator to reject
-/// the request.
+/// Flattens the per-subtopology task lists of a heartbeat into one list. Keeps at most `MAX_TASKS + 1` tasks,
+/// which is enough for the coordinator to reject a request that has too many.
 fn tasks(lists: &[asked::TaskIds]) -> Vec<Task> {
     let tasks = lists.iter().flat_map(|list| {
         let subtopology: Arc<str> = list.subtopology_id.as_str().into();

@@ -75,8 +75,8 @@ impl Fixture {
         testing::host(&self.broker.peers, &self.partition);
     }
 
-    /// Returns frames that claim to be from broker 1: a fetch, then notice of a newer leader, which makes the
-    /// leader step down.
+    /// Returns replication frames that claim to come from broker 1: a fetch, and then an announcement of a
+    /// newer leader. If they are accepted, broker 0 steps down as leader.
     fn forged(&self) -> Vec<u8> {
         let hello = Hello { follower: FOLLOWER.parse().unwrap(), leader: 0 };
         let (topic, epoch) = (self.partition.topic_id, self.partition.state().leader_epoch);
@@ -176,7 +176,8 @@ async fn the_operator_asks_with_the_key_that_the_lease_names() {
     let mut operator = loop {
         let (key, begun) = (KeyPair::generate().unwrap(), std::time::Instant::now());
         let is_told = async {
-            // The operator connects before its key is in the Lease.
+            // Publish the operator's key only after the operator has started to connect, so that the broker
+            // must wait for the key.
             tokio::time::sleep(Duration::from_millis(50)).await;
             let own = info(Some((1, fixture.keys[0].public())));
             fixture.register(0, BrokerInfo { operator: Some(key.public()), ..own });
@@ -216,7 +217,7 @@ async fn inter_broker_ssl_encrypts_connections() {
     let other = testing::broker_of(&fixture.cluster, 1, &folder, &fixture.keys[1]);
     let config = [("security.inter.broker.protocol".to_owned(), "SSL".into())].into();
     let config = milena_config::BrokerConfig::new(milena_config::Values::new(config).unwrap());
-    // It is enough that one side requires encryption.
+    // Only one of the two brokers requires encryption, which is enough to encrypt their connection.
     fixture.broker.node.set_config(Arc::new(config));
     assert!(reach(&other.peers, 0).await.unwrap().is_encrypted());
 }

@@ -25,9 +25,11 @@ const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time after which a connection's credentials are checked again.
 const LOGIN_LIFETIME: Duration = Duration::from_secs(60);
 
-/// Security configuration derived from one version of the Kafka listeners.
+/// The schema registry's TLS and authentication configuration, derived from the Kafka listeners at one point
+/// in time.
 pub struct Security {
-    /// The Kafka listeners that this configuration was derived from.
+    /// The Kafka listeners that the registry's security configuration was derived from, kept to detect when
+    /// they change.
     served: Option<Arc<ServedListeners>>,
     listeners: Vec<ServedListener>,
     tls: Option<Arc<ServerConfig>>,
@@ -59,7 +61,7 @@ impl Security {
             .mtls_listener()
             .and_then(|listener| listener.tls.as_ref()?.client_authorities.as_deref());
         let shown = security.listeners.iter().find_map(|listener| listener.tls.as_ref());
-        // The control plane has already validated the certificates.
+        // Errors are ignored here, because the control plane has already validated the certificates.
         security.tls = shown.and_then(|tls| {
             server_config_with_optional_client_auth(
                 tls.certificate.as_bytes(),
@@ -161,9 +163,9 @@ impl RegistryClient {
             security.listeners.iter().filter(|it| self.is_encrypted || it.tls.is_none()).collect();
         if listeners.is_empty() {
             let why = if security.listeners.is_empty() {
-                "the registry's listener is not served"
+                "the Kafka listener that the schema registry authenticates with is not open"
             } else {
-                "use https"
+                "the schema registry requires TLS: use https"
             };
             return Err(Denied::openly(why));
         }
@@ -191,7 +193,8 @@ impl RegistryClient {
                     admitted.lifetime.unwrap_or(LOGIN_LIFETIME).min(LOGIN_LIFETIME),
                 ))
             }
-            // Not counted as a failure, because many clients send credentials only after a 401.
+            // A request without credentials does not count as a failed authentication, because many clients
+            // send credentials only after a 401 response.
             Err(denied) if authorization.is_none() && !has_certificate => Err(denied),
             Err(denied) => {
                 let named =

@@ -19,7 +19,8 @@ const KEY: &str = "ca.key";
 /// Maximum size of a PEM file in bytes.
 const MAX_BYTES: u64 = 1024 * 1024;
 
-/// Certificates of a process.
+/// The source of the TLS certificates for the listeners of a standalone process: the user's files, or a
+/// generated CA.
 pub struct Certificates {
     given: Option<(PathBuf, PathBuf)>,
     /// Directory of the CA.
@@ -31,10 +32,11 @@ pub struct Certificates {
 }
 
 impl Certificates {
-    /// Uses the certificate from the command line, or else the CA in the main data directory.
+    /// Selects the server certificate: the files given by `--tls-cert` or `keystore`, or else a certificate
+    /// issued by the CA in the data directory that holds the cluster metadata.
     ///
     /// # Errors
-    /// No data directory is named.
+    /// `--data-dir` names no directory.
     pub fn new(cli: &Cli, keystore: Option<&Path>, names: Vec<String>) -> Result<Certificates, String> {
         let dir = super::main_dir(cli)?.to_owned();
         let given = match (&cli.tls_cert, &cli.tls_key, keystore) {
@@ -94,7 +96,7 @@ impl Certificates {
         let failed = |error: io::Error| format!("cannot write the CA to {}: {error}", self.dir.display());
         if certificate.exists() && key.exists() {
             let authority = Authority::read(&read(&certificate)?, &read(&key)?).map_err(|error| {
-                format!("{}: {error}. Remove it and {KEY} to generate a new CA", certificate.display())
+                format!("{}: {error}. Remove this file and {KEY} to generate a new CA", certificate.display())
             })?;
             let Some(renewed) = authority.renew(now).map_err(|error| error.to_string())? else {
                 return Ok(authority);
@@ -166,6 +168,6 @@ mod tests {
         assert_eq!(fs::metadata(dir.path().join(KEY)).unwrap().permissions().mode() & 0o777, 0o600);
         fs::write(dir.path().join(CERTIFICATE), "none").unwrap();
         let error = Certificates::new(&cli, None, Vec::new()).unwrap().current(1_800_000_000).unwrap_err();
-        assert!(error.contains("Remove it"), "{error}");
+        assert!(error.contains("Remove this file"), "{error}");
     }
 }

@@ -37,7 +37,8 @@ pub struct Fleet {
     embedded: Arc<Embedded>,
     /// Startup configuration shared by all brokers.
     values: Arc<Values>,
-    /// Broker IDs in port order. The first broker uses the data directory itself.
+    /// Broker IDs, in the order of their ports. The first broker stores its logs directly in the data
+    /// directory, and the others in subdirectories named `broker.<id>`.
     ids: Vec<i32>,
     running: BTreeMap<i32, Running>,
     stopped: Vec<i32>,
@@ -134,10 +135,10 @@ impl Fleet {
             return Err(format!("broker {id} is the last running broker: stop the process instead (Ctrl-C)"));
         }
         let Some(running) = self.running.remove(&id) else {
-            return Err(format!("there is no broker {id} here"));
+            return Err(format!("there is no broker {id} in this process"));
         };
         running.hand_over(|| self.change(id, Liveness::Alive, true)).await;
-        // Stop replication first, so that no leader waits for this broker.
+        // Stop fetching from leaders first, so that no leader waits for this follower while it shuts down.
         running.broker().peers.replication.stop();
         self.change(id, Liveness::Dead, false);
         running.stop().await;
@@ -177,7 +178,8 @@ impl Fleet {
         Ok(())
     }
 
-    /// Opens a broker's directories, retrying while its previous tasks still hold the locks.
+    /// Opens the log directories of a broker that is being restarted. Retries while tasks from its previous
+    /// run still hold the directory locks.
     async fn open(&self, paths: &[PathBuf], id: i32) -> Result<Arc<LogDirs>, String> {
         let begun = Instant::now();
         loop {
@@ -204,7 +206,8 @@ impl Fleet {
     }
 }
 
-/// Probes of all brokers in this process.
+/// The running brokers of this process, shared with the HTTP server (for probes and metrics) and the mirror
+/// tasks.
 #[derive(Default)]
 pub struct Probes(Mutex<Vec<Arc<Broker>>>);
 

@@ -10,9 +10,9 @@ use crate::cli::Cli;
 /// Maximum ID of the first broker, which leaves room for consecutive IDs after it.
 const LARGEST_NODE_ID: i32 = i32::MAX - 1000;
 
-/// The configured IDs.
+/// The broker IDs and the cluster ID for a new data directory, from `node.id` and `cluster.id`.
 pub struct NewIds {
-    /// The first broker's ID, or one ID per broker.
+    /// The values of `node.id`: either only the first broker's ID, or the IDs of all brokers.
     nodes: Vec<i32>,
     cluster: Option<String>,
 }
@@ -32,7 +32,10 @@ impl NewIds {
         let nodes = cli.take_setting("node.id").map(|text| text.split(',').map(node).collect());
         let cluster = cli.take_setting("cluster.id").map(|text| {
             ids::decode(&text).map(ids::encode).ok_or_else(|| {
-                format!("--config cluster.id: '{text}' is not 22 letters, digits, - and _, as kafka-storage.sh random-uuid prints")
+                format!(
+                    "--config cluster.id: '{text}' is not a valid cluster ID (22 letters, digits, - or _); \
+                     generate one with kafka-storage.sh random-uuid"
+                )
             })
         });
         Ok(NewIds { nodes: nodes.transpose()?.unwrap_or_default(), cluster: cluster.transpose()? })

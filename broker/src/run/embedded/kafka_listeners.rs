@@ -135,8 +135,8 @@ fn listener(
     Ok(Listener { name, port, kind, tls, authentication, configuration: None })
 }
 
-const MECHANISMS: &str =
-    "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512; for tokens apply a KafkaCluster with spec.listeners";
+const MECHANISMS: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512; for OAUTHBEARER, pass a KafkaCluster with \
+                          spec.listeners to --apply";
 
 fn requires_certificates(client_auth: Option<&str>) -> Result<bool, String> {
     match client_auth {
@@ -147,7 +147,7 @@ fn requires_certificates(client_auth: Option<&str>) -> Result<bool, String> {
 }
 
 fn local_address(host: &str) -> Result<IpAddr, String> {
-    let allowed = "an address of this machine, localhost, or nothing for all addresses";
+    let allowed = "an IP address of this machine, localhost, or an empty host for all addresses";
     match host {
         "" => Ok(Ipv4Addr::UNSPECIFIED.into()),
         "localhost" => Ok(Ipv4Addr::LOCALHOST.into()),

@@ -70,10 +70,12 @@ impl Listeners {
                 [plain].into_iter().chain(wants_tls.then(|| listener("ssl", next, true))).collect()
             }
         };
-        // A broker restarted by command binds all its ports on the first listener's address.
+        // With several brokers, all listeners must share one IP address, because `milena-broker start` binds
+        // all ports of a restarted broker on the first listener's address.
         if brokers.len() > 1 && kafka.addresses.values().any(|address| *address != cli.listen.ip()) {
             return Err(
-                "listeners: with several brokers, all listeners must use the same address and different ports"
+                "--config listeners: with several brokers, all listeners must use the same address and \
+                 different ports"
                     .to_owned(),
             );
         }
@@ -104,7 +106,8 @@ impl Listeners {
         self.all.first().map_or(0, |(_, port)| *port)
     }
 
-    /// Binds a broker's remaining ports, so that they accept connections as early as its lowest port.
+    /// Binds a broker's ports for all listeners except the first, so that all its ports accept connections
+    /// from the same moment.
     ///
     /// # Errors
     /// A port is in use.

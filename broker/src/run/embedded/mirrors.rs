@@ -27,9 +27,10 @@ use crate::reports::mirror_reports;
 const FILE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// File polling interval while no file contains a mirror.
 const IDLE_FILE_POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Time that a mirror must be absent from the files before it is deleted.
+/// Time for which a KafkaMirror must be missing from the `--apply` files before it is deleted.
 const DELETION_DELAY: Duration = Duration::from_secs(2);
-/// Maximum interval between collections of the brokers' mirror reports, which are cheap within one process.
+/// Maximum interval at which the brokers' mirror progress reports are collected. It can be short, because all
+/// brokers run in this process.
 const MAX_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Starts the mirror tasks. Dropping the returned set stops them.
@@ -63,8 +64,9 @@ type Stamp = Option<(SystemTime, u64)>;
 /// A manifest file that was passed to `--apply`.
 pub struct AppliedFile {
     path: PathBuf,
-    /// The file's modification time and length at the last read and at the last poll.
+    /// The file's modification time and length when it was last read.
     read: Stamp,
+    /// The file's modification time and length when it was last polled.
     seen: Stamp,
     /// The KafkaMirrors and Secrets in the file.
     followed: Vec<Manifest>,

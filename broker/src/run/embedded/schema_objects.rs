@@ -11,7 +11,7 @@ use super::fleet::Probes;
 
 /// Time limit per schema. The registry may first have to create its topic and wait for a leader.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(120);
-/// Delay between attempts.
+/// Delay between attempts to register a schema.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Returns the KafkaSchemas among the manifests.
@@ -23,10 +23,10 @@ pub fn among(manifests: &[Manifest]) -> Vec<KafkaSchema> {
     manifests.iter().filter_map(schema).collect()
 }
 
-/// Registers the schemas, and prints those that created a version.
+/// Registers the KafkaSchemas, and prints a line for each that added a new schema version.
 ///
 /// # Errors
-/// The first rejection. Schemas registered before it are kept.
+/// The registry rejected a schema. Schemas that were registered before it are kept.
 pub async fn register(objects: Vec<KafkaSchema>, brokers: &Probes) -> Result<(), String> {
     let Some(broker) = brokers.running().into_iter().next() else { return Ok(()) };
     for object in sort_by_references(objects.iter().collect()) {

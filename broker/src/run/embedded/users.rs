@@ -48,7 +48,8 @@ pub async fn set_passwords(embedded: &Embedded, dir: &Path, cli: &Cli) -> Result
             set(name, UserCredentials::default()).await?;
         }
     }
-    // Write the list first, so that a crash cannot leave a password for an unlisted user.
+    // Save the list of `--user` names before setting their passwords. Otherwise a crash could leave a
+    // password for a user that is not in the list, and no later start would remove it.
     if names != before {
         write(GIVEN_USERS_FILE, &names)?;
     }
@@ -130,7 +131,11 @@ impl Authorizer {
         let mut cluster = embedded.cluster();
         if has_cluster || embedded.is_applied() {
             return match wanted.is_some() && cluster.spec.authorization.is_none() {
-                true => Err("--config authorizer.class.name: set spec.authorization in the applied KafkaCluster instead".to_owned()),
+                true => {
+                    Err("--config authorizer.class.name cannot enable authorization for a KafkaCluster from \
+                         --apply: set spec.authorization in the KafkaCluster instead"
+                        .to_owned())
+                }
                 false => Ok(()),
             };
         }

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 /// rolling restart, which may be what fixes the replication.
 const STALLED_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Catch-up progress since the start.
+/// Tracks how far a broker has come in rejoining the ISRs of its partitions since it started.
 #[derive(Debug, Default)]
 pub struct CatchUp(Mutex<Stage>);
 

@@ -44,7 +44,8 @@ const CLUSTER: i16 = 31;
 const TRANSACTIONAL_ID: i16 = 53;
 const UNKNOWN_ID: i16 = 100;
 
-/// Returns the names of the two existing topics and two that do not exist.
+/// Returns four topic names: an existing and a missing topic that the client may not describe, and an
+/// existing and a missing topic that it may describe.
 fn four(topics: &Topics) -> [String; 4] {
     [topics.secret.clone(), "absent".to_owned(), topics.seen.clone(), "seen-absent".to_owned()]
 }

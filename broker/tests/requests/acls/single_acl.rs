@@ -15,8 +15,8 @@ use super::{
     commit, name, refused, text, topic, wait_for,
 };
 
-/// Each line has a resource type, an operation, and the APIs that this ACL allows. Created topics persist, so
-/// the ACLs that allow creation come last.
+/// The expected results. Each line has the resource type and operation of one ACL, and the APIs that this ACL
+/// allows. ACLs that allow creating topics come last, because the created topics would affect later lines.
 const OPENS: &str = include_str!("single_acl.txt");
 
 /// Resource types, starting at Kafka's code 2.
@@ -48,7 +48,8 @@ const REFUSALS: [i16; 4] = [29, 30, 31, 53];
 fn opened(broker: &Guarded, topics: &refused::Topics) -> BTreeSet<String> {
     let more = |case: &&refused::Case| {
         let mut client = broker.connect(RESTRICTED_HOST);
-        // A case panics if the response reveals more than the baseline allows.
+        // A test case panics if the response reveals more than it should without the ACL under test. That
+        // also counts as allowed.
         let Ok(answer) = catch_unwind(AssertUnwindSafe(|| (case.ask)(&mut client, topics))) else {
             return true;
         };
@@ -103,8 +104,8 @@ fn each_acl_allows_the_same_apis_as_in_kafka() {
         revoke_acls(&mut admin);
         let ((secret, secret_id), (seen, seen_id)) = (topic(&mut admin, "secret"), topic(&mut admin, "seen"));
         assert_eq!(commit(&mut admin, "hidden", &secret), 0);
-        // Kafka applies a request's ACLs atomically, but only after it responds. Add an extra ACL to the
-        // request, and wait until it is visible.
+        // Kafka applies all ACLs of a request at once, but only after it has responded. To tell when they are
+        // in effect, include an extra ACL for a unique group, and wait until that ACL works.
         let mark = format!("mark for {right}");
         broker.allow(&[
             acl(kind, resource, LITERAL, operation, &host),

@@ -21,10 +21,10 @@ use crate::{page::ConsoleHost, process::BrokerProcess, traffic::Recorder};
 /// the limit a new connection evicts another, so that probes are always answered.
 const MAX_CONNECTIONS: usize = 256;
 /// Maximum number of concurrent console requests. Others wait, without delaying probes.
-const MAX_PAGE_REQUESTS: usize = 16;
+const MAX_CONSOLE_REQUESTS: usize = 16;
 /// Maximum number of concurrent console requests that have a body. They are limited separately, so that slow
 /// uploads cannot block other console requests.
-const MAX_PAGE_CHANGES: usize = 4;
+const MAX_CONSOLE_UPLOADS: usize = 4;
 /// HTTP server config. It allows large headers, because they may include bearer tokens and proxy cookies.
 const HTTP: ServerConfig = ServerConfig { max_head_bytes: 64 * 1024, ..ServerConfig::DEFAULT };
 
@@ -45,8 +45,8 @@ pub async fn serve(listener: Listener, process: Arc<dyn BrokerProcess>) {
         process,
         traffic,
         page,
-        page_requests: Semaphore::new(MAX_PAGE_REQUESTS),
-        page_changes: Semaphore::new(MAX_PAGE_CHANGES),
+        page_requests: Semaphore::new(MAX_CONSOLE_REQUESTS),
+        page_changes: Semaphore::new(MAX_CONSOLE_UPLOADS),
     });
     let places = PendingConnections::default();
     loop {

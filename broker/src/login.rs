@@ -275,7 +275,7 @@ impl Login {
         let head = RequestHead::parse(&mut frame).map_err(silent)?;
         match (stage, ApiKey::try_from(head.api_key)) {
             (Stage::Greeting | Stage::Done, Ok(ApiKey::SaslHandshake)) => {
-                self.take_mechanism(logins, &head, frame)
+                self.answer_handshake(logins, &head, frame)
             }
             (Stage::Exchange { exchange, .. }, Ok(ApiKey::SaslAuthenticate)) => {
                 let request: SaslAuthenticateRequest = decode(&head, frame)?;
@@ -306,7 +306,7 @@ impl Login {
     }
 
     /// Answers SaslHandshake, which names a mechanism.
-    fn take_mechanism(
+    fn answer_handshake(
         &mut self,
         logins: &Logins,
         head: &RequestHead,

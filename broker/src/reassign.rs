@@ -46,7 +46,7 @@ pub async fn reassign(
             }
         }
     }
-    let replicas = new_count(topic, &moves);
+    let replicas = new_replication_factor(topic, &moves);
     moves.retain(|index, target| {
         topic.partition(*index).is_some_and(|state| state.target() != *target || replicas.is_some())
     });
@@ -115,7 +115,7 @@ fn check(
 ///
 /// Otherwise, or if the spec sets no replication factor, returns `None`. The control plane then does not
 /// adjust the partitions' replica counts.
-fn new_count(topic: &Topic, moves: &BTreeMap<i32, Vec<i32>>) -> Option<i32> {
+fn new_replication_factor(topic: &Topic, moves: &BTreeMap<i32, Vec<i32>>) -> Option<i32> {
     let count = |index: i32| match moves.get(&index) {
         Some(target) => target.len(),
         None => topic.partition(index).map_or(0, |state| state.target().len()),

@@ -43,7 +43,7 @@ static PARSING: Mutex<()> = Mutex::const_new(());
 
 /// Takes the process-wide lock for parsing or listing schemas, if this request may need to do either. The
 /// guard must not be held across I/O.
-async fn parsing_turn(request: &Request) -> Option<MutexGuard<'static, ()>> {
+async fn lock_for_parsing(request: &Request) -> Option<MutexGuard<'static, ()>> {
     if request.may_use_much_memory() { Some(PARSING.lock().await) } else { None }
 }
 

@@ -50,7 +50,7 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
     if call.head.api_version >= 3 {
         let (name, version) = (&request.client_software_name, &request.client_software_version);
         let names_both_or_neither = request.cluster_id.is_some() == (request.node_id != NO_NODE);
-        if !(is_software(name) && is_software(version) && names_both_or_neither) {
+        if !(is_valid_software_field(name) && is_valid_software_field(version) && names_both_or_neither) {
             return ApiVersionsResponse::default().with_error_code(ResponseError::InvalidRequest.code());
         }
         *call.peer().software.lock() = Some((name.to_string(), version.to_string()));
@@ -120,7 +120,7 @@ pub fn unsupported(call: &Call) -> Answer {
 
 /// Returns whether `text` is a valid software name or version: alphanumeric, with `-` and `.` only inside
 /// (KIP-511).
-fn is_software(text: &str) -> bool {
+fn is_valid_software_field(text: &str) -> bool {
     let word = |c: char| c.is_ascii_alphanumeric();
     text.starts_with(word) && text.ends_with(word) && text.chars().all(|c| word(c) || c == '-' || c == '.')
 }

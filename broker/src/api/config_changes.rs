@@ -114,9 +114,9 @@ async fn apply_to_topic(
         Some(shown(&changes)),
     );
     let id = topic.id;
-    let shown = call
-        .node
-        .wait_for(APPLY_TIMEOUT, |view| is_made(&changes, &view.image.topic_by_id(id)?.config).then_some(()));
+    let shown = call.node.wait_for(APPLY_TIMEOUT, |view| {
+        are_changes_applied(&changes, &view.image.topic_by_id(id)?.config).then_some(())
+    });
     shown.await.ok_or_else(late)
 }
 
@@ -146,7 +146,7 @@ pub async fn apply_to_brokers(
             *given = broker_setting(name).map_or_else(|| given.clone(), |row| row.kind.canonical(given));
         }
     }
-    if validate_only || is_made(&changes, set) {
+    if validate_only || are_changes_applied(&changes, set) {
         return Ok(());
     }
     let one = (scope == Scope::OneBroker).then_some(call.node.id);
@@ -155,7 +155,7 @@ pub async fn apply_to_brokers(
     let in_force = call.node.wait_for(APPLY_TIMEOUT, |_| {
         let layers = call.node.config().layers.clone();
         let now = if one.is_some() { &layers.own } else { &layers.all };
-        is_made(&changes, now.all()).then_some(())
+        are_changes_applied(&changes, now.all()).then_some(())
     });
     in_force.await.ok_or_else(late)
 }
@@ -177,7 +177,7 @@ async fn apply_to_group(
     drop_redundant_deletions(&set, &mut changes);
     let after = after(&set, &changes);
     settings::check_group_config(&after, config.values.all()).map_err(invalid)?;
-    if validate_only || is_made(&changes, &set) {
+    if validate_only || are_changes_applied(&changes, &set) {
         return Ok(());
     }
     // Check the size limit for all group configs only if a key is set. Removing keys cannot exceed it.
@@ -195,7 +195,7 @@ async fn apply_to_group(
     call.audit_change(AclOperation::AlterConfigs, format_args!("group/{name}"), Some(shown(&changes)));
     let in_force = call.node.wait_for(APPLY_TIMEOUT, |_| {
         let layers = call.node.config().layers.clone();
-        is_made(&changes, layers.groups.get(name).unwrap_or(&Config::new())).then_some(())
+        are_changes_applied(&changes, layers.groups.get(name).unwrap_or(&Config::new())).then_some(())
     });
     in_force.await.ok_or_else(late)
 }
@@ -207,7 +207,7 @@ fn drop_redundant_deletions(set: &Config, changes: &mut ConfigChanges) {
     changes.retain(|name, value| value.is_some() || set.contains_key(name));
 }
 
-fn is_made(changes: &ConfigChanges, now: &Config) -> bool {
+fn are_changes_applied(changes: &ConfigChanges, now: &Config) -> bool {
     changes.iter().all(|(name, value)| now.get(name).map(|now| now.as_str()) == value.as_deref())
 }
 

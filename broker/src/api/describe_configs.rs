@@ -193,9 +193,9 @@ fn describe(
             check_broker_name(call, name)?;
             let layers = call.node.config().layers.clone();
             if name.is_empty() {
-                return Ok(settings_of_all(&layers));
+                return Ok(describe_cluster_defaults(&layers));
             }
-            let mut all = settings_of_one(&layers);
+            let mut all = describe_broker_config(&layers);
             all.extend(broker_identity::describe(call));
             all.sort_by(|one, other| one.name.cmp(&other.name));
             Ok(all)
@@ -275,7 +275,7 @@ fn with_defaults<'a>(mut synonyms: Vec<Effective<'a>>, values: &'a Values) -> Ve
 }
 
 /// Describes the dynamic cluster-wide defaults that are set.
-fn settings_of_all(layers: &Layers) -> Vec<DescribeConfigsResourceResult> {
+fn describe_cluster_defaults(layers: &Layers) -> Vec<DescribeConfigsResourceResult> {
     let [_, all, _] = layers.sorted();
     let set = BROKER_SETTINGS.iter().filter_map(|setting| Some((setting, all.config.get(setting.name)?)));
     set.map(|(setting, value)| {
@@ -290,7 +290,7 @@ fn settings_of_all(layers: &Layers) -> Vec<DescribeConfigsResourceResult> {
 }
 
 /// Describes all config keys of this broker, except throttle rates that are not set.
-fn settings_of_one(layers: &Layers) -> Vec<DescribeConfigsResourceResult> {
+fn describe_broker_config(layers: &Layers) -> Vec<DescribeConfigsResourceResult> {
     let sorted = layers.sorted();
     BROKER_SETTINGS
         .iter()

@@ -110,7 +110,7 @@ fn judge(
         );
     };
     let lives = |broker: i32| image.live_broker(broker).is_some();
-    if has_what_is_wanted(state, kind) {
+    if needs_no_election(state, kind) {
         return refuse(
             ResponseError::ElectionNotNeeded,
             format!("{}-{index} needs no election: {state}", topic.name),
@@ -137,7 +137,7 @@ fn judge(
     }
 }
 
-fn has_what_is_wanted(state: &PartitionState, kind: ElectionType) -> bool {
+fn needs_no_election(state: &PartitionState, kind: ElectionType) -> bool {
     match kind {
         ElectionType::Preferred => state.leader.is_some() && state.leader == state.replicas.first().copied(),
         ElectionType::Unclean => state.leader.is_some(),
@@ -162,7 +162,7 @@ async fn hold(
         let outcome = |wish: &ElectionRequest| {
             let state = topic?.partition(wish.partition)?;
             let moved = Some(state.leader_epoch) > wish.leader_epoch;
-            moved.then(|| (wish.partition, judge_outcome(state, wish.kind)))
+            moved.then(|| (wish.partition, check_election_result(state, wish.kind)))
         };
         wishes.iter().filter_map(outcome).collect::<HashMap<_, _>>()
     };
@@ -176,8 +176,8 @@ async fn hold(
 }
 
 /// Checks that the partition's new state is the result that was requested.
-fn judge_outcome(state: &PartitionState, kind: ElectionType) -> Result<(), Refusal> {
-    if has_what_is_wanted(state, kind) {
+fn check_election_result(state: &PartitionState, kind: ElectionType) -> Result<(), Refusal> {
+    if needs_no_election(state, kind) {
         return Ok(());
     }
     let code = match kind {

@@ -73,7 +73,7 @@ async fn answer_in_time(
         if let Some(answered) = fetch.look(&view, &asking, min_bytes, is_late)? {
             let session_id = fetch.end(call, fetch_sessions, &view);
             let confirmed =
-                asking.nearby.as_ref().is_some_and(Nearby::needs_confirming).then_some(call.node.id);
+                asking.nearby.as_ref().is_some_and(Nearby::needs_read_replica_hint).then_some(call.node.id);
             return Ok(answer(call, &view, answered, session_id, &request.rack_id, confirmed));
         }
         drop(reserved);

@@ -184,7 +184,7 @@ async fn look(
         return Err(PartitionError::unauthorized(index));
     }
     if twice.contains(&index) {
-        return Err(asked_twice(index));
+        return Err(duplicate_partition_error(index));
     }
     let late =
         |_| PartitionError::new(index, ResponseError::RequestTimedOut, "the bucket did not respond in time");
@@ -217,7 +217,7 @@ fn repeated(asked: &[ListOffsetsPartition]) -> HashSet<i32> {
     asked.iter().map(|asked| asked.partition_index).filter(|index| !seen.insert(*index)).collect()
 }
 
-fn asked_twice(index: i32) -> PartitionError {
+fn duplicate_partition_error(index: i32) -> PartitionError {
     PartitionError::new(
         index,
         ResponseError::InvalidRequest,

@@ -70,7 +70,7 @@ pub async fn handle(
         knows_group_id_not_found: call.head.api_version >= KNOWS_GROUP_ID_NOT_FOUND,
         topics,
     };
-    if !commit.topics.is_empty() && !fill_passed(&mut answers, mirrors.relay.commit(&commit, None).await) {
+    if !commit.topics.is_empty() && !fill_proxied(&mut answers, mirrors.relay.commit(&commit, None).await) {
         fill(&mut answers, commit_to(coordinators, commit).await);
     }
     if caught_up.is_err() {
@@ -192,7 +192,7 @@ pub fn fill(answers: &mut [OffsetCommitResponseTopic], outcome: Result<Vec<Commi
 }
 
 /// Like [`fill`], for a commit that was proxied to a mirror's source. Returns false if it was not proxied.
-pub fn fill_passed(answers: &mut [OffsetCommitResponseTopic], passed: Result<Codes, NotProxied>) -> bool {
+pub fn fill_proxied(answers: &mut [OffsetCommitResponseTopic], passed: Result<Codes, NotProxied>) -> bool {
     let (codes, of_others) = match passed {
         Ok(codes) => (codes, 0),
         Err(NotProxied::Failed(code)) => (Codes::new(), code),

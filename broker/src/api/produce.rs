@@ -325,7 +325,7 @@ fn append(
             true => Ok(()),
             false => check_records(&call.node, &replica, demands, batch, registry),
         })
-        .map_err(|error| transactions::as_understood(call, error))?;
+        .map_err(|error| transactions::to_recoverable_error(call, error))?;
     call.count_produced(&replica, produced.bytes);
     call.node.metrics.batches_in.inc();
     Ok((replica, produced))

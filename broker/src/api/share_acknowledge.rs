@@ -69,7 +69,7 @@ async fn answer(
             ));
         }
     }
-    let taken = take_all(call, queues, (&*session, &*settings), read).await;
+    let taken = apply_acknowledgements(call, queues, (&*session, &*settings), read).await;
     if epoch == FINAL_EPOCH {
         queues.close_session(&session);
     }
@@ -143,7 +143,7 @@ pub async fn prefetch_permissions(call: &Call, view: &View, ids: Vec<Uuid>) {
 
 /// Applies a consumer's parsed acknowledgements to the share partitions that this broker leads, without
 /// waiting for the share coordinator to store them.
-pub async fn take_all(
+pub async fn apply_acknowledgements(
     call: &Call,
     queues: &Queues,
     (session, settings): (&Session, &Settings),

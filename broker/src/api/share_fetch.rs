@@ -28,8 +28,8 @@ use tokio::{
 use super::{
     Call, endpoint, request_wait,
     share_acknowledge::{
-        Taken, check_consumer, code_and_message, leader_for, prefetch_permissions, read_batches, take_all,
-        written,
+        Taken, apply_acknowledgements, check_consumer, code_and_message, leader_for, prefetch_permissions,
+        read_batches, written,
     },
 };
 
@@ -83,7 +83,7 @@ async fn answer(
     };
     let settings = queues.settings(group_id);
     update_session(call, &session, request)?;
-    let taken = take_all(call, queues, (&*session, &*settings), read).await;
+    let taken = apply_acknowledgements(call, queues, (&*session, &*settings), read).await;
     let found = if epoch == FINAL_EPOCH {
         queues.close_session(&session);
         Vec::new()

@@ -38,7 +38,7 @@ pub async fn handle(
         Ok(member) => member,
         Err(refusal) => return refused(refusal),
     };
-    if !internal_topics::may_have_source_create(call, mirrors, &member).await {
+    if !internal_topics::may_create_topics_at_source(call, mirrors, &member).await {
         let message = "This group's missing internal topics would be created in a mirror's source cluster, \
                        but the client lacks the Create permission on them.";
         return refused(Refusal { error: Error::TopicAuthorizationFailed, message: message.to_owned() });

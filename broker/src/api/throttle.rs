@@ -41,7 +41,7 @@ const STARTS_WITH_THROTTLE_TIME: &[(ApiKey, i16, i16)] = &[
 
 /// For each API, the first version that gets THROTTLING_QUOTA_EXCEEDED if the client exceeds its controller
 /// mutation rate (KIP-599). Requests in older versions are only delayed.
-const REFUSED_FROM: &[(ApiKey, i16)] =
+const REPORTS_QUOTA_EXCEEDED: &[(ApiKey, i16)] =
     &[(ApiKey::CreateTopics, 6), (ApiKey::DeleteTopics, 5), (ApiKey::CreatePartitions, 3)];
 
 /// Size of a response's length prefix and correlation ID, in bytes.
@@ -116,7 +116,7 @@ impl Call {
         let head = &self.head;
         let refuses = |(key, from): &(ApiKey, i16)| *key as i16 == head.api_key && head.api_version >= *from;
         let quota = Quota::ControllerMutationRate;
-        if REFUSED_FROM.iter().any(refuses) && !self.record_quota_usage(&[(quota, 0.0)]).is_zero() {
+        if REPORTS_QUOTA_EXCEEDED.iter().any(refuses) && !self.record_quota_usage(&[(quota, 0.0)]).is_zero() {
             let message = "The throttling quota has been exceeded.";
             return Err(Refusal::new(ResponseError::ThrottlingQuotaExceeded, message));
         }

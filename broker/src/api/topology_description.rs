@@ -14,7 +14,7 @@ use milena_protocol::messages::{
 use super::{Call, streams_group_heartbeat::check_member, strings::text};
 
 /// The request version in which a topology description is encoded for storage.
-const KEPT_VERSION: i16 = 0;
+const STORAGE_VERSION: i16 = 0;
 const MAX_BYTES: usize = 1024 * 1024;
 
 const SOURCE: i8 = 1;
@@ -62,7 +62,7 @@ fn check(request: &Request) -> Result<Bytes, String> {
         return Err("Global store must be composed of a source and a processor node.".to_owned());
     }
     let mut bytes = Vec::<u8>::new();
-    if request.encode(&mut bytes, KEPT_VERSION).is_err() || bytes.len() > MAX_BYTES {
+    if request.encode(&mut bytes, STORAGE_VERSION).is_err() || bytes.len() > MAX_BYTES {
         return Err(format!("The topology description is larger than {MAX_BYTES} bytes."));
     }
     Ok(bytes.into())
@@ -70,7 +70,7 @@ fn check(request: &Request) -> Result<Bytes, String> {
 
 /// Decodes a stored topology description into the type of the StreamsGroupDescribe response.
 pub fn read(mut kept: Bytes) -> Option<shown::TopologyDescription> {
-    let description = Request::decode(&mut kept, KEPT_VERSION).ok()?.topology_description;
+    let description = Request::decode(&mut kept, STORAGE_VERSION).ok()?.topology_description;
     let parts = description.subtopologies.into_iter().map(|part| shown::TopologyDescriptionSubtopology {
         subtopology_id: part.subtopology_id,
         nodes: part.nodes.into_iter().map(node).collect(),

@@ -35,7 +35,7 @@ use milena_protocol::messages::{
 use super::{
     Call,
     offset_commit::{
-        fill, fill_passed, has_partitions, may_not_commit, name_by_id, prefetch_read_permissions,
+        fill, fill_proxied, has_partitions, may_not_commit, name_by_id, prefetch_read_permissions,
         retry_unknown, split,
     },
     strings::owned,
@@ -113,11 +113,11 @@ pub async fn handle(
         Ok(_) if commit.topics.is_empty() => {}
         Ok(guard) => {
             let transaction = InTransaction { id, producer, guard, version };
-            if !fill_passed(&mut answers, mirrors.relay.commit(&commit, Some(transaction)).await) {
+            if !fill_proxied(&mut answers, mirrors.relay.commit(&commit, Some(transaction)).await) {
                 fill(&mut answers, commit_for(coordinators, commit, producer, guard).await);
             }
         }
-        Err(code) => _ = fill_passed(&mut answers, Err(NotProxied::Failed(code))),
+        Err(code) => _ = fill_proxied(&mut answers, Err(NotProxied::Failed(code))),
     }
     response(answers)
 }

@@ -134,7 +134,7 @@ impl Housekeeping {
 
     /// Schedules a checkpoint after a replica was removed. Checkpoints are rewritten in full from the
     /// remaining replicas.
-    pub fn replica_is_gone(&mut self) {
+    pub fn schedule_checkpoint(&mut self) {
         self.since_checkpoint = Duration::MAX;
     }
 

@@ -42,7 +42,7 @@ use super::{
 /// Maximum number of threads that apply leadership changes.
 const THREADS: usize = 8;
 /// Minimum number of replicas per thread when leadership changes are applied in parallel.
-const FEW_REPLICAS: usize = 16;
+const MIN_REPLICAS_PER_THREAD: usize = 16;
 /// Interval of the housekeeping timer.
 const TICK: Duration = Duration::from_secs(1);
 /// Housekeeping ticks between attempts to open a log that failed to open.
@@ -366,7 +366,7 @@ impl Manager {
                     close_soft_deleted(replica, dir);
                 }
                 self.peers.assign(replica);
-                self.housekeeping.replica_is_gone();
+                self.housekeeping.schedule_checkpoint();
             }
             if let Some(closed_topics) = &mut self.closed_topics {
                 closed_topics.insert(id);
@@ -389,7 +389,7 @@ impl Manager {
 
     fn delete(&mut self, replica: &Partition) {
         let readers = replica.take_log().map(|mut log| log.delete()).unwrap_or_default();
-        self.housekeeping.replica_is_gone();
+        self.housekeeping.schedule_checkpoint();
         let tp = TopicPartition::new(replica.topic.clone(), replica.index);
         let Some(dir) = self.dirs.in_service().find(|dir| replica.lies_in(dir)) else { return };
         match dir.delete_partition(&tp) {
@@ -525,7 +525,7 @@ fn lead(hosted: &Hosted, topics: &[Arc<Topic>], from_memory: bool) {
         });
     };
     let share = replicas.len().div_ceil(THREADS);
-    if share < FEW_REPLICAS {
+    if share < MIN_REPLICAS_PER_THREAD {
         return act(&replicas);
     }
     std::thread::scope(|scope| {

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::soft_deleted::relocate_by_topic_id;
 
 /// Maximum number of threads that open logs.
-const OPENERS: usize = 8;
+const MAX_OPEN_THREADS: usize = 8;
 
 /// A replica to open.
 pub struct Opening {
@@ -59,7 +59,7 @@ impl Opener<'_> {
     /// Opens the replicas, and records each in `hosted` as open or failed. Returns the replicas whose topic
     /// had been soft-deleted and is now restored.
     pub fn open(&self, hosted: &mut Hosted, openings: Vec<Opening>) -> Vec<Arc<Partition>> {
-        let opened = if openings.len() < OPENERS {
+        let opened = if openings.len() < MAX_OPEN_THREADS {
             openings.iter().map(|opening| self.open_one(opening)).collect()
         } else {
             self.open_in_parallel(&openings)
@@ -102,7 +102,7 @@ impl Opener<'_> {
     }
 
     fn open_in_parallel(&self, openings: &[Opening]) -> Vec<Opened> {
-        let share = openings.len().div_ceil(OPENERS).max(1);
+        let share = openings.len().div_ceil(MAX_OPEN_THREADS).max(1);
         std::thread::scope(|scope| {
             let threads: Vec<_> = openings
                 .chunks(share)

@@ -109,7 +109,7 @@ impl Entry {
     }
 
     /// Discards the cached authorization, because the client's permissions changed.
-    pub(super) fn undecide(&mut self) {
+    pub(super) fn clear_authorization(&mut self) {
         self.may_read = None;
     }
 

@@ -83,7 +83,7 @@ impl Nearby {
 
     /// Returns whether every fetch response must name this broker as the preferred read replica. kafka-python
     /// needs that to keep reading from a follower.
-    pub fn needs_confirming(&self) -> bool {
+    pub fn needs_read_replica_hint(&self) -> bool {
         self.library == Library::KafkaPython && self.is_here
     }
 

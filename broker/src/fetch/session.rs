@@ -175,14 +175,14 @@ impl Session {
 
     /// If the client's permissions changed, queues all partitions to be authorized again, including idle
     /// ones.
-    fn follow_rights(&mut self, rights: &Permissions) {
+    fn reauthorize_if_changed(&mut self, rights: &Permissions) {
         let stamp = rights.stamp();
         if std::mem::replace(&mut self.decided, stamp) == stamp {
             return;
         }
         for number in 0..u32::try_from(self.slots.len()).unwrap_or(u32::MAX) {
             if let Some(entry) = self.entry_mut(number) {
-                entry.undecide();
+                entry.clear_authorization();
                 self.enqueue(number);
             }
         }
@@ -191,7 +191,7 @@ impl Session {
     /// Reads the partitions that are queued as possibly changed. If `all` is true, visits every partition
     /// even after the byte limit is reached.
     pub fn read(&mut self, view: &View, asking: &FetchParams, all: bool) -> Round {
-        self.follow_rights(&asking.rights);
+        self.reauthorize_if_changed(&asking.rights);
         self.collect();
         self.sweep();
         let mut round = Round::default();

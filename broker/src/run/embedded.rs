@@ -148,7 +148,7 @@ pub async fn serve(
     }
     if let Some(served) = served {
         for (number, ports) in (0..).zip(&mut listeners) {
-            ports.extend(served.open_further_ports(number, cli.listen.ip()).await?);
+            ports.extend(served.bind_remaining_ports(number, cli.listen.ip()).await?);
         }
         listening = served.start(&embedded)?;
     }
@@ -156,7 +156,7 @@ pub async fn serve(
     // reachable. Commands that arrive earlier wait.
     let mut orders = control::orders(main_path);
     // Bind before serving clients, so that metrics are available as soon as a broker is.
-    let http = listen_page(&cli).await?;
+    let http = listen_console(&cli).await?;
     let page = http.as_ref().map(Listener::address);
     let for_zookeeper = listen_zookeeper(&cli).await?;
     let for_schemas = schemas::listen(&mut cli, &embedded, first_id).await?;
@@ -203,7 +203,7 @@ pub async fn serve(
 
 /// Binds the configured HTTP address, or else the default. A busy default port is not an error, because a
 /// machine may run several brokers.
-async fn listen_page(cli: &Cli) -> Result<Option<Listener>, String> {
+async fn listen_console(cli: &Cli) -> Result<Option<Listener>, String> {
     match listen_http(cli).await? {
         Some(listener) => Ok(Some(listener)),
         None => Ok(Listener::bind(DEFAULT_CONSOLE_ADDRESS, "--http-listen").await.ok()),

@@ -65,7 +65,7 @@ impl StartupConfig {
 
     /// Returns the config keys that have changed since startup and take effect only after a restart, except
     /// those that the previous call already found.
-    fn newly_waiting(&mut self, image: &ClusterImage) -> Vec<String> {
+    fn new_keys_needing_restart(&mut self, image: &ClusterImage) -> Vec<String> {
         if image.cluster_id.is_empty() {
             return Vec::new();
         }
@@ -82,7 +82,7 @@ impl StartupConfig {
         let mut images = node.control.image();
         loop {
             let image = images.borrow_and_update().clone();
-            for name in self.newly_waiting(&image) {
+            for name in self.new_keys_needing_restart(&image) {
                 info!(
                     setting = name,
                     "config changed in the KafkaCluster; it takes effect when the operator restarts this broker"
@@ -177,8 +177,8 @@ mod tests {
         let changed = image(&[(DYNAMIC, "2"), (RESTART, "60")], &[]);
         let values = started.layers(1, &changed).in_force();
         assert_eq!((values.text(DYNAMIC), values.text(RESTART)), ("2", "50"));
-        assert_eq!(started.newly_waiting(&changed), [RESTART]);
-        assert!(started.newly_waiting(&changed).is_empty());
+        assert_eq!(started.new_keys_needing_restart(&changed), [RESTART]);
+        assert!(started.new_keys_needing_restart(&changed).is_empty());
     }
 
     #[test]

@@ -6,7 +6,7 @@ use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_node::{auth::Requester, node::Node};
 use milena_registry::{Access, Method, Outcome, Request, Rights, topic_of};
 
-use super::parsing_turn;
+use super::lock_for_parsing;
 
 /// Maximum number of times that a request is evaluated. Each evaluation may reveal more permissions to look
 /// up at the API server.
@@ -24,13 +24,13 @@ pub async fn decide(
 ) -> Outcome {
     let rights = requester.map(|requester| requester.rights(&node.authorizer)).unwrap_or_default();
     if rights.is_unrestricted() {
-        let _turn = parsing_turn(request).await;
+        let _turn = lock_for_parsing(request).await;
         return answer(&|_, _| true);
     }
     let mut round = 0;
     loop {
         let (outcome, mut denied) = {
-            let _turn = parsing_turn(request).await;
+            let _turn = lock_for_parsing(request).await;
             let denied = RefCell::<Vec<Need>>::default();
             let outcome = answer(&|access, subject| {
                 let (operation, kind, name) = need(access, subject);

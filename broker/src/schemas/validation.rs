@@ -15,7 +15,7 @@ use super::Schemas;
 
 /// Milliseconds for which a registry snapshot is used without a refresh. A schema deleted through another
 /// broker may be accepted for this long.
-const TRUST_MS: i64 = 1000;
+const SNAPSHOT_TTL_MS: i64 = 1000;
 /// Maximum time that a Produce request waits for the cached registry snapshot to be refreshed.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum decompressed size of a batch in bytes.
@@ -40,7 +40,7 @@ impl Schemas {
     pub async fn refresh_for_producer(&self) -> Freshness {
         // Mark the cached snapshot as valid before the refresh starts. If the leader of `_schemas` is slow,
         // only this producer waits, and other producers keep using the cached snapshot.
-        self.node.schemas.trusted_until_ms.store(steady_ms() + TRUST_MS, Ordering::Relaxed);
+        self.node.schemas.trusted_until_ms.store(steady_ms() + SNAPSHOT_TTL_MS, Ordering::Relaxed);
         match timeout(REFRESH_TIMEOUT, self.catch_up()).await {
             Ok(Ok(_)) => Freshness::Current,
             _ => Freshness::Old,

@@ -12,7 +12,7 @@ use milena_registry::{Error, Outcome, Record, Reply, Request, TOPIC};
 use milena_replicas::{Partition, clock::now_ms, stalls::aside};
 use tokio::time::timeout;
 
-use super::{SchemaSnapshot, Schemas, parsing_turn, source::Source, unavailable};
+use super::{SchemaSnapshot, Schemas, lock_for_parsing, source::Source, unavailable};
 
 /// Timeout for acquiring the write lock, and again for replication.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,7 +39,7 @@ impl Schemas {
             return Err(Error::new(Error::NOT_PERMITTED, message));
         }
         if source.replica.is_some() {
-            return self.write_in_turn(request, Some((snapshot, outcome))).await;
+            return self.write_under_lock(request, Some((snapshot, outcome))).await;
         }
         let frame = Bytes::from(question.encode()).slice(4..);
         let frame =
@@ -64,10 +64,10 @@ impl Schemas {
 
     /// Evaluates a write request and commits its records, as the leader of `_schemas`.
     pub(super) async fn write_here(&self, request: &Request) -> Result<Reply, Error> {
-        self.write_in_turn(request, None).await
+        self.write_under_lock(request, None).await
     }
 
-    async fn write_in_turn(
+    async fn write_under_lock(
         &self,
         request: &Request,
         decided: Option<(&SchemaSnapshot, Outcome)>,
@@ -82,7 +82,7 @@ impl Schemas {
         let Outcome { reply, records } = match decided {
             Some((then, outcome)) if place(then) == place(&now) => outcome,
             _ => {
-                let _turn = parsing_turn(request).await;
+                let _turn = lock_for_parsing(request).await;
                 aside(true, || milena_registry::answer(&now.registry, request, &|_, _| true))
             }
         };

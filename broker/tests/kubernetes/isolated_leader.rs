@@ -28,7 +28,7 @@ use crate::scene::{Scene, wait_for};
 /// The old leader, the new leader, and a third broker.
 const BROKERS: [i32; 3] = [3, 4, 5];
 /// A request timeout longer than the test client waits for a response.
-const PATIENT_MS: i32 = 3_600_000;
+const LONG_TIMEOUT_MS: i32 = 3_600_000;
 
 impl Scene {
     /// Clients with pending requests are also redirected to the new leader.
@@ -146,7 +146,7 @@ pub fn produce(client: &mut Client, topic: Uuid) -> (i16, i32, i32) {
     let data = PartitionProduceData::default().with_records(Some(batch(10)));
     let topic = TopicProduceData::default().with_topic_id(topic).with_partition_data(vec![data]);
     let request =
-        ProduceRequest::default().with_acks(-1).with_timeout_ms(PATIENT_MS).with_topic_data(vec![topic]);
+        ProduceRequest::default().with_acks(-1).with_timeout_ms(LONG_TIMEOUT_MS).with_topic_data(vec![topic]);
     let answer: ProduceResponse = client.ask(13, &request);
     let partition = &answer.responses[0].partition_responses[0];
     let leader = &partition.current_leader;
@@ -162,7 +162,7 @@ fn fetch(client: &mut Client, topic: Uuid) -> (i16, i32, i32) {
     let topic = FetchTopic::default().with_topic_id(topic).with_partitions(vec![partition]);
     let request = FetchRequest::default()
         .with_replica_id(BrokerId(-1))
-        .with_max_wait_ms(PATIENT_MS)
+        .with_max_wait_ms(LONG_TIMEOUT_MS)
         .with_min_bytes(1)
         .with_session_epoch(-1)
         .with_topics(vec![topic]);

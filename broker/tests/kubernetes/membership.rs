@@ -74,7 +74,7 @@ impl Scene {
             listed.iter().all(|broker| broker.node_id.0 != stranger),
             "clients are sent there: {listed:?}"
         );
-        self.members_are_of_an_earlier_release().await;
+        self.clear_members_condition().await;
     }
 
     /// Writes the registry of member keys, which the operator creates before brokers start.
@@ -92,7 +92,7 @@ impl Scene {
 
     /// Removes the `Members` condition from the KafkaCluster's status, to simulate an earlier operator
     /// release, which does not write it.
-    async fn members_are_of_an_earlier_release(&self) {
+    async fn clear_members_condition(&self) {
         self.set_conditions(json!([])).await;
     }
 

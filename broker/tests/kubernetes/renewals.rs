@@ -47,7 +47,7 @@ impl Scene {
 
     /// Sets or clears the `Members` condition in the KafkaCluster's status. The 0.1.0 operator does not write
     /// that condition.
-    async fn say_members_are_known(&self, are_known: bool) {
+    async fn set_members_condition(&self, are_known: bool) {
         let condition = json!({
             "type": members::CONDITION, "status": "True", "reason": "Known", "message": "",
             "lastTransitionTime": "2026-01-01T00:00:00Z",
@@ -104,7 +104,7 @@ async fn brokers_watch_lease_changes_but_not_renewals() {
     let spec = KafkaPartitionsSpec { cluster: "demo".into(), ..KafkaPartitionsSpec::default() };
     let object = KafkaPartitions::new(&members::object_name("demo"), spec);
     scene.api::<KafkaPartitions>().create(&PostParams::default(), &object).await.unwrap();
-    scene.say_members_are_known(true).await;
+    scene.set_members_condition(true).await;
     let mut brokers = join_all((1..count).map(|id| scene.start_control_plane(id))).await;
     wait_for("renewals are sent to no broker", async || match scene.events_per_renewal(renewals).await {
         0.0 => Ok(()),
@@ -146,7 +146,7 @@ async fn brokers_watch_lease_changes_but_not_renewals() {
     .await;
 
     // Under a 0.1.0 operator, brokers fall back to watching every Lease renewal, as 0.1.0 brokers do.
-    scene.say_members_are_known(false).await;
+    scene.set_members_condition(false).await;
     wait_for("renewals are sent to every broker", async || match scene.events_per_renewal(renewals).await {
         events if events >= f64::from(count - 2) / 2.0 => Ok(()),
         events => Err(events),

@@ -129,7 +129,7 @@ fn internal_requests_are_rejected_on_every_port() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let refused = runtime.block_on(futures::future::join_all(ports.iter().map(|port| admitted(*port))));
     assert_eq!(refused, vec![false; 6]);
-    ends_of_transactions_are_for_brokers(&three, partition.leader);
+    assert_broker_only_apis_are_denied(&three, partition.leader);
 
     writer.write(&three);
     let now = known(&three);
@@ -164,7 +164,7 @@ async fn admitted(port: u16) -> bool {
 
 /// Checks that a client cannot send the Kafka requests that are reserved for brokers, such as a commit marker
 /// in WriteTxnMarkers.
-fn ends_of_transactions_are_for_brokers(three: &Three, leader: i32) {
+fn assert_broker_only_apis_are_denied(three: &Three, leader: i32) {
     let refused = ResponseError::ClusterAuthorizationFailed.code();
     let mut client = three.connect(leader).unwrap();
     let topic = WritableTxnMarkerTopic::default().with_name(name()).with_partition_indexes(vec![0]);

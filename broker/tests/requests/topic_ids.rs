@@ -15,7 +15,7 @@ const UNKNOWN: Uuid = Uuid::from_u128(7);
 
 /// Returns the values that clients put in the topic name field when they identify a topic by ID. The Java
 /// client sends an empty name in Metadata and null in DeleteTopics.
-fn beside_an_id() -> [Option<TopicName>; 2] {
+fn names_sent_with_id() -> [Option<TopicName>; 2] {
     [Some(name("")), None]
 }
 
@@ -25,7 +25,7 @@ fn topics_are_described_by_id() {
     let mut client = broker.connect();
     let id = create(&mut client, "sample", 2);
     for version in 10..=13 {
-        for beside in beside_an_id() {
+        for beside in names_sent_with_id() {
             let asked = [id, UNKNOWN]
                 .map(|id| MetadataRequestTopic::default().with_topic_id(id).with_name(beside.clone()));
             let answer = client.ask(version, &MetadataRequest::default().with_topics(Some(asked.to_vec())));
@@ -56,7 +56,7 @@ fn topics_are_deleted_by_id() {
     let broker = Process::start(&[]);
     let mut client = broker.connect();
     let kept = create(&mut client, "kept", 1);
-    for beside in beside_an_id() {
+    for beside in names_sent_with_id() {
         let id = create(&mut client, "sample", 1);
         assert_eq!(delete(&mut client, beside.clone(), id), 0, "{beside:?}");
         assert_eq!(delete(&mut client, beside, id), ResponseError::UnknownTopicId.code());

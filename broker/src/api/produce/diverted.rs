@@ -148,7 +148,7 @@ impl Appended {
             if replica.is_mirrored() && replica.is_leader() {
                 match relay.admit(mirrors, &batch, terms) {
                     Admission::Go(passage) => {
-                        asking.note_passed_on(&self.call, replica, &batch.header);
+                        asking.record_proxied_batch(&self.call, replica, &batch.header);
                         going.push((batch, Route::Source(passage)));
                     }
                     otherwise => left.push((batch, otherwise)),

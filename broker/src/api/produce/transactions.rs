@@ -81,7 +81,7 @@ impl VerificationBuilder {
     ///
     /// This is repeated for every batch, because the local log lags behind the source and cannot show whether
     /// the transaction already includes the partition.
-    pub fn note_passed_on(&mut self, call: &Call, replica: &Partition, batch: &BatchHeader) {
+    pub fn record_proxied_batch(&mut self, call: &Call, replica: &Partition, batch: &BatchHeader) {
         if batch.is_transactional() && call.head.api_version >= ADDS_PARTITIONS {
             self.add(replica, batch);
         }
@@ -201,7 +201,7 @@ pub fn refusal_of(call: &Call, refused: &Codes, topic: &Arc<str>, index: i32) ->
 ///
 /// For such a producer, the error can only mean that the log has forgotten a batch that is being retried. The
 /// producer can recover by aborting the transaction, which gives it a new epoch.
-pub fn as_understood(call: &Call, error: PartitionError) -> PartitionError {
+pub fn to_recoverable_error(call: &Call, error: PartitionError) -> PartitionError {
     let has_epoch = call.head.api_version >= ADDS_PARTITIONS;
     match error.code {
         ResponseError::UnknownProducerId if has_epoch => {

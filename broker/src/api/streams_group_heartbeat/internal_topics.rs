@@ -53,7 +53,7 @@ pub async fn create(call: &Call, mirrors: &Arc<Mirrors>, heartbeat: &mut Heartbe
 /// Returns whether the heartbeat may be proxied to a mirror's source cluster. That cluster would create the
 /// group's missing internal topics with the mirror's credentials, so this broker must check that the client
 /// itself may create them.
-pub async fn may_have_source_create(call: &Call, mirrors: &Mirrors, member: &HeartbeatRequest) -> bool {
+pub async fn may_create_topics_at_source(call: &Call, mirrors: &Mirrors, member: &HeartbeatRequest) -> bool {
     let Some(topology) = &member.topology else { return true };
     if !mirrors.relay.follows_group(&member.group_id) {
         return true;

@@ -56,7 +56,7 @@ impl KafkaListeners {
     pub fn take_from(cli: &mut Cli) -> Result<KafkaListeners, String> {
         let protocols = take(cli, "listener.security.protocol.map").unwrap_or_default();
         let (listeners, advertised) = (take(cli, "listeners"), take(cli, "advertised.listeners"));
-        let of_all = OF_EACH_LISTENER.map(|name| take(cli, name));
+        let of_all = PER_LISTENER_KEYS.map(|name| take(cli, name));
         requires_certificates(of_all.first().and_then(Option::as_deref))?;
         let mut taken = KafkaListeners::default();
         for (setting, place) in
@@ -88,7 +88,7 @@ impl KafkaListeners {
 }
 
 /// Keys that can be overridden per listener with the prefix `listener.name.NAME.`.
-const OF_EACH_LISTENER: [&str; 3] =
+const PER_LISTENER_KEYS: [&str; 3] =
     ["ssl.client.auth", "sasl.enabled.mechanisms", "ssl.principal.mapping.rules"];
 
 /// Builds the listener for an endpoint, and records its SASL mechanisms in `cli`.
@@ -107,7 +107,7 @@ fn listener(
             "PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL, or a name in listener.security.protocol.map",
         )
     })?;
-    let mut own = OF_EACH_LISTENER.map(|setting| take(cli, &format!("listener.name.{name}.{setting}")));
+    let mut own = PER_LISTENER_KEYS.map(|setting| take(cli, &format!("listener.name.{name}.{setting}")));
     for (own, usual) in own.iter_mut().zip(of_all) {
         *own = own.take().or_else(|| usual.clone());
     }

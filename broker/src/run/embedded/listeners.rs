@@ -111,7 +111,7 @@ impl Listeners {
     ///
     /// # Errors
     /// A port is in use.
-    pub async fn open_further_ports(&self, number: u16, usual: IpAddr) -> Result<Vec<Socket>, String> {
+    pub async fn bind_remaining_ports(&self, number: u16, usual: IpAddr) -> Result<Vec<Socket>, String> {
         let mut sockets = Vec::new();
         for (listener, port) in self.all.iter().skip(1) {
             let address = self.kafka.addresses.get(&listener.name).copied().unwrap_or(usual);

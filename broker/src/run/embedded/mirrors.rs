@@ -36,14 +36,14 @@ const MAX_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// Starts the mirror tasks. Dropping the returned set stops them.
 pub fn start(embedded: &Arc<Embedded>, brokers: Arc<Probes>, files: Vec<AppliedFile>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
-    tasks.spawn(take_steps(embedded.clone(), brokers));
+    tasks.spawn(drive_mirrors(embedded.clone(), brokers));
     if !files.is_empty() {
         tasks.spawn(follow_files(embedded.clone(), files));
     }
     tasks
 }
 
-async fn take_steps(embedded: Arc<Embedded>, brokers: Arc<Probes>) {
+async fn drive_mirrors(embedded: Arc<Embedded>, brokers: Arc<Probes>) {
     loop {
         let reports =
             brokers.running().iter().map(|broker| (broker.node.id, mirror_reports(broker))).collect();

@@ -17,7 +17,7 @@ const GIVEN_USERS_FILE: &str = "given-users";
 const INITIAL_USERS_FILE: &str = "initial-users";
 
 /// Kafka's built-in authorizers, which all use ACLs.
-const KAFKAS_AUTHORIZERS: [&str; 3] = ["StandardAuthorizer", "AclAuthorizer", "SimpleAclAuthorizer"];
+const KAFKA_AUTHORIZERS: [&str; 3] = ["StandardAuthorizer", "AclAuthorizer", "SimpleAclAuthorizer"];
 
 /// Sets the users' passwords (initial users only once), and removes those of users that `--user` no longer
 /// lists.
@@ -104,7 +104,7 @@ impl Authorizer {
         if class.is_empty() {
             return Ok(Authorizer::Off);
         }
-        if !class.rsplit('.').next().is_some_and(|name| KAFKAS_AUTHORIZERS.contains(&name)) {
+        if !class.rsplit('.').next().is_some_and(|name| KAFKA_AUTHORIZERS.contains(&name)) {
             return Err(format!(
                 "--config authorizer.class.name: the Java class {class} cannot be loaded here; allowed: \
                  org.apache.kafka.metadata.authorizer.StandardAuthorizer"

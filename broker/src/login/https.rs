@@ -55,8 +55,7 @@ mod tests {
 
     use super::*;
 
-    /// The issuer's self-signed server certificate has the CA flag set, as certificates from `openssl req
-    /// -x509` do.
+    /// The issuer's self-signed certificate has the CA flag, like those from `openssl req -x509`.
     #[tokio::test]
     async fn an_issuer_may_be_trusted_by_its_own_certificate() {
         let key = KeyPair::generate().unwrap();

@@ -154,9 +154,9 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     outcome
 }
 
-/// Makes wildcard listen addresses accept both IPv4 and IPv6. The operator's pod template always says
-/// 0.0.0.0, even if the pod has an IPv6 address. Listeners without an address of their own use the IP address
-/// of `cli.listen`.
+/// Makes wildcard listen addresses accept both IPv4 and IPv6, because the operator's pod template
+/// says 0.0.0.0 even if the pod has an IPv6 address. Listeners without an address of their own use the IP
+/// address of `cli.listen`.
 fn listen_on_both_families(cli: &mut Cli) {
     let optional = [
         &mut cli.http_listen,

@@ -73,7 +73,7 @@ pub type ReadFile = fn(&str) -> Option<Vec<u8>>;
 /// The result of a conversion.
 #[derive(Debug)]
 pub struct Converted {
-    /// Resources for `kubectl apply`. Each comes after the resources that it refers to.
+    /// The generated resources, for `kubectl apply`. A resource comes after the resources that it refers to.
     pub objects: Vec<Value>,
     /// Notes about dropped or changed fields, in input order.
     pub notes: Vec<Note>,
@@ -94,7 +94,8 @@ impl std::error::Error for Unreadable {}
 /// The state of a conversion in progress.
 struct Conversion<'a> {
     options: &'a Options,
-    /// The parsed entries of [`Options::client`].
+    /// The entries of the client config files in [`Options::client`], with which the mirror connects to its
+    /// source.
     client: Vec<(&'a str, Field<'a>)>,
     secrets: Secrets<'a>,
     /// The name and namespace of each Strimzi Kafka in the input.
@@ -170,14 +171,14 @@ impl<'a> Conversion<'a> {
         Ok(())
     }
 
-    /// Returns a mirror's connection config without TLS or authentication. The conversion options override
-    /// `address`.
+    /// Returns a connection config without TLS or authentication for a mirror's source cluster. If the user
+    /// passed a source address ([`Options::source`]), it replaces `address`.
     fn source_at(&self, address: String) -> Source {
         Source { address: self.options.source.clone().unwrap_or(address), ..Source::default() }
     }
 
-    /// Returns a mirror's connection config from the client config files in the conversion options, if there
-    /// are any.
+    /// Builds the connection config for a mirror's source cluster from the user's client config files
+    /// ([`Options::client`]). Returns `None` if the user passed no client config.
     fn source_from_options(&self, address: String) -> Option<Source> {
         if self.client.is_empty() {
             return None;

@@ -98,7 +98,10 @@ pub fn oauth(
     if [issuer, keys].into_iter().flatten().any(|uri| uri.len() > 1024)
         || claim.is_some_and(|name| name.len() > 256)
     {
-        return Err("an issuer URI or the user name claim is too long");
+        return Err(
+            "the issuer URI and the JWKS URI may have at most 1024 bytes, and the user name claim at most \
+             256",
+        );
     }
     let [issuer, claim] = [issuer, claim].map(|text| text.filter(|text| !text.is_empty()));
     let keys = keys.filter(|uri| uri.starts_with("https://"));

@@ -16,24 +16,25 @@ pub const DEFAULT_MIRROR_USER: &str = "milena-mirror";
 pub const ACL_HINT: &str = "docs/reference/mirrors.md lists the required ACLs";
 const MECHANISMS: &[&str] = &["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
 const PROTOCOLS: &[&str] = &["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
-/// Pairs of Secret keys that a mirror treats as equivalent.
+/// Pairs of key names in a Secret that mean the same to a mirror. It reads either name of a pair.
 const SAME_KEYS: &[(&str, &str)] = &[("tls.crt", "user.crt"), ("tls.key", "user.key")];
 
 /// Where a Kafka client config entry goes in the generated KafkaMirror or its Secret.
 #[derive(Clone, Copy)]
 enum Destination {
     Address,
-    /// The entry goes to the KafkaMirror's `source.config` under this key, if its value is in the given list.
+    /// The client config entry goes to the KafkaMirror's `source.config` under this key, if its value is in
+    /// the list of allowed values.
     Word(&'static str, &'static [&'static str]),
-    /// The entry goes to the KafkaMirror's `source.config`.
+    /// The client config entry goes to the KafkaMirror's `source.config` unchanged.
     Config,
-    /// The entry goes to the mirror's Secret, under this key.
+    /// The value of the client config entry goes to the mirror's Secret, under this key.
     Key(&'static str),
     /// The value is a path. The file's content goes into the mirror's Secret under these keys.
     File(&'static [&'static str]),
-    /// The entry goes to the `client.properties` key of the mirror's Secret.
+    /// The client config entry becomes a line of `client.properties` in the mirror's Secret.
     Properties,
-    /// The entry is dropped, because other client config entries imply it.
+    /// The client config entry is dropped, because other entries imply it.
     Nowhere,
 }
 
@@ -72,7 +73,8 @@ const CLIENT_SETTINGS: &[(&str, Destination)] = &[
 pub struct Source {
     pub address: String,
     pub config: BTreeMap<String, String>,
-    /// Names of existing Secrets. Later Secrets take precedence.
+    /// Names of existing Secrets that hold the mirror's credentials and certificates. If several have the
+    /// same key, the last Secret wins.
     pub secrets: Vec<String>,
     /// The data of the Secret generated for this mirror.
     pub own: Data,
@@ -103,14 +105,16 @@ impl Source {
     ) {
         if let Some(bytes) = secrets.take(namespace, name, &[key]).and_then(|given| given.data.get(key)) {
             let own = self.own.entry(wanted.to_owned()).or_default();
-            // Multiple CA certificates are concatenated.
+            // The key may already have a value, because a mirror can trust several CA certificates. Append to
+            // it on a new line.
             own.extend((!own.is_empty()).then_some(b'\n'));
             own.extend(bytes);
             return;
         }
         if key != wanted && !SAME_KEYS.contains(&(wanted, key)) {
             field.remark(format!(
-                "a mirror reads the Secret key {wanted}, not {key}: add the Secret {name} to the input"
+                "a mirror reads the Secret key {wanted}, not {key}: add the Secret {name} to the input, so \
+                 that the value is copied under the right key"
             ));
         }
         self.secrets.retain(|known| known != name);
@@ -150,7 +154,7 @@ impl Source {
                     Some(pem) => self.own.extend(keys.iter().map(|key| ((*key).to_owned(), pem.clone()))),
                     None => field.leave_out(format!(
                         "not a readable PEM file: store the PEM as {} in a Secret and add that Secret to \
-                         source.secrets",
+                         the KafkaMirror's source.secrets",
                         keys.join(" and ")
                     )),
                 }

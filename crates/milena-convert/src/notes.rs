@@ -45,7 +45,10 @@ const REASONS: &[(&str, &str)] = &[
         "brokers serve Prometheus metrics on port 9404",
     ),
     ("jvmOptions", "Milena does not run on a JVM"),
-    ("env", "these variables are for Strimzi's image; set any that you still need in spec.pod.env"),
+    (
+        "env",
+        "these environment variables are for Strimzi's image; set any that you still need in spec.pod.env",
+    ),
     ("logging", "set log levels with the Helm value broker.log.level or `milena log-levels`"),
     ("livenessProbe readinessProbe terminationGracePeriodSeconds", "managed by the operator"),
     ("podDisruptionBudget", "the operator manages a PodDisruptionBudget based on partition health"),
@@ -56,7 +59,8 @@ const REASONS: &[(&str, &str)] = &[
     ("networkPolicyPeers", "use the Helm value networkPolicy.clients; until it is set, all pods can connect"),
     (
         "tieredStorage",
-        "Strimzi's plugin is a Java class, which Milena cannot load; the mirror copies records from all tiers",
+        "Milena cannot load a Java plugin for tiered storage; the mirror still copies both local and remote \
+         records",
     ),
     ("kraftMetadata", "Milena has no metadata log"),
     (

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 pub const SUFFIX: &str = "-milena";
 /// Maximum length of a KafkaCluster name that leaves space for a pool name.
 const MAX_CLUSTER_NAME: usize = 40;
-/// Maximum length of other resource names that leaves space for suffixes.
+/// Maximum length of the name of any generated resource except a KafkaCluster. It leaves space for suffixes
+/// within the Kubernetes limit of 253 characters.
 const MAX_OBJECT_NAME: usize = 230;
 
 /// The KafkaCluster that generated resources belong to.
@@ -64,7 +65,7 @@ pub fn label(name: &str, longest: usize) -> String {
 /// Returns the name if it is a valid resource name, and a name derived from it otherwise.
 pub fn object_name(name: &str) -> String {
     let stem: String = name.chars().take(MAX_OBJECT_NAME).collect();
-    // A name that is too long is truncated. `object_name_in` then derives the result from the full `name`, so
-    // that names with the same beginning stay distinct.
+    // If the name was truncated, the result also depends on the full `name`. Two long names with the same
+    // beginning therefore get different resource names.
     if stem == name { names::object_name(name) } else { names::object_name_in(name, &stem) }
 }

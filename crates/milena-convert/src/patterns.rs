@@ -55,7 +55,8 @@ fn alternatives(letters: &mut Peekable<Chars<'_>>, depth: usize) -> Option<Vec<S
                 letters.next().map(|_| inner)?
             }
             '[' => class(letters)?,
-            // A dot without a quantifier is almost always meant literally.
+            // `.*` and `.+` become the wildcard `*`. A lone dot becomes a literal dot, because users rarely
+            // escape the dots in a name.
             '.' => vec![
                 if letters.next_if(|next| matches!(next, '*' | '+')).is_some() { "*" } else { "." }
                     .to_owned(),

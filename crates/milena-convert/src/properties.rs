@@ -48,7 +48,8 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[&'a Document<'_
     server::convert(conversion, &without_samples(brokers));
 }
 
-/// Drops the unedited samples in Kafka's `config` folder, and puts the file that most likely describes the cluster first.
+/// Drops the broker config files that look like the unedited samples in Kafka's `config` folder. The file
+/// that most likely describes the cluster is always kept, and is returned first.
 fn without_samples<'a>(mut files: Vec<(&Path, Field<'a>)>) -> Vec<Field<'a>> {
     files.sort_by_key(|(path, file)| {
         (is_sample(*file), !path.ends_with("server.properties"), path.components().count())
@@ -56,8 +57,9 @@ fn without_samples<'a>(mut files: Vec<(&Path, Field<'a>)>) -> Vec<Field<'a>> {
     let Some(((path, first), others)) = files.split_first() else { return Vec::new() };
     let mut kept = vec![*first];
     for (_, file) in others {
-        // Keep a file whose `log.dirs` is a prefix of the first file's. Kafka's quickstart creates such
-        // files: it copies the sample for each additional broker and adds a suffix to `log.dirs`.
+        // Keep a file that looks like a sample if the first file's `log.dirs` starts with this file's
+        // `log.dirs`. Both are then real brokers from Kafka's quickstart, which runs one broker from the
+        // sample and the others from copies with a suffix on `log.dirs`.
         if is_sample(*file) && !log_dirs(*first).starts_with(log_dirs(*file)) {
             file.leave_out(format!("this looks like one of Kafka's sample files; using {}", path.display()));
         } else {

@@ -43,7 +43,8 @@ pub fn documents(input: &Input) -> Result<Vec<Document<'_>>, Unreadable> {
     }
     let lines = Properties::lines(text).map_err(unreadable)?;
     let field = |(line, name, value): (usize, String, String)| {
-        // Strip the quotes that shell-style files have, except from passwords, which may contain them.
+        // Strip the double quotes around a value, as in `key="value"`. Leave passwords and secrets unchanged,
+        // because the quotes may be part of them.
         let inner = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
         let value =
             inner.filter(|_| !name.ends_with("password") && !name.ends_with("secret")).unwrap_or(&value);

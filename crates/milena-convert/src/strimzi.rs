@@ -32,7 +32,11 @@ const KINDS: &[&str] = &[
 ];
 /// Other Strimzi kinds, and the reason they are dropped.
 const OTHER_KINDS: &[(&str, &str)] = &[
-    ("KafkaConnectS2I KafkaBridge", "this is a Kafka client: keep it and point it at Milena"),
+    (
+        "KafkaConnectS2I KafkaBridge",
+        "this resource runs a Kafka client, which needs no conversion: keep it and point it at the Milena \
+         brokers",
+    ),
     ("KafkaRebalance", "the Milena operator has built-in load balancing: see spec.balance"),
     (
         "KafkaMirrorMaker",
@@ -114,8 +118,9 @@ impl<'a> Object<'a> {
         self.field.at("metadata.labels").get("strimzi.io/cluster").text()
     }
 
-    /// Returns the index in `kafkas` of the Strimzi Kafka that this resource belongs to. The Kafka may be in
-    /// another namespace, because Strimzi's operators can watch other namespaces.
+    /// Returns the index in `kafkas` of the Strimzi Kafka that this resource belongs to. A Kafka in the same
+    /// namespace is preferred, but one in another namespace also matches, because Strimzi's operators can
+    /// watch other namespaces.
     fn kafka(&self, kafkas: &[&Object<'_>]) -> Option<usize> {
         let Some(name) = self.cluster() else { return (kafkas.len() == 1).then_some(0) };
         let named = || kafkas.iter().enumerate().filter(|(_, kafka)| kafka.name == name);
@@ -138,12 +143,13 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> 
     {
         let names: Vec<_> = kafkas.iter().map(|kafka| kafka.name).collect();
         return Err(Unreadable(format!(
-            "the options apply to one cluster, but the input has several: {}",
+            "--cluster, --bootstrap-server and --command-config apply to one Strimzi cluster, but the input \
+             has several: {}",
             names.join(", ")
         )));
     }
     for pool in of_kind("KafkaNodePool").into_iter().filter(|pool| pool.kafka(&kafkas).is_none()) {
-        pool.field.leave_out("its Kafka resource is not in the input");
+        pool.field.leave_out("the Strimzi Kafka that this node pool belongs to is not in the input");
     }
     conversion.source_clusters = kafkas.iter().map(|kafka| (kafka.name, kafka.namespace)).collect();
     let mut targets: Vec<Target<'a>> = Vec::new();
@@ -171,7 +177,10 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> 
         if member.namespace.zip(target.namespace).is_some_and(|(own, other)| own != other)
             && conversion.options.namespace.is_none()
         {
-            member.field.at("metadata.namespace").remark("moved to the namespace of its cluster");
+            member
+                .field
+                .at("metadata.namespace")
+                .remark("the converted resource is placed in the namespace of its KafkaCluster");
         }
         let converted = match member.kind {
             "KafkaUser" => user::convert(member, &target, &mut conversion.secrets),
@@ -187,11 +196,9 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> 
                 ours.pointer("/metadata/name").map(Value::to_string),
             ))
         };
-        conversion.objects.extend(
-            converted
-                .filter(is_new)
-                .or_else(|| member.field.reject("an earlier resource converts to the same name")),
-        );
+        conversion.objects.extend(converted.filter(is_new).or_else(|| {
+            member.field.reject("an earlier resource in the input would have the same name after conversion")
+        }));
     }
     connect::convert(conversion, &of_kind("KafkaConnect"), &of_kind("KafkaConnector"));
     for mirror_maker in of_kind("KafkaMirrorMaker2") {

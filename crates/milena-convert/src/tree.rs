@@ -17,26 +17,29 @@ pub struct Node {
     pub visit: Cell<Visit>,
     /// The reason this node and all its children were dropped.
     pub left_out: OnceCell<String>,
-    /// Messages for the user about a node that was converted. The `bool` is true if the message says that
-    /// part of the node was dropped.
+    /// Notes for the user about this input field, if it was converted. A note's `bool` is true if the note
+    /// reports that part of the field's value was dropped.
     pub remarks: RefCell<Vec<(bool, String)>>,
 }
 
 #[derive(Clone, Debug)]
 pub enum Content {
-    /// The value as kubectl interprets it, and the original text.
+    /// A string, number, boolean or null: the value as kubectl would parse it, and the text as written in the
+    /// input.
     Scalar(Value, String),
     List(Vec<Node>),
     Map(Vec<(String, Node)>),
 }
 
-/// How far a converter has processed a node.
+/// How much of an input field the conversion has consumed. Fields that were not consumed are reported as
+/// dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Visit {
     Unseen,
-    /// A converter has looked inside the node, so its children are tracked individually.
+    /// The conversion has looked inside this map or list, so each child is consumed or reported as dropped on
+    /// its own.
     Opened,
-    /// The node was converted or is irrelevant.
+    /// The input field was converted or needs no conversion, so it is not reported as dropped.
     Taken,
 }
 
@@ -208,7 +211,8 @@ impl<'a> Field<'a> {
         None
     }
 
-    /// Reports that one part of the field's value is dropped.
+    /// Tells the user that `part` of the field's value, such as one option in a JAAS config, is dropped from
+    /// the output.
     pub fn leave_out_part(self, part: &str, why: &str) {
         self.add_remark((true, format!("{part}: {why}")));
     }

@@ -19,7 +19,8 @@ function ask(title, name, fields, act) {
     event.preventDefault();
     const form = event.currentTarget;
     const button = form.querySelector("button.main");
-    // Setting `disabled` would make the button lose focus.
+    // Ignore a second submit while the first is running. Use `ariaDisabled`, because `disabled` would make
+    // the button lose focus.
     if (button.ariaDisabled) return;
     button.ariaDisabled = "true";
     try {
@@ -183,8 +184,8 @@ export function resetGroup(group, { progress, members }) {
     field("Topic", choice("topic", [["", "All"], ...topics.map((topic) => [topic, topic])], "")),
     field("Partition", h("input", { name: "partition", type: "number", min: 0, placeholder: "All" })),
     field("Reset to", choice("to", to, "earliest")),
-    field("Time", h("input", { name: "time", type: "datetime-local", step: "1" }), `When resetting to a timestamp; in ${TIME_ZONE}`),
-    field("Offset", h("input", { name: "offset", type: "number", min: 0 }), "When resetting to an offset"),
+    field("Time", h("input", { name: "time", type: "datetime-local", step: "1" }), `Used only when resetting to a timestamp; in ${TIME_ZONE}`),
+    field("Offset", h("input", { name: "offset", type: "number", min: 0 }), "Used only when resetting to an offset"),
     field("Mode", choice("preview", [["1", "Dry run"], ["", "Execute"]], "1")),
   ];
   ask(`Offsets of ${line(group)}`, "Continue", fields, async ({ topic, partition, to: where, time, offset, preview }) => {

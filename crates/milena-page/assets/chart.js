@@ -15,7 +15,8 @@ function round(number) {
 export function chart(traffic) {
   const { seconds, in: taken, out: given } = traffic;
   const points = CHART_SECONDS / seconds;
-  // Right-align the samples, because a broker that just started has only a few.
+  // Align the newest sample with the right edge of the chart. A broker that just started has too few samples
+  // to fill the width.
   const first = points - taken.length;
   const top = round(Math.max(1000, ...taken, ...given));
   const x = (index) => ((first + index) / (points - 1)) * 100;

@@ -24,7 +24,8 @@ export const clients = {
     try {
       return await get(tabAt(path).path.at(-1), { search: text, sort, up, from: page * CONNECTIONS_PER_PAGE, count: CONNECTIONS_PER_PAGE }, signal);
     } catch (error) {
-      // Each tab needs different permissions, so keep the tab bar visible.
+      // Show a 403 inside the tab instead of failing the whole view, because the user may be authorized for
+      // the other tabs.
       if (error.status === 403) return { refusal: error.message };
       throw error;
     }

@@ -3,15 +3,16 @@
 
 const SVG = "http://www.w3.org/2000/svg";
 const DRAWN = new Set(["svg", "path", "line", "rect"]);
-// Match by tag name, not by property: a form exposes each of its fields as a property, whatever the field is
-// called.
+// The tags of form fields. Testing an element for a property such as `value` would not work, because a <form>
+// has a property for each of its fields, and a field may be named "value".
 const FIELDS = new Set(["INPUT", "SELECT", "TEXTAREA"]);
 const handlers = Symbol("handlers");
 const key = Symbol("key");
 // The value a field was last rendered with, regardless of later user input.
 const given = Symbol("given");
 
-// One stable listener per event type, so that a re-render can swap the handler behind it.
+// The only event listener that is added to elements. It calls the element's current handler, so a re-render
+// can replace the handler without removing listeners.
 function dispatch(event) {
   return event.currentTarget[handlers]?.[event.type]?.(event);
 }
@@ -82,11 +83,12 @@ function update(old, wanted) {
     return;
   }
   for (const { name } of [...old.attributes]) {
-    // The user controls `open`.
+    // Keep the `open` attribute, because it records that the user expanded or opened the element.
     if (!wanted.hasAttribute(name) && name !== "open") old.removeAttribute(name);
   }
   for (const { name, value } of wanted.attributes) {
-    // The content security policy blocks setting `style` as an attribute.
+    // Set the style through `cssText`, because the content security policy blocks setting the `style`
+    // attribute.
     if (name === "style") old.style.cssText = value;
     else if (old.getAttribute(name) !== value) old.setAttribute(name, value);
   }

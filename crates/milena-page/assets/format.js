@@ -8,7 +8,7 @@ export function count(number) {
   return number === null || number === undefined ? "–" : NUMBER.format(number);
 }
 
-/// "1 topic", "2 topics".
+/// Formats a count with its noun: "1 topic", "2 topics".
 export function many(number, one, more = `${one}s`) {
   return `${count(number)} ${number === 1 ? one : more}`;
 }

@@ -12,7 +12,8 @@ import { linkToRecord } from "./record.js";
 import { missingTopics, tasks } from "./tasks.js";
 import { linkBack } from "./visits.js";
 
-// Maximum number of blocking records shown above the table. The others open from their rows.
+// Maximum number of partitions whose next unconsumed record is shown above the table. For the other
+// partitions, the user opens the row.
 const SHOWN_WAITING = 3;
 
 const nameOf = ({ topic, partition }) => `${topic}-${partition}`;
@@ -24,7 +25,8 @@ export const group = {
   load: ({ path }, signal) => get("group", { group: path[1] }, signal),
 
   render(told, { query }, session) {
-    // Records can be skipped only while the group has no members, so show them then even without a reason.
+    // Show a partition's next unconsumed record if there is a known reason why it is waiting. If the group
+    // has no members, always show it, because that is the only time the user can skip it.
     const held = told.progress.filter(({ waiting }) => waiting && (waiting.reason || !told.members.length));
     held.sort(({ waiting: one }, { waiting: other }) => other.standsStill - one.standsStill || other.behindMs - one.behindMs);
     return [

@@ -22,7 +22,7 @@ export function listenToKeys(shown) {
 async function beginSearch(event, shown) {
   event.preventDefault();
   if (!searchField()) {
-    // A view without a search field searches its parent list.
+    // This view has no search field, so go to the list of groups or topics and search there.
     history.pushState(null, "", here().path[0] === "groups" ? "#/groups" : "#/topics");
     go(location.hash);
     await shown();
@@ -33,7 +33,8 @@ async function beginSearch(event, shown) {
 
 async function keyInSearch(event, shown) {
   const input = event.target;
-  // The browser clears a non-empty field itself.
+  // Escape leaves an empty search field. If the field has text, the browser's default action clears it
+  // instead.
   if (event.key === "Escape" && !input.value) document.getElementById("main").focus({ preventScroll: true });
   if (event.key !== "ArrowDown" && event.key !== "Enter") return;
   event.preventDefault();
@@ -60,7 +61,8 @@ function closeOpened() {
     document.querySelector("[data-row][aria-expanded=true]")?.focus();
     go(changed({ open: null }));
   } else {
-    // Live updates are paused while the focus is in the list, so move it out.
+    // Move the focus to the Follow/Stop button, because live updates are paused while the focus is in the
+    // record list.
     document.querySelector("main [aria-pressed=true]")?.focus();
   }
 }

@@ -26,7 +26,7 @@ let session = null;
 let asking = null;
 let timer = null;
 let refreshing = null;
-// The URL fragment of the rendered view.
+// The route (URL fragment) of the view that is on screen, or null if no view is rendered.
 let shown = null;
 
 function view({ path }) {
@@ -85,7 +85,8 @@ function render(wanted, place, told, address) {
     if (room === "mirrors" || room === "schemas") link.hidden = !session[room] && place.path[0] !== room;
     if (room === (place.path[0] ?? "overview")) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
-    // On a list itself, its navigation link resets search, sorting and paging.
+    // A navigation link returns to its list with the last search, sort order and page. If that list is
+    // already on screen, the link resets them instead.
     if (room !== "overview") link.href = withoutQuery(address) === `#/${room}` ? `#/${room}` : linkBack(`#/${room}`);
   }
   show(document.getElementById("session"), loginState());
@@ -123,7 +124,8 @@ function tell(text) {
 function fail(error, place) {
   if (!(error instanceof Failure)) console.error(error);
   tell(error.message);
-  // Keep stale data of the same view, which is better than nothing. Clear data of a different view.
+  // If refreshing the view on screen failed, keep its stale data. If the user navigated to another view,
+  // clear the old view's data.
   if (shown === null || withoutQuery(shown) !== withoutQuery(location.hash)) {
     leaveView();
     name(view(place), place);
@@ -150,7 +152,7 @@ function start() {
 }
 
 document.querySelector(".skip").addEventListener("click", (event) => {
-  // The URL fragment is reserved for routing.
+  // Do not follow the skip link, because that would change the URL fragment, which holds the route.
   event.preventDefault();
   main.focus();
 });

@@ -31,6 +31,6 @@ export function changed(query) {
 export function go(target, { quietly = false } = {}) {
   if (!quietly && location.hash !== target) history.pushState(null, "", target);
   else history.replaceState(null, "", target);
-  // The History API does not fire this event.
+  // Fire `hashchange` to render the new route, because `pushState` and `replaceState` do not fire it.
   window.dispatchEvent(new HashChangeEvent("hashchange"));
 }

@@ -14,7 +14,8 @@ const BEGINNINGS = [["newest", "Newest"], ["oldest", "Oldest"], ["time", "From a
 const VALUE_FORMATS = [["", "Auto"], ["text", "Text"], ["json", "JSON"], ["bytes", "Bytes"]];
 const RECORD_FILTERS = { key: "Key", value: "Value", header: "Header" };
 
-// The current list. It is reused when a record is opened, so that new records do not move the row.
+// The list of records that was fetched last. Opening a record reuses it instead of fetching again, so that
+// new records do not move the opened row.
 let known = null;
 
 /// Returns whether the list is hovered, touched or focused. Touch uses `:active`, because `:hover` persists
@@ -48,7 +49,8 @@ export const records = {
       open ? get("record", { topic, partition, offset, raw }, signal).catch((error) => ({ error: error.message })) : null,
     ]);
     signal.throwIfAborted();
-    // Check again: the pointer may have entered the list during the request.
+    // Check again whether live updates are paused, because the user may have moved the pointer over the list
+    // during the request.
     const held = isHeld() && known.raw === raw;
     known = { list, look, raw, found: held ? known.found : found };
     return { ...known.found, open: one, held };
@@ -118,7 +120,8 @@ function searchReach({ reached, more }, query) {
   return limit && `, ${direction} to ${limit}`;
 }
 
-/// Returns the number of records searched since the last match.
+/// Returns the number of records searched since the last match, including those of earlier pages
+/// (`query.seen`).
 const searchedInVain = ({ searched }, query) => searched + (Number(query.seen) || 0);
 
 function list(told, topic, query, session) {
@@ -139,7 +142,8 @@ function list(told, topic, query, session) {
   const here = found.some((record) => placeOf(record) === opened);
   const after = (record) => placeOf(record) === opened && openedRow(columns, detail(open, topic, query, session));
   return [
-    // The linked record is no longer in the list, because newer ones displaced it.
+    // If the opened record is not in the list, for example because newer records displaced it, show it above
+    // the list.
     open && !here && h("section", { class: "opened", key: "opened" }, h("h2", null, `Partition ${opened.replace(":", ", offset ")}`), detail(open, topic, query, session)),
     found.length
       ? table("Records", columns, found, placeOf, { after })

@@ -1,4 +1,5 @@
-// Schema registry views: the list of subjects, and one subject's versions, diff and users.
+// Schema registry views: the list of subjects, and one subject's versions, their diff, and the topics that
+// use it.
 
 import { get } from "./api.js";
 import { count, line, many } from "./format.js";
@@ -18,7 +19,8 @@ export const subjects = {
 
   async load({ query }, signal) {
     const { search: text, page = 0, id, subject: likely } = query;
-    // Links from records carry only the schema ID.
+    // A link from a record has a schema ID but no version. Look up the subject and version, and redirect to
+    // them.
     if (id) {
       const found = await get("schema", { id, subject: likely }, signal);
       return go(link(["schemas", found.subject], { new: found.version }), { quietly: true });

@@ -40,7 +40,7 @@ export const topics = {
       ),
       rows.length
         ? table("Topics", columns, rows, ({ name }) => name, { order: sort, descending: up !== "1" })
-        : h("p", { class: "empty" }, hidden ? `Not authorized to see any topics. ${NO_TOPICS_ALLOWED}` : found ? "This page is empty." : query.search ? "No topic matches the search." : "There are no topics yet."),
+        : h("p", { class: "empty" }, hidden ? `Not authorized to see any topics. ${NO_TOPICS_ALLOWED}` : found ? "There are no topics on this page of the list." : query.search ? "No topic matches the search." : "There are no topics yet."),
       pages(found, TOPICS_PER_PAGE),
       deleted.length > 0 && gone(deleted, session),
     ];

@@ -8,7 +8,8 @@ import { pages, search, table, tabs } from "./parts.js";
 
 const ROWS_PER_PAGE = 50;
 const GROUPINGS = [["Applications and topics", undefined], ["Applications", "application"], ["Topics", "topic"]];
-// Row for topics that are not tracked individually, or that the user is not authorized to see.
+// The topic name of the row that sums up the topics that brokers do not track individually, and those that
+// the user is not authorized to see.
 const OTHER_TOPICS = "(others)";
 
 const total = ({ withinZone, acrossZones, unknown }) => withinZone + acrossZones + unknown;

@@ -1,6 +1,7 @@
 // Remembers the state of each view, so that a list is unchanged when the user returns to it.
 
-// Maps a route without parameters to its full route, scroll position and focused link.
+// The saved state of each visited view, by route without its query: the full route, the scroll position and
+// the row link that had focus.
 const visits = new Map();
 
 history.scrollRestoration = "manual";

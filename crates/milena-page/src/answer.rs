@@ -54,8 +54,8 @@ impl From<Error> for ApiError {
             Error::Login { .. } => StatusCode::UNAUTHORIZED,
             Error::Refused { .. } if is_forbidden => StatusCode::FORBIDDEN,
             Error::Refused { .. } | Error::Setting(_) => StatusCode::BAD_REQUEST,
-            // Report the schema registry's rejection as 403. A 401 would log the user out of the console,
-            // although the cluster accepted their credentials.
+            // Report an authentication or authorization error from the schema registry as 403. A 401 would
+            // log the user out of the console, although the brokers accepted their credentials.
             Error::Registry { status: 401 | 403, .. } => StatusCode::FORBIDDEN,
             Error::Missing(_) | Error::Registry { status: 404, .. } => StatusCode::NOT_FOUND,
             _ => StatusCode::BAD_GATEWAY,

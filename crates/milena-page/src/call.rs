@@ -51,8 +51,9 @@ impl ApiRequest {
         match (scheme, value.trim()) {
             (_, "") => None,
             ("Bearer", token) => Some(Credentials::Token(token.to_owned())),
-            // The scheme is `Password` instead of `Basic`, because an authenticating proxy may use `Basic`,
-            // and usernames may contain colons.
+            // The console sends passwords with its own scheme, `Password`: Base64 of the JSON array
+            // `[username, password]`. It avoids `Basic`, because an authenticating proxy may use that scheme,
+            // and because `Basic` cannot carry a username with a colon.
             ("Password", encoded) => {
                 let (username, password) = serde_json::from_slice(&STANDARD.decode(encoded).ok()?).ok()?;
                 Some(Credentials::Password { username, password })

@@ -69,7 +69,7 @@ struct SendAgain {
     topic: String,
     partition: i32,
     offset: i64,
-    /// Destination topic.
+    /// The topic that the copy of the record is produced to.
     to: String,
 }
 
@@ -206,8 +206,8 @@ async fn produce(session: &Session, asked: Produce) -> ApiResult {
     write_record(session, &asked.topic, &record).await
 }
 
-/// Produces an existing record again, byte for byte. The server reads the record itself, because the browser
-/// may have only a truncated version.
+/// Produces a copy of an existing record, byte for byte. The request names the record by offset and the
+/// console reads it from the topic, because the browser may have only a truncated version.
 async fn send_again(session: &Session, asked: SendAgain) -> ApiResult {
     let old = record_at(session, &asked.topic, asked.partition, asked.offset).await?;
     // Keep the partition, because the original producer may use a different partitioner.
@@ -263,7 +263,7 @@ async fn skip_record(session: &Session, asked: SkipRecord) -> ApiResult {
     if changes.is_empty() {
         return Err(ApiError::new(
             StatusCode::CONFLICT,
-            "the group's committed offset has changed; nothing was skipped",
+            "the group's committed offset has changed since it was displayed; nothing was skipped",
         ));
     }
     cluster.reset(&asked.group, &changes).await?;

@@ -93,7 +93,8 @@ mod tests {
             std::str::from_utf8(content).unwrap()
         };
         for (name, ..) in FILES {
-            // Check the file names in `from "./x.js"`, `src="x.js"` and `href="x.css"`.
+            // Check that every file that this file refers to is served. References look like `from "./x.js"`,
+            // `src="x.js"` or `href="x.css"`.
             for part in text(name).split('"').filter(|part| part.ends_with(".js") || part.ends_with(".css")) {
                 let path = format!("/{}", part.trim_start_matches("./"));
                 assert_eq!(answer(&path, &HeaderMap::new()).status(), StatusCode::OK, "{path} in {name}");

@@ -42,7 +42,7 @@ impl GroupRow<'_> {
     }
 }
 
-/// Returns all groups, from the cache if possible.
+/// Returns all consumer groups with their offsets and lag, from the session's cache if possible.
 pub async fn lags(session: &Session) -> Result<Arc<Lags>> {
     session.lags.get(|| ask_lags(session)).await
 }

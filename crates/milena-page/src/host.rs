@@ -62,7 +62,7 @@ pub struct LogIn;
 /// Throughput samples in bytes per second, newest last.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Traffic {
-    /// Sampling interval in seconds.
+    /// Time between two throughput samples, in seconds.
     pub seconds: u64,
     /// Bytes per second received from producers.
     #[serde(rename = "in")]
@@ -79,13 +79,14 @@ impl Traffic {
         serde_json::to_vec(self).unwrap_or_default()
     }
 
-    /// Decodes another broker's samples.
+    /// Decodes the throughput samples that another broker encoded with [`Traffic::encode`].
     #[must_use]
     pub fn decode(text: &[u8]) -> Option<Traffic> {
         serde_json::from_slice(text).ok()
     }
 
-    /// Adds another broker's samples if they have the same interval.
+    /// Adds another broker's throughput to these samples. Does nothing if that broker uses a different
+    /// sampling interval.
     pub fn add(&mut self, other: &Traffic) {
         if other.seconds == self.seconds {
             add(&mut self.taken, &other.taken);

@@ -50,7 +50,7 @@ struct DownBroker {
     load: Load,
 }
 
-/// A broker's leader count, replica count and size.
+/// How many partitions a broker leads, how many replicas it hosts, and the size of its logs.
 #[derive(Clone, Copy, Default, Serialize)]
 struct Load {
     leads: usize,
@@ -112,7 +112,8 @@ pub async fn answer(session: &Session) -> ApiResult {
     })
 }
 
-/// Returns the unhealthy partitions, except those that only wait for replicas added by a reassignment.
+/// Returns the unhealthy partitions. A partition is left out if it is under-replicated only because the new
+/// replicas of a reassignment are still catching up.
 fn without_moves<'a>(
     ailing: &'a [UnhealthyPartition],
     moves: &[Reassignment],

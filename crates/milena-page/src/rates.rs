@@ -42,7 +42,9 @@ impl Rates {
         samples.topics.iter().filter_map(known).collect()
     }
 
-    /// Samples the end offsets of these topics.
+    /// Samples the end offsets of `topics` and updates their produce rates. `all` means that `topics` is the
+    /// cluster's whole topic list. That is expensive, so such a call does nothing if the previous one was too
+    /// recent.
     pub async fn measure(&self, cluster: &Cluster, topics: &[&Topic], all: bool) -> Result<()> {
         let mut samples = self.0.lock().await;
         let begun = Instant::now();

@@ -35,7 +35,8 @@ async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
     }
     match route {
         "session" => {
-            // Invalid credentials fail here, on the first connection.
+            // The session connects to the cluster on first use, so this is where invalid credentials are
+            // rejected.
             let has_schemas = session.cluster().await?.serves_registry().await;
             answer::json(&json!({
                 "schemas": has_schemas,

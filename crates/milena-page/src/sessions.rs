@@ -36,7 +36,8 @@ pub struct Session {
     deleted: Cached<Vec<DeletedTopic>>,
     /// Lag of all groups.
     pub lags: Cached<Lags>,
-    /// Tracks the record at which each group is waiting.
+    /// Detects stalled consumer groups across refreshes, by remembering how long each group has been waiting
+    /// at the same record.
     pub group_watch: tokio::sync::Mutex<GroupWatch>,
     hides_topics: OnceCell<bool>,
     /// Produce rates by topic.
@@ -110,8 +111,8 @@ impl Session {
         self.topics.get(|| cluster.topics()).await
     }
 
-    /// Returns whether ACLs hide topics from this user. Checked only once per session, because the check
-    /// sends a request whose denial is written to the audit log.
+    /// Returns whether ACLs hide topics from this user. The result is cached for the whole session, because
+    /// the check sends a Metadata request, and the audit log records each denied request.
     pub async fn hides_topics(&self) -> Result<bool> {
         let cluster = self.cluster().await?;
         Ok(*self.hides_topics.get_or_init(|| cluster.hides_topics()).await)

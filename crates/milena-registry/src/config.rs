@@ -56,7 +56,8 @@ impl Config {
 
     /// Applies a PUT body. An absent field is kept, and a null field is removed.
     pub fn updated(mut self, body: &Value) -> Result<Config> {
-        // Clients may send back the body of a GET response, which has the level under this name.
+        // Also accept the field `compatibilityLevel`. GET responses use that name, and clients may send such
+        // a response back in a PUT.
         if let Some(given) = field(body, LEVEL).filter(|_| body.get(LEVEL_IN_UPDATES).is_none()) {
             self.0.insert(LEVEL.to_owned(), read_field(body, LEVEL, given, Kind::Level)?);
         }

@@ -18,7 +18,8 @@ const RULE_LISTS: [(&str, [&str; 3]); 3] = [
     ("domainRules", ["WRITE", "READ", "WRITEREAD"]),
     ("encodingRules", ["WRITE", "READ", "WRITEREAD"]),
 ];
-/// Fields of a rule, in the order in which Confluent's registry hashes them.
+/// The fields of a data contract rule, in the order in which Confluent's registry hashes them for a schema's
+/// GUID.
 const RULE_FIELDS: [&str; 11] =
     ["name", "doc", "kind", "mode", "type", "tags", "params", "expr", "onSuccess", "onFailure", "disabled"];
 
@@ -103,7 +104,8 @@ pub fn merge(under: Option<Value>, over: Option<&Value>) -> Option<Value> {
                 let name_of = |item: &Value| item.get("name").unwrap_or(item).clone();
                 old.retain(|item| !new.iter().any(|other| name_of(other) == name_of(item)));
                 old.extend(new.iter().cloned());
-                // Only strings are sorted. Rules are objects, so they keep their order.
+                // This sorts lists of strings only. In a list of rules, `as_str` is `None` for every item, so
+                // the stable sort keeps the order.
                 old.sort_by(|one, other| one.as_str().cmp(&other.as_str()));
             }
             _ => {
@@ -177,7 +179,8 @@ pub fn without_empty(mut object: Value) -> Value {
     object
 }
 
-/// Returns the object in the field `name`, with each of its values converted by `read`.
+/// Returns a copy of the JSON object in the field `name`, or null if the field is absent. Each value of the
+/// copy is the result of calling `read` with that object and the value's key.
 fn map_values(object: &Value, name: &str, read: &dyn Fn(&Value, &str) -> Result<Value>) -> Result<Value> {
     let Some(inner) = field(object, name) else { return Ok(Value::Null) };
     let entries = inner.as_object().ok_or_else(|| Error::wrong_type(name, "an object"))?;

@@ -22,13 +22,15 @@ const MAX_REFERENCE_DEPTH: usize = 100;
 const MAX_REFERENCES: usize = 2000;
 /// Estimated memory of a version and its index entries without its texts, in bytes.
 const BYTES_PER_VERSION: usize = 1024;
-/// Estimated memory of a reference, or of a JSON token in metadata and rules, in bytes.
+/// Estimated memory, in bytes, of one schema reference, or of one JSON token in a version's metadata and
+/// rules.
 const BYTES_PER_ENTRY: usize = 256;
 
 /// A reference to a version of another subject.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reference {
-    /// The name by which the schema refers to it.
+    /// The name that the referring schema uses for the referenced one: an Avro type name, a Protobuf import
+    /// path or a `$ref` URL.
     pub name: String,
     /// The subject as the client sent it. Without a context prefix, it is in the context of the referring schema.
     pub subject: String,
@@ -156,7 +158,7 @@ struct Resolver<'a> {
     seen: BTreeSet<&'a str>,
     found: Vec<milena_schemas::Reference>,
     format: Format,
-    /// Estimated memory for parsing the schemas in `found`, in bytes.
+    /// Estimated memory for parsing all referenced schemas collected so far, in bytes.
     memory: usize,
 }
 
@@ -173,12 +175,13 @@ impl<'a> Resolver<'a> {
             let found = found.ok_or_else(|| missing_reference(&subject, reference.version))?;
             if self.seen.insert(&reference.name) {
                 self.resolve(&subject, &found.definition.references, depth + 1)?;
-                // Check the memory limit before copying the text, because thousands of reference names can
-                // lead to the same large schema.
+                // Check the memory limit before copying the text. Each reference name gets its own copy, and
+                // thousands of names can refer to the same large schema.
                 self.memory =
                     self.memory.saturating_add(estimate_memory(self.format, &found.definition.text));
-                check_memory(self.memory)
-                    .map_err(|error| invalid(format!("Invalid schema with its references: {error}")))?;
+                check_memory(self.memory).map_err(|error| {
+                    invalid(format!("Invalid schema: its references cannot be loaded: {error}"))
+                })?;
                 let (name, text) = (reference.name.clone(), found.definition.text.clone());
                 self.found.push(milena_schemas::Reference { name, text });
             }
@@ -206,7 +209,7 @@ pub struct Version {
 /// The cached results of parsing a stored schema.
 #[derive(Clone, Debug)]
 pub struct Summary {
-    /// See [`Definition::text_hash`].
+    /// A hash that is equal for schema texts that count as the same version. See [`Definition::text_hash`].
     pub text_hash: u128,
     /// The Avro record name, the JSON Schema title, or the name of the first Protobuf message.
     pub name: Option<String>,
@@ -231,7 +234,8 @@ impl Version {
             + references.chain(contract).sum::<usize>()
     }
 
-    /// Returns the summary, or `None` if the schema cannot be parsed.
+    /// Returns the schema's text hash and type name, which are computed on first use. Returns `None` if the
+    /// schema cannot be parsed.
     pub fn summary(&self, registry: &Registry) -> Option<&Summary> {
         if let Some(known) = self.summary.get() {
             return Some(known);
@@ -242,7 +246,7 @@ impl Version {
         Some(self.summary.get_or_init(|| summary))
     }
 
-    /// Returns the JSON fields used in responses and records.
+    /// Returns the JSON fields that represent this version in REST responses and in `_schemas` records.
     pub fn to_fields(&self) -> Map<String, Value> {
         let mut fields = self.definition.to_fields();
         fields.insert("subject".to_owned(), (*self.subject).into());

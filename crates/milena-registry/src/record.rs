@@ -25,8 +25,9 @@ pub(crate) enum Key<'a> {
     /// Removes soft-deleted versions.
     ClearSubject(&'a str),
     Context(&'a str),
-    /// Stores the highest schema IDs ever assigned, which would otherwise be compacted away with the records
-    /// of hard-deleted schemas. Other registries ignore the value.
+    /// The key of a NOOP record. Milena stores the highest schema IDs ever assigned in its value, because
+    /// compaction removes the records of hard-deleted schemas, and their IDs must not be reused. Other
+    /// registries ignore the value.
     Noop,
 }
 
@@ -70,7 +71,7 @@ impl<'a> Key<'a> {
         }
     }
 
-    /// Returns a record whose key is `self` and whose value is `value`.
+    /// Returns a `_schemas` record with this key and the given JSON value.
     pub fn with(self, value: impl Into<Value>) -> Record {
         Record { key: self.serialize(), value: Some(value.into().to_string()) }
     }

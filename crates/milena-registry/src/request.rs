@@ -8,7 +8,8 @@ use crate::{
     subject::{self, ANY_CONTEXT, DEFAULT_CONTEXT},
 };
 
-/// Estimated bytes per JSON token of a body. This covers the parse tree and the copies of metadata, rules and configs.
+/// Estimated memory per JSON token of a request body, in bytes. It covers the parse tree and the copies that
+/// are made of metadata, rules and configs.
 const BODY_BYTES_PER_TOKEN: usize = 2048;
 
 /// The HTTP methods that the routes support.
@@ -16,7 +17,7 @@ const BODY_BYTES_PER_TOKEN: usize = 2048;
 pub enum Method {
     /// GET or HEAD.
     Get,
-    /// Registers, looks up or checks a schema.
+    /// POST, which registers a schema, looks it up or checks its compatibility.
     Post,
     /// Sets a config or a mode.
     Put,
@@ -31,7 +32,7 @@ pub struct Request {
     pub method: Method,
     /// The schema context, if the path starts with `/contexts/NAME`.
     pub(crate) context: Option<String>,
-    /// The remaining path segments, percent-decoded.
+    /// The segments of the URL path, percent-decoded and without a leading `/contexts/NAME`.
     pub(crate) path: Vec<String>,
     query: Vec<(String, String)>,
     pub(crate) body: Value,

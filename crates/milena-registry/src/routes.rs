@@ -25,7 +25,7 @@ pub enum Access {
     Register,
     /// Change the subject's config or mode.
     Configure,
-    /// Delete versions.
+    /// Delete versions of the subject.
     Delete,
 }
 
@@ -188,7 +188,8 @@ impl Handler<'_> {
         Ok(formatted.unwrap_or_else(|| version.definition.text.clone()))
     }
 
-    /// Returns the response fields of a version.
+    /// Returns the JSON fields that describe a schema version in a response, formatted as the request's query
+    /// parameters ask.
     fn describe(&self, version: &Version) -> Result<serde_json::Map<String, Value>> {
         let mut fields = version.to_fields();
         fields.insert("guid".to_owned(), uuid::Uuid::from_u128(version.guid).to_string().into());
@@ -218,7 +219,7 @@ fn not_permitted(subject: &str, why: &str) -> Error {
     Error::new(Error::NOT_PERMITTED, format!("{what} {why}"))
 }
 
-/// Parses the version in a path.
+/// Parses the version segment of a URL path: a positive number, or `latest` or -1 for the latest version.
 fn version_number(text: &str) -> Result<i32> {
     match text.trim().parse() {
         Ok(number) if number > 0 || number == LATEST => Ok(number),

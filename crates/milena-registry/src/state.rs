@@ -40,10 +40,10 @@ pub struct Registry {
     version_bytes: usize,
 }
 
-/// The versions, config and mode stored under one name.
+/// The versions, config and mode of a subject. A context's config and mode are stored in this type too.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Subject {
-    /// Sorted by version number.
+    /// The subject's versions, sorted by version number.
     pub versions: Vec<Arc<Version>>,
     pub config: Option<Config>,
     pub mode: Option<Mode>,
@@ -151,8 +151,8 @@ impl Registry {
     ) -> crate::error::Result<()> {
         let id = number(value, "id")?.ok_or_else(|| crate::Error::wrong_type("id", "an integer"))?;
         let context = context_of(subject);
-        // Record the schema ID first, because it must never be reused, even if the rest of the value is
-        // malformed.
+        // Mark the schema ID as used before parsing the rest of the value. The ID must never be assigned
+        // again, even if this record turns out to be malformed.
         self.record_id(context, id);
         let definition = Definition::read(value)?;
         // Prefer the record's `md5` field as the GUID. Confluent's registry stores that field when it

@@ -359,7 +359,7 @@ fn normalization_ignores_member_order() {
 #[test]
 fn keys_and_guids_match_confluent() {
     let mut server = Server::default();
-    // The MD5 of the eight bytes "string", quotes included.
+    // The GUID is the MD5 hash of the stored schema text, which is `"string"` with its quotes.
     let guid = "095d71cf-1255-6b9d-5e33-0ad575b3df5d";
     server.play(&[
         ("POST /subjects/:.c:a/versions", json!({"schema": "{\"type\": \"string\"}"}), json!({"guid": guid})),

@@ -7,9 +7,9 @@ use crate::{Registry, definition::Version, subject::DEFAULT_CONTEXT};
 /// The schema identifier of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SchemaId {
-    /// An ID before the payload.
+    /// A schema ID from the prefix of the record's key or value.
     Id(i32),
-    /// A GUID in a header.
+    /// A schema GUID from a record header.
     Guid([u8; 16]),
 }
 
@@ -18,7 +18,7 @@ pub enum SchemaId {
 pub enum Strategy {
     /// `TOPIC-key` or `TOPIC-value`.
     TopicName,
-    /// The full name of the record's type.
+    /// The subject is the full name of the record's type (Confluent's `RecordNameStrategy`).
     RecordName,
     /// `TOPIC-`, followed by the full name of the record's type.
     TopicRecordName,

@@ -1,4 +1,5 @@
-//! The limit on stored schemas. It has its own test binary because the memory limit applies to the whole process.
+//! Tests the memory limit for stored schemas. This is a separate test binary, because the limit applies to
+//! the whole process.
 #![allow(clippy::unwrap_used)]
 
 use milena_registry::{Registry, Reply, Request, answer};
@@ -30,7 +31,7 @@ fn full_registry_rejects_only_new_versions() {
     send(registry, "DELETE", "/subjects/0?permanent=true", "");
     assert_eq!(register(registry, 10).status, 200);
 
-    // Records that are already in the topic are loaded beyond the limit.
+    // A schema that is already in `_schemas` is loaded even if it exceeds the memory limit.
     let value = json!({"id": 9, "schemaType": "JSON", "schema": body.get("schema")}).to_string();
     registry
         .apply(br#"{"keytype":"SCHEMA","subject":"old","version":1}"#, Some(value.as_bytes()), 1)

@@ -3,7 +3,8 @@
 use crate::limits::shorten;
 use crate::{Error, Parsed, Schema, avro, json_schema, protobuf};
 
-/// Maximum number of reasons reported for one pair of schemas. Shared types could make the number grow exponentially.
+/// Maximum number of incompatibilities reported for one pair of schemas. An incompatible type is reported
+/// once per path that leads to it, and the number of paths can grow exponentially.
 const MAX_FINDINGS: usize = 32;
 /// Maximum number of characters of the old schema that an error quotes.
 const MAX_QUOTED: usize = 10 * 1024;
@@ -11,7 +12,7 @@ const MAX_QUOTED: usize = 10 * 1024;
 /// The compatibility that a new version of a subject must have with earlier versions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Level {
-    /// No check.
+    /// Compatibility is not checked, so every new version is accepted.
     None,
     /// The new version can read data written with the latest version.
     #[default]
@@ -108,8 +109,8 @@ fn compare_versions(level: Level, new: &Schema, earlier: &[(i32, &Schema)], leni
     Vec::new()
 }
 
-/// Returns the reasons why `reader` cannot read data written with `writer`. Each schema is paired with its name in
-/// messages.
+/// Returns the reasons why `reader` cannot read data written with `writer`. Each schema comes with the word
+/// that the reasons use to refer to it.
 fn explain_unreadable(reader: (&Schema, &str), writer: (&Schema, &str), lenient: bool) -> Vec<String> {
     let findings = match (&reader.0.parsed, &writer.0.parsed) {
         (Parsed::Avro(reader), Parsed::Avro(writer)) => avro::compare(reader, writer),
@@ -197,7 +198,8 @@ impl Findings {
         }
     }
 
-    /// Returns the approximate cost of keeping the findings, in steps of a [`crate::limits::Budget`].
+    /// Returns the approximate memory cost of storing these incompatibilities, in steps to charge to a
+    /// [`crate::limits::Budget`].
     pub fn weight(&self) -> usize {
         self.0.iter().map(|finding| 2 + (finding.path.len() + finding.detail.len()) / 32).sum()
     }

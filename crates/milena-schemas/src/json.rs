@@ -125,7 +125,8 @@ impl Json {
         self.as_integer()?.try_into().ok()
     }
 
-    /// Returns the text of a number or a string. Numbers that JSON cannot represent are written as strings.
+    /// Returns the text of a JSON number or string, for parsing as a number. Strings are accepted because
+    /// values such as `NaN` cannot be written as JSON numbers.
     pub fn as_digits(&self) -> Option<&str> {
         if let Self::Number(text) | Self::String(text) = self { Some(text) } else { None }
     }
@@ -139,7 +140,8 @@ impl Json {
         }
     }
 
-    /// Returns a text that is identical for equal values, regardless of member order and number format.
+    /// Returns a canonical JSON text for comparing values. Equal values have the same text, regardless of
+    /// member order and number format.
     pub fn to_identity(&self) -> String {
         self.sorted().reformat_numbers(&format_canonically).to_line()
     }
@@ -156,7 +158,8 @@ impl Json {
         self
     }
 
-    /// Converts the value for libraries. Numbers with more than 64 bits are rounded.
+    /// Converts to a `serde_json::Value`, which other crates take as input. Numbers that do not fit in 64
+    /// bits are rounded.
     pub fn to_value(&self) -> Result<Value, Error> {
         Ok(match self {
             Self::Null => Value::Null,

@@ -37,7 +37,7 @@ type Id = usize;
 #[derive(Debug)]
 pub struct Schema {
     json: Json,
-    /// The referenced documents with their names.
+    /// The JSON of each referenced schema, with the name of its reference.
     references: Members,
     nodes: Vec<Node>,
     root: Id,
@@ -58,7 +58,7 @@ enum Kind {
     Anything,
     Nothing,
     Typed(Box<Typed>),
-    /// The values, in the form of [`Json::to_identity`].
+    /// The values that an `enum` keyword allows, each as the canonical text from [`Json::to_identity`].
     Enum(BTreeSet<String>),
     Const(String),
     Not(Id),
@@ -83,7 +83,7 @@ enum Combination {
 /// The keywords of a schema that apply to one JSON type, such as `string` or `object`.
 #[derive(Debug, Default)]
 struct Typed {
-    /// The type name. Integers also use `number`.
+    /// The JSON type, such as `string`. For `integer`, this is `number` and `is_integer` is set.
     name: &'static str,
     is_integer: bool,
     /// Keywords with a number or a boolean, such as `maxLength`.
@@ -96,7 +96,8 @@ struct Typed {
     dependent_schemas: BTreeMap<String, Id>,
     every_item: Option<Id>,
     first_items: Vec<Id>,
-    /// The rule for properties or items that the fields above do not cover.
+    /// What `additionalProperties` or `additionalItems` allows for the properties or items that the schema
+    /// does not declare.
     additional: Additional,
     unevaluated: Option<Id>,
 }
@@ -121,7 +122,8 @@ impl Pattern {
         Self { text: text.to_owned(), compiled: OnceLock::new() }
     }
 
-    /// Searches `text`. Returns `None` if the syntax is not supported or the backtracking limit is exceeded.
+    /// Returns whether the pattern matches anywhere in `text`. Returns `None` if the pattern's syntax is not
+    /// supported or the backtracking limit is exceeded.
     fn is_found_in(&self, text: &str, budget: &mut Budget) -> Result<Option<bool>, Error> {
         budget.spend(1)?;
         let compiled = match self.compiled.get() {
@@ -152,8 +154,8 @@ fn compile_pattern<T>(
     budget: &mut Budget,
     build: impl Fn(usize) -> Option<T>,
 ) -> Result<Option<T>, Error> {
-    // Look-around, word boundaries and back references split a pattern into several automata, and the size limit applies to
-    // each of them.
+    // Estimate how many automata the pattern compiles to, because the size limit applies to each automaton
+    // separately. Every look-around, word boundary and back reference splits the pattern into more automata.
     let is_split = |pair: &[u8]| {
         matches!(pair, [b'\\', b'b' | b'B' | b'k' | b'1'..=b'9'] | [b'?', b'=' | b'!' | b'<' | b'>'])
     };
@@ -184,7 +186,8 @@ impl Schema {
         if normalize { self.json.sorted().to_line() } else { self.json.to_line() }
     }
 
-    /// Returns the JSON types that the schema has keywords for at the top level of a record.
+    /// Returns the JSON types that the schema describes for the top-level value of a record, through `type`,
+    /// `enum`, `const` or type-specific keywords.
     pub fn root_types(&self) -> BTreeSet<&'static str> {
         let (mut types, mut seen, mut pending) = (BTreeSet::new(), BTreeSet::new(), vec![self.root]);
         while let Some(id) = pending.pop() {

@@ -182,8 +182,9 @@ impl Schema {
         }
     }
 
-    /// Returns whether `text` can be meant as a string without quotes, as opposed to a JSON value that does not match the
-    /// schema. This requires that the schema describes strings, and does not describe the JSON type that `text` has.
+    /// Returns whether user input such as `hello` or `42` should be encoded as a string although it has no
+    /// JSON quotes. That requires a schema that describes strings. If `text` is valid JSON, the schema must
+    /// also not describe its JSON type.
     pub fn accepts_unquoted(&self, text: &str) -> bool {
         let types = match &self.parsed {
             Parsed::Avro(schema) => schema.root_types(),
@@ -193,7 +194,8 @@ impl Schema {
         if serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok() {
             return types.contains("string") && !types.contains(json::type_of(text));
         }
-        // Text that starts like an object or an array is malformed JSON.
+        // `text` is not valid JSON. If it starts like an object or an array, treat it as malformed JSON and
+        // not as a string.
         !text.trim_start().starts_with(['{', '[']) && (types.contains("string") || types.is_empty())
     }
 
@@ -228,7 +230,8 @@ impl Schema {
 /// Formats a stored schema text on multiple lines, for display and for line-by-line diffs. Text that is invalid or too
 /// large is returned unchanged.
 pub fn indent(format: Format, text: &str) -> String {
-    // Indentation can make a deeply nested text several times larger than its parse tree.
+    // Allow for four times the parsing estimate, because indenting a deeply nested text can take several
+    // times the memory of its parse tree.
     if format == Format::Protobuf || check_memory(memory::estimate_json(text).saturating_mul(4)).is_err() {
         return text.to_owned();
     }

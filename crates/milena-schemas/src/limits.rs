@@ -4,12 +4,14 @@ use crate::Error;
 
 /// Maximum nesting depth. It is low enough for a 2 MiB stack in an unoptimized build.
 pub const MAX_DEPTH: usize = 160;
-/// Maximum length of a full name or a URL, in bytes. Every type in a namespace holds a copy of the namespace.
+/// Maximum length of a type's full name or of a URL, in bytes. Long names are expensive, because every type
+/// stores its own copy of its namespace.
 pub const MAX_NAME: usize = 1024;
 /// Maximum number of steps in one traversal of a schema or a record.
 const MAX_STEPS: usize = 2_000_000;
 
-/// A work limit: the number of steps that a traversal of a schema or a record has left.
+/// The number of work steps that processing one schema or record may still take. It bounds the CPU time that
+/// a crafted input can use.
 pub struct Budget(usize);
 
 impl Budget {
@@ -50,7 +52,8 @@ pub fn check_name_length(name: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// Fails if `output` bytes are out of proportion to `input` bytes.
+/// Fails if converting a record of `input` bytes has produced too much output: more than 32 times `input`,
+/// plus 4 MiB.
 pub fn check_growth(input: usize, output: usize) -> Result<(), Error> {
     let limit = input.saturating_mul(32).saturating_add(4 << 20);
     if output > limit {

@@ -18,7 +18,7 @@ const PER_JSON_TOKEN: usize = 320;
 const PER_PROTO_TOKEN: usize = 600;
 /// Estimated bytes of memory per Base64 character of a Protobuf descriptor.
 const PER_DESCRIPTOR_BYTE: usize = 160;
-/// Copies of a Protobuf type's full name that a schema holds.
+/// Number of copies of each Protobuf type's full name that a parsed schema keeps in memory.
 const COPIES_PER_NAME: usize = 4;
 
 static LIMIT: OnceLock<usize> = OnceLock::new();

@@ -45,7 +45,8 @@ impl Mismatch {
         self
     }
 
-    /// Returns the depth of the location. In a union, the branch with the deepest error is probably the intended one.
+    /// Returns how deeply the mismatch is nested in the value. If no branch of a union matches, the branch
+    /// with the deepest mismatch is probably the one that the user intended.
     pub fn depth(&self) -> usize {
         self.path.matches(['.', '[']).count()
     }

@@ -36,7 +36,8 @@ pub struct Schema {
     types: HashMap<String, Kind>,
     /// The full names of extensions, and whether each is repeated.
     extensions: HashMap<String, bool>,
-    /// Referenced files by import path. `file` may re-export one with `import public`.
+    /// The referenced `.proto` files, each with its import path. The schema's own file may re-export them
+    /// with `import public`.
     others: Vec<(String, File)>,
     /// One codec per entry of `messages`, built when the first record is encoded or decoded.
     codecs: OnceLock<Result<Vec<Codec>, Error>>,
@@ -74,7 +75,7 @@ struct Message {
     is_implied: bool,
     fields: Vec<Field>,
     oneofs: Vec<(String, Options)>,
-    /// One list per `reserved` statement.
+    /// The reserved field numbers and names, with one list per `reserved` statement.
     reserved: Vec<Vec<Reserved>>,
     extension_ranges: Vec<Vec<Reserved>>,
     options: Options,
@@ -85,10 +86,11 @@ struct Message {
 struct Field {
     name: String,
     number: i32,
-    /// The label as written. `None` in a oneof and for most proto3 fields.
+    /// The `optional`, `required` or `repeated` before the field, if the schema has one. `None` in a oneof
+    /// and for most proto3 fields.
     label: Option<Label>,
     kind: Kind,
-    /// The type name as written.
+    /// The name of the field's type as written in the schema, before it is resolved.
     type_name: String,
     is_group: bool,
     oneof: Option<usize>,
@@ -110,7 +112,8 @@ enum Kind {
     Scalar(Scalar),
     Message(usize),
     Enum(usize),
-    /// A type that is not resolved. After linking, it occurs only in referenced files.
+    /// A type name that is not resolved yet. Once the schema is parsed, only fields of referenced files can
+    /// still have this kind.
     Unknown,
 }
 
@@ -154,7 +157,7 @@ const SCALARS: [(Scalar, &str); 15] = [
 
 #[derive(Clone, Debug)]
 enum Reserved {
-    /// An inclusive range.
+    /// The first and the last number of a reserved range or an extension range.
     Numbers(i32, i32),
     Name(String),
 }
@@ -200,12 +203,14 @@ impl Schema {
         scope.messages.iter().filter_map(|id| self.messages.get(*id))
     }
 
-    /// Returns the messages that the text declares. Message indexes count only these.
+    /// Returns the messages in `scope` that have a `message` declaration, which excludes map entries and
+    /// groups. The message indexes in a record's prefix count only these messages.
     fn declared<'a>(&'a self, scope: &'a Scope) -> impl Iterator<Item = &'a Message> {
         self.messages_of(scope).filter(|message| !message.is_implied)
     }
 
-    /// Returns the IDs of the messages that [`Self::declared`] returns.
+    /// Returns the IDs of the messages in `scope` that have a `message` declaration, which excludes map
+    /// entries and groups.
     fn declared_ids<'a>(&'a self, scope: &'a Scope) -> impl Iterator<Item = usize> {
         scope
             .messages

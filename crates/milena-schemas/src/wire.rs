@@ -14,8 +14,8 @@ pub fn split(record: &[u8]) -> Option<(i32, &[u8])> {
     Some((i32::from_be_bytes(*id), payload))
 }
 
-/// Splits the value of [`KEY_HEADER`] or [`VALUE_HEADER`] into the GUID and the Protobuf message indexes, which belong
-/// before the payload.
+/// Splits the value of [`KEY_HEADER`] or [`VALUE_HEADER`] into the schema GUID and the Protobuf message
+/// indexes. To decode the record, put those indexes in front of its payload.
 pub fn split_guid(header: &[u8]) -> Option<([u8; 16], &[u8])> {
     let (guid, indexes) = header.strip_prefix(&[MAGIC_GUID])?.split_first_chunk()?;
     Some((*guid, indexes))

@@ -23,7 +23,7 @@ fn peak(work: impl FnOnce()) -> usize {
     usize::try_from(allocation_counter::measure(work).bytes_max).unwrap()
 }
 
-/// Returns the estimate and the measurement, in bytes.
+/// Returns the estimated and the measured peak memory for parsing and printing a schema, in bytes.
 fn measure(format: Format, text: &str) -> (usize, usize) {
     let measured = peak(|| drop(Schema::parse(format, text, &[]).map(|schema| schema.normalized_text())));
     println!("{:>9} {measured:>9} {format:?} {text:.90}", estimate_memory(format, text));

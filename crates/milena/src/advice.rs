@@ -99,7 +99,8 @@ fn unreachable(address: &str, reason: &str) -> &'static str {
     }
 }
 
-/// Returns true if brokers advertise this address to clients that connect through a port-forward.
+/// Returns true if `address` looks like the port-forward of a broker other than broker 0. For clients that
+/// connect through a port-forward, broker N is advertised on localhost, port 9092 + N.
 fn is_forwarded_port(address: &str) -> bool {
     let port = address.strip_prefix("localhost:").and_then(|port| port.parse::<u16>().ok());
     port.is_some_and(|port| (9093..10_092).contains(&port))
@@ -113,8 +114,9 @@ fn for_kafka_error(what: &str, error: &KafkaError) -> Option<String> {
         .and_then(|rest| rest.split_once(" of "))
         .map_or(what, |(_, topic)| topic);
     let (kind, name) = whole.split_once(' ').unwrap_or((whole, ""));
-    // Spell the resource as `milena configs` and `milena acls` do. For the cluster-wide broker defaults,
-    // Kafka lists only the configs that were set, so point to a single broker instead.
+    // Write the resource in the form that `milena configs` and `milena acls` take, such as `topic/orders`.
+    // For the cluster-wide broker defaults, suggest `broker/ID` instead, because Kafka lists all config keys
+    // only for a single broker.
     let place = if kind == "all" { "broker/ID".to_owned() } else { shell_word(&format!("{kind}/{name}")) };
     let name = shell_word(name);
     let text = match error.name().as_str() {

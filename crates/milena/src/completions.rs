@@ -40,13 +40,15 @@ fn zsh_with_names(script: &str) -> String {
     )
 }
 
-/// Prints the names that can follow `typed`, from the cluster that those words select.
+/// Prints the topic or group names that can complete the command line `typed`. The names come from the
+/// cluster that the flags in `typed` select.
 pub async fn write_names(shell: Shell, typed: Vec<OsString>, out: &mut Out) -> CommandResult {
     let mut words = normalize_order(typed);
     words.push(CURSOR_WORD.into());
     let Ok(matches) = Args::command().ignore_errors(true).try_get_matches_from(words) else { return Ok(()) };
     let Ok(cluster) = Connect::from_arg_matches(&matches) else { return Ok(()) };
-    // Clap's zsh script omits subcommands if a name can appear in the same position.
+    // Print the subcommands too. Clap's zsh script does not complete them where a name is also allowed, as
+    // after `milena topics`.
     if let (Shell::Zsh, Some((command, inner))) = (shell, matches.subcommand())
         && inner.subcommand().is_none()
     {

@@ -47,7 +47,8 @@ pub fn read_properties(args: &Connect) -> Result<Properties, CommandError> {
         eprintln!("warning: ignoring unknown Kafka client properties: {}", escape::line(&unknown.join(", ")));
     }
     let by_name = args.selects_kafka_cluster();
-    // Flags override the environment, so that a destructive command acts on the cluster that the user named.
+    // Flags that select a cluster take precedence over MILENA_BOOTSTRAP_SERVER, so that a destructive command
+    // acts on the cluster that the user named.
     match &args.bootstrap_server {
         Some(_) if by_name => {
             let error = "--bootstrap-server cannot be combined with --cluster, --namespace, --context or --kubeconfig";

@@ -127,8 +127,9 @@ pub async fn find(mut properties: Properties, args: &Connect) -> Result<(Config,
     {
         properties.set("ssl.truststore.certificates", shown.certificates.join("\n"));
     }
-    // Connect directly only if this process runs in the same Kubernetes cluster as the brokers. Elsewhere,
-    // the Service name could resolve to a different KafkaCluster with the same name.
+    // Connect through the bootstrap Service only if this process runs in the same Kubernetes cluster as the
+    // brokers. In another Kubernetes cluster, the Service's DNS name could lead to a different KafkaCluster
+    // with the same name.
     if access.is_own_cluster() {
         let service = || format!("{name}-bootstrap.{namespace}.svc:{}", listener.port);
         properties

@@ -43,7 +43,7 @@ impl Out {
     pub fn new(format: Output, color: Color, sort: Option<String>) -> Out {
         let terminal = io::stdout().is_terminal();
         let wanted = || {
-            // https://no-color.org
+            // A non-empty NO_COLOR turns colors off by convention (https://no-color.org).
             let refused = env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
             terminal && !refused && env::var_os("TERM").is_none_or(|terminal| terminal != "dumb")
         };
@@ -88,7 +88,8 @@ impl Out {
         matches!(self.format, Output::Table | Output::Wide)
     }
 
-    /// Returns true if the columns of the wide table may be needed, for display or for sorting.
+    /// Returns true if tables need the extra columns of `-o wide`, either to show them or because `--sort`
+    /// may name one.
     pub fn needs_all_columns(&self) -> bool {
         self.format == Output::Wide || self.sort.is_some()
     }

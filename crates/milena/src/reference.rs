@@ -16,7 +16,7 @@ This page lists every command and option of `milena`. The options of `milena` it
 /// arguments and aliases are left out. The result does not depend on the terminal or the environment.
 pub fn markdown(command: &Command) -> String {
     let mut command = command.clone().disable_help_subcommand(true);
-    // Fills in the full command names that usage lines start with.
+    // `build` gives each subcommand its full name, such as `milena topics create`, for its usage line.
     command.build();
     let mut blocks = Vec::new();
     add_section(&mut command, &[], &mut blocks);

@@ -24,7 +24,8 @@ struct ApiServer {
 }
 
 impl ApiServer {
-    /// The cluster's status advertises `service`, and port-forwards lead to `pod`.
+    /// Starts the mock API server. Its KafkaCluster's status lists `service` as the bootstrap address, and
+    /// every port-forward leads to the address `pod`.
     fn start(service: &str, pod: &str) -> ApiServer {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let server = ApiServer { address: listener.local_addr().unwrap(), requests: Arc::default() };
@@ -111,7 +112,8 @@ fn forward(mut client: &TcpStream, mut broker: &TcpStream) -> std::io::Result<()
     broker.shutdown(Shutdown::Both)
 }
 
-/// Writes a kubeconfig whose context `main` has this cluster. The current context has no cluster.
+/// Writes a kubeconfig in which the context `main` uses `cluster`. The current context is a different one,
+/// whose cluster does not exist.
 fn kubeconfig(cluster: &Value) -> NamedTempFile {
     let config = json!({
         "current-context": "other",
@@ -165,7 +167,8 @@ fn kubeconfig_is_interpreted_like_kubectl() {
     let server = ApiServer::start(&broker.address(), &broker.address());
     let url = format!("http://{}", server.address);
 
-    // The flags override the environment's broker, and a server without a scheme gets no credentials.
+    // The kubeconfig flags override MILENA_BOOTSTRAP_SERVER. If the server's address has no URL scheme, the
+    // user's token is not sent to it.
     let file = kubeconfig(&json!({ "server": format!("localhost:{}", server.address.port()) }));
     assert_eq!(list_topics(&file, &[("MILENA_BOOTSTRAP_SERVER", "unused")]).unwrap(), "orders\n");
     let requests = server.take_requests();

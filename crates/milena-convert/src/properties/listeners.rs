@@ -132,7 +132,8 @@ fn serve<'a>(
         (mechanism, jaas) = (Some(*chosen), options.unwrap_or_default());
         if *kind != "oauth" && !jaas.keys().any(|option| option.starts_with("user_")) {
             enabled.remark(
-                "this file has no passwords: create a KafkaUser with the current password for each user",
+                "SASL is enabled, but this file has no user passwords: create a KafkaUser for each user, \
+                 with the user's current password",
             );
         }
     } else if tls

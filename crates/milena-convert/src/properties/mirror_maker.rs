@@ -20,9 +20,15 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, file: Field<'a>) {
             continue;
         }
         if flows.iter().any(|(source, target)| *source == to || *target == from) {
-            enabled.leave_out("only one cluster serves a topic at a time: for failback, use the KafkaMirror's keepSourceInStep");
+            enabled.leave_out(
+                "two-way and chained flows are not supported, because only one cluster accepts writes to a \
+                 mirrored topic: to allow failback, set keepSourceInStep in the KafkaMirror",
+            );
         } else if conversion.options.cluster.is_some() && flows.iter().any(|(_, target)| *target != to) {
-            enabled.leave_out("--cluster applies only to the target of the first flow");
+            enabled.leave_out(
+                "--cluster names the target cluster of the first replication flow, and this flow has a \
+                 different target",
+            );
         } else if add_mirror(conversion, file, from, to) {
             enabled.remark(SAME_NAMES);
             flows.push((from, to));
@@ -38,7 +44,7 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, file: Field<'a>) {
         let is_of_target =
             flows.iter().any(|(_, to)| name.strip_prefix(to).is_some_and(|rest| rest.starts_with('.')));
         field.leave_out(if is_of_target {
-            "the KafkaCluster in spec.cluster is the target"
+            "not needed: the target cluster is the KafkaCluster that the KafkaMirror names in spec.cluster"
         } else {
             NO_CONNECT
         });

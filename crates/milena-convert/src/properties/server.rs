@@ -20,7 +20,7 @@ use crate::{
     tree::Field,
 };
 
-/// Config keys that imply a minimum number of brokers.
+/// Config keys whose value is a number of replicas. The cluster must have at least that many brokers.
 const REPLICAS: &[&str] = &[
     "default.replication.factor",
     "offsets.topic.replication.factor",
@@ -55,7 +55,9 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, files: &[Field<'a>]) {
     });
     for (name, field) in others.iter().flat_map(|other| other.entries()) {
         if field.text() != file.get(name).peek() && !["broker.id", "node.id"].contains(&name) {
-            field.leave_out("the config in the first broker's file applies to all brokers");
+            field.leave_out(
+                "this value differs from the first broker's file, whose config is used for all brokers",
+            );
         }
     }
     conversion.objects.push(cluster.object("KafkaCluster", &cluster.name, spec));
@@ -99,15 +101,17 @@ fn authorization(file: Field<'_>) -> Option<Value> {
     Some(compact(json!({ "type": "simple", "superUsers": names })))
 }
 
-/// Builds `spec.listeners`. A single plaintext listener without authentication is omitted because it is the
-/// default. In standalone mode, `--listen` can then choose a port that does not clash with the old broker.
+/// Builds `spec.listeners`. Returns an empty list for a single plaintext listener without authentication,
+/// which is Milena's default. Without `spec.listeners`, a standalone broker takes its port from `--listen`,
+/// so it can run next to the old broker.
 fn listeners_of(served: Vec<BrokerListener<'_>>, file: Field<'_>) -> Vec<Value> {
     let all: Vec<_> = served.into_iter().map(|served| served.listener).collect();
     match all.as_slice() {
         [only] if !only.tls && only.login().is_none() => {
             if only.port != KAFKA_PORT {
                 only.field.remark(format!(
-                    "clients connect on port {KAFKA_PORT}, or at the --listen address in standalone mode"
+                    "this listener's port is not kept: clients connect on port {KAFKA_PORT}, or at the \
+                     --listen address in standalone mode"
                 ));
             }
             Vec::new()
@@ -127,8 +131,8 @@ fn users<'a>(
         options.filter_map(|(option, password)| Some((option.strip_prefix("user_")?, password))).collect();
     let user = |(user, password): (&str, &String)| {
         let name = object_name(user);
-        // The operator creates a Secret named after the KafkaUser. The suffix avoids a clash with an
-        // application's Secret.
+        // Add a suffix to the KafkaUser's name. The operator creates a Secret with the same name as the
+        // KafkaUser, and an application may already have a Secret that is named after the user.
         let (object, secret) = (format!("{name}{SUFFIX}"), format!("{name}{SUFFIX}-password"));
         conversion.secrets.print(
             cluster.namespace,

@@ -22,7 +22,8 @@ fn number(text: &str) -> Option<Value> {
         return Some(whole.into());
     }
     let number: f64 = plain.parse().ok().filter(|number: &f64| number.is_finite())?;
-    // Helm writes 604800000 as 6.048e+08.
+    // Turn a float without a fraction into an integer, because Helm writes large integers as floats:
+    // 604800000 becomes 6.048e+08.
     let whole = format!("{number:.0}").parse::<i64>().ok().filter(|_| number.fract() == 0.0);
     Some(whole.map_or_else(|| number.into(), Value::from))
 }

@@ -118,7 +118,8 @@ impl<'a> Reader<'a> {
             _ => return Err((line, "invalid YAML: a value is missing".to_owned())),
         };
         if anchor > 0 {
-            // Nested anchors each keep a copy of everything inside them.
+            // Count an anchor's node against the size limit too. Each anchor stores a copy of its node, so
+            // nested anchors multiply the memory use even without aliases.
             count_copy(&mut self.alias_bytes, measure(&node).0, line)?;
             self.anchors.insert(anchor, node.clone());
         }

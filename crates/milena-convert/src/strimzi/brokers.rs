@@ -72,14 +72,15 @@ pub fn convert(kafka: &Object<'_>, pools: &[&Object<'_>], cluster: &str) -> Valu
         set(Some(&mut only.broker_template), "brokers", only.brokers.into());
         return only.broker_template.take();
     }
-    // Every group of brokers becomes a pool. If one group were at the top level of the KafkaCluster spec
-    // instead, the pools would inherit that group's values for the fields that they leave unset.
+    // Put every group of brokers in `spec.pools`, and none at the top level of the spec. Pools inherit unset
+    // fields from the top level, so a group there would pass its settings on to the other groups.
     let storage = groups.first().and_then(|first| first.broker_template.get("storage")).cloned();
     let has_room = groups.len() <= 10 && groups.iter().all(|group| group.brokers <= 100);
     let (mut pools, mut names, mut first_id) = (Vec::new(), Vec::new(), 0);
     for (index, Group { name, brokers, mut broker_template }) in groups.into_iter().enumerate() {
         let longest = MAX_STATEFUL_SET_NAME.saturating_sub(cluster.len() + 1).clamp(3, 32);
-        // The pods of a pool named `broker` would have the same names as the per-broker Services.
+        // Do not name a pool `broker`, because its pods would have the same names as the per-broker Services.
+        // That name and duplicate names are replaced with `p0`, `p1` and so on.
         let name = Some(label(name, longest)).filter(|name| !names.contains(name) && name != "broker");
         let name = name.unwrap_or_else(|| format!("p{index}"));
         for (field, value) in
@@ -132,7 +133,8 @@ fn broker_template(own: Field<'_>, kafka: Field<'_>, cluster: &str) -> Value {
         "volumeMounts": container.get("volumeMounts").json(),
     }));
     for name in POD_FIELDS {
-        // The oldest Strimzi versions have some of these fields outside the template.
+        // The oldest Strimzi versions have some pod fields directly in `spec.kafka` instead of in the pod
+        // template.
         let field = template.get(name).or(kafka.get(name));
         let mut value = field.json();
         if select_our_pods(&mut value, (names::CLUSTER, cluster)) {
@@ -198,7 +200,10 @@ fn storage(field: Field<'_>) -> Option<Value> {
     let sized = volumes.iter().filter_map(|(size, class, _)| Some((size.as_ref()?, class)));
     let ((bytes, size), class) = sized.clone().max_by(|one, other| one.0.0.total_cmp(&other.0.0))?;
     if sized.into_iter().any(|((other, _), other_class)| other < bytes || other_class != class) {
-        field.remark("all volumes of a Milena broker are identical: using the size and class of the largest");
+        field.remark(
+            "all volumes of a Milena broker have the same size and storage class: using those of the \
+             largest volume",
+        );
     }
     Some(compact(json!({
         "size": size,

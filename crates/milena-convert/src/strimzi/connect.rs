@@ -36,8 +36,8 @@ const STORAGE: [(&str, &str, &str); 4] = [
 /// connectors read.
 const KAFKA_DEFAULTS: [(&str, &str); 2] =
     [("exactly.once.source.support", "disabled"), ("consumer.isolation.level", "read_uncommitted")];
-/// Prefixes of config keys that Strimzi ignores. The Milena operator would reject them or let them override
-/// the authentication that it sets up.
+/// Prefixes of the Connect worker config keys that the conversion drops. Strimzi ignores these keys, but the
+/// Milena operator would reject them, or they would override the authentication that it sets up.
 const RESERVED_PREFIXES: [&str; 7] =
     ["bootstrap.servers", "listeners", "rest.", "admin.listeners", "security.", "sasl.", "ssl."];
 /// Exceptions to `RESERVED_PREFIXES` that Strimzi honors.
@@ -74,7 +74,8 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, connects: &[&Object<'a>], co
     }
 }
 
-/// Adds a suffix so that pod and Service names do not clash with Strimzi's.
+/// Returns the name for the Milena KafkaConnect: Strimzi's name with a suffix, so that pod and Service names
+/// do not clash with Strimzi's.
 fn connect_name(of_strimzi: &str) -> String {
     label(of_strimzi, MAX_NAME - SUFFIX.len()) + SUFFIX
 }
@@ -164,7 +165,8 @@ fn worker_config(
             && field.peek().is_some_and(|class| class != SECRETS_CLASS && class.starts_with("io.strimzi."))
         {
             field.remark(
-                "this class exists only in Strimzi's images, and the workers' ServiceAccount needs RBAC permissions for it",
+                "this config provider works only if the Connect workers run a Strimzi image and their \
+                 ServiceAccount has the RBAC permissions that it needs",
             );
         }
     }
@@ -292,7 +294,8 @@ fn pod(spec: Field<'_>, name: &str) -> Value {
     let mut mounts = list(container.get("volumeMounts"));
     for volume in external.get("volumes").items() {
         let Some(name) = volume.get("name").text() else { continue };
-        // Strimzi accepts names that are not valid volume names.
+        // Convert the name to a DNS label, because Strimzi accepts volume names here that Kubernetes would
+        // reject. The mount path keeps the original name.
         let (own, mut volume) = (label(name, MAX_VOLUME_NAME), volume.json());
         mounts.push(json!({ "name": own, "mountPath": format!("/opt/kafka/external-configuration/{name}") }));
         set(Some(&mut volume), "name", own.into());

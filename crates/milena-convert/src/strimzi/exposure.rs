@@ -61,7 +61,8 @@ impl<'a> Exposure<'a> {
             .any(|(key, value)| format!("{key}={value}").to_lowercase().contains("internal"));
         if exposure.has_private_address && !is_internal {
             return Err(
-                "only its fixed private addresses keep it private, and Strimzi's Services still use them",
+                "the listener could become public: only fixed private IP addresses keep it private, and \
+                 they cannot be reused while Strimzi's Services have them",
             );
         }
         Ok(exposure)
@@ -72,11 +73,15 @@ impl<'a> Exposure<'a> {
             let Some(value) = field.text() else { continue };
             if IDENTITY_KEYS.iter().any(|part| key.to_lowercase().contains(part)) {
                 self.note_addresses(value);
-                field.leave_out("this name or address belongs to Strimzi's Service while both clusters run");
+                field.leave_out(
+                    "this annotation sets a name or address that Strimzi's Service still uses while both \
+                     clusters run",
+                );
             } else if value.contains("{node") || *self.annotations.entry(key).or_insert(value) != value {
                 return Err(
-                    "its Services have different values for an annotation, and dropping the annotation could make them \
-                     public: give all of them the same value",
+                    "the listener's Services have different values for an annotation, which Milena does not \
+                     support, and dropping the annotation could make them public: give all of them the same \
+                     value",
                 );
             }
         }
@@ -88,7 +93,8 @@ impl<'a> Exposure<'a> {
             self.source_ranges = ranges;
         } else if !ranges.is_empty() && ranges != self.source_ranges {
             return Err(
-                "its Services have different loadBalancerSourceRanges: give all of them the same ranges",
+                "the listener's Services have different loadBalancerSourceRanges: give all of them the same \
+                 ranges",
             );
         }
         Ok(())

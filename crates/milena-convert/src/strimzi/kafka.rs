@@ -46,7 +46,9 @@ pub fn convert<'a>(
     }
     match own.at("rack.topologyKey").peek() {
         Some(label) if ZONE_LABELS.contains(&label) => own.get("rack").take(),
-        _ => own.get("rack").leave_out("Milena always uses the node's zone as the rack"),
+        _ => own
+            .get("rack")
+            .leave_out("Milena always uses the zone label of a broker's Kubernetes node as its rack"),
     }
     if served.iter().any(|listener| listener.tls) {
         reuse_cluster_ca(conversion, kafka, cluster);

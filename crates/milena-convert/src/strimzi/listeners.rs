@@ -21,7 +21,7 @@ const OAUTH_MODULE: &str = "oauthbearer.sasl.jaas.config";
 const NO_CLAIM_CHECK: &str =
     "Milena does not support custom claim checks, and dropping the check would accept more tokens";
 
-/// The cluster context needed to convert listeners.
+/// The Strimzi Kafka, its target KafkaCluster and the other inputs that converting its listeners needs.
 pub struct Context<'a, 'b> {
     pub kafka: &'b Object<'a>,
     pub cluster: &'b Target<'a>,
@@ -58,8 +58,9 @@ impl<'a> Context<'a, '_> {
             "nodeport" | "loadbalancer" => Some(kind),
             _ => {
                 field.get("type").remark(
-                    "converted to type internal, because a load balancer could be reachable from more networks: set the \
-                     type to loadbalancer or nodeport to expose it",
+                    "converted to type internal, because Milena has no route or ingress listeners, and a \
+                     load balancer could be reachable from more networks: set the type to loadbalancer or \
+                     nodeport to expose the listener",
                 );
                 None
             }
@@ -71,7 +72,9 @@ impl<'a> Context<'a, '_> {
         };
         if authentication.is_null() && field.get("networkPolicyPeers").is_given() {
             field.leave_out(
-                "only its network policy protects it: set the Helm value networkPolicy.clients, then add the listener",
+                "this listener has no authentication and relies on networkPolicyPeers, which is not \
+                 converted: set the Helm value networkPolicy.clients, then add the listener to the \
+                 KafkaCluster",
             );
         }
         let exposure = outside.map_or(Ok(Exposure::default()), |_| Exposure::read(field, &self.templates));
@@ -105,8 +108,8 @@ impl<'a> Context<'a, '_> {
         let name = format!("{}-clients-ca-cert", self.kafka.name);
         self.secrets.copy(from, &name, &["ca.crt"], to).unwrap_or_else(|| {
             field.remark(format!(
-                "user certificates are verified with Strimzi's Secret {name}, which is deleted with this Kafka: add that \
-                 Secret to the input"
+                "user certificates are verified with the CA in Strimzi's Secret {name}, which is deleted \
+                 with the Strimzi Kafka: add that Secret to the input, so that it is copied"
             ));
             name
         })
@@ -151,7 +154,9 @@ impl<'a> Context<'a, '_> {
                     (own.get("certificate").text_up_to(253), own.get("key").text_up_to(253));
                 Some(compact(json!({ "secretName": name, "certificate": certificate, "key": key })))
             }
-            _ => own.reject("requires a secretName and tls: true"),
+            _ => {
+                own.reject("a custom broker certificate requires a secretName, and tls: true on the listener")
+            }
         };
         let bootstrap = field.get("bootstrap");
         let names = bootstrap.get("alternativeNames").texts().into_iter();
@@ -179,8 +184,8 @@ impl<'a> Context<'a, '_> {
 fn custom_oauth(field: Field<'_>, tls: bool) -> Result<Value, &'static str> {
     let config = field.get("listenerConfig");
     let module = config.get(OAUTH_MODULE);
-    let options =
-        jaas_options(module.text().unwrap_or_default()).map_err(|_| "its JAAS config cannot be parsed")?;
+    let options = jaas_options(module.text().unwrap_or_default())
+        .map_err(|_| "the listener's oauthbearer.sasl.jaas.config cannot be parsed")?;
     let option = |name: &str| options.get(&format!("oauth.{name}")).map(String::as_str);
     if option("custom.claim.check").is_some() {
         return Err(NO_CLAIM_CHECK);

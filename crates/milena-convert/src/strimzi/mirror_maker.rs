@@ -12,7 +12,8 @@ use crate::{
 
 pub fn convert<'a>(conversion: &mut Conversion<'a>, object: &Object<'a>) {
     let spec = object.field.get("spec");
-    // Before `v1`, mirrors refer to their clusters by alias.
+    // Before Strimzi's API version `v1`, each entry of `spec.mirrors` names its source and target by an alias
+    // from `spec.clusters`.
     let clusters = spec.get("clusters").items();
     let by_alias = |alias: Field<'_>| {
         let alias = alias.text();
@@ -30,7 +31,7 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, object: &Object<'a>) {
             spec.get("target").or(by_alias(mirror.get("targetCluster"))),
         );
         let Some(address) = from.get("bootstrapServers").text_up_to(4096) else {
-            mirror.leave_out("its source has no bootstrapServers");
+            mirror.leave_out("this mirror's source cluster has no bootstrapServers");
             continue;
         };
         let cluster = conversion.target(target_name(to), object.namespace);
@@ -56,7 +57,7 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, object: &Object<'a>) {
         sources.push(from);
     }
     if sources.is_empty() {
-        return object.field.leave_out("it has no mirror with a source");
+        return object.field.leave_out("no entry of spec.mirrors has a source cluster with bootstrapServers");
     }
     object.leave_out_metadata("not copied, because each mirror becomes a separate KafkaMirror");
     for cluster in clusters
@@ -64,7 +65,10 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, object: &Object<'a>) {
         .chain([&spec.get("target")])
         .filter(|cluster| !sources.iter().any(|source| cluster.is(*source)))
     {
-        cluster.leave_out("the KafkaCluster in spec.cluster is the target, and a mirror runs in its brokers");
+        cluster.leave_out(
+            "not needed: the target cluster is the KafkaCluster that the KafkaMirror names in spec.cluster, \
+             and the mirror runs inside that cluster's brokers",
+        );
     }
     for (_, field) in spec.entries().into_iter().filter(|(name, _)| !["clusters", "mirrors"].contains(name)) {
         field.leave_out(NO_CONNECT);
@@ -143,8 +147,9 @@ fn oauth(source: &mut Source, conversion: &Conversion<'_>, login: Field<'_>, nam
     let secret = field.get("secretName").text().zip(field.get("key").text());
     match secret.and_then(|(name, key)| conversion.secrets.take(namespace, name, &[key])?.data.get(key)) {
         Some(bytes) => source.add_property("sasl.oauthbearer.client.secret", &String::from_utf8_lossy(bytes)),
-        None => field
-            .or(login)
-            .remark("a mirror obtains tokens with a client ID and secret: add the Secret that holds the client secret to the input"),
+        None => field.or(login).remark(
+            "the mirror needs an OAuth client secret to obtain tokens: add the Kubernetes Secret that \
+                 holds it to the input",
+        ),
     }
 }

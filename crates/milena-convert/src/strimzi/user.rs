@@ -52,7 +52,8 @@ pub fn convert<'a>(user: &Object<'a>, cluster: &Target<'a>, secrets: &mut Secret
     if login == Some("tls") {
         secrets.take(user.namespace, user.name, &[]);
         spec.get("authentication").remark(format!(
-            "the certificate in the Secret {} stays valid until it expires; Milena issues and renews a new one in the Secret {name}",
+            "the user's Strimzi certificate in the Secret {} stays valid until it expires; Milena issues a \
+             new certificate in the Secret {name} and renews that one",
             user.name
         ));
     }
@@ -134,7 +135,7 @@ fn rule(field: Field<'_>, is_denial: bool) -> Result<Value, String> {
     let operations: Vec<_> = operations.collect::<Result<_, _>>()?;
     let host = field.get("host").text_up_to(253);
     if operations.is_empty() || field.get("host").is_left_out() {
-        return Err("operations is missing or host is invalid".to_owned());
+        return Err("the ACL rule has no operations, or its host is invalid".to_owned());
     }
     let pattern = pattern.filter(|pattern| *pattern == "prefix" && kind != "cluster");
     Ok(compact(json!({

@@ -52,8 +52,11 @@ fn listener_that_cannot_stay_private_is_not_exposed() {
             json!({ "configuration": { "brokers": [broker(0, "true"), broker(1, "false")] } }),
             "different values",
         ),
-        (json!({ "configuration": { "bootstrap": { "loadBalancerIP": "10.1.2.3" } } }), "private addresses"),
-        (json!({ "networkPolicyPeers": [{ "podSelector": {} }] }), "network policy"),
+        (
+            json!({ "configuration": { "bootstrap": { "loadBalancerIP": "10.1.2.3" } } }),
+            "private IP addresses",
+        ),
+        (json!({ "networkPolicyPeers": [{ "podSelector": {} }] }), "relies on networkPolicyPeers"),
         (
             json!({ "type": "ingress", "tls": true, "configuration": { "class": "nginx-internal" } }),
             "type internal",

@@ -15,7 +15,7 @@ use crate::{
     sessions::Session,
 };
 
-/// Size limit in bytes, because an export is built in the broker's memory.
+/// Maximum size of a record export, in bytes. The whole export is built in the broker's memory.
 const MAX_EXPORT_BYTES: usize = 64 << 20;
 /// Maximum number of records in one export, equal to the maximum page size of the record list.
 const MAX_EXPORT_RECORDS: usize = 500;
@@ -27,7 +27,8 @@ pub async fn export(session: &Session, call: &ApiRequest, memory_bytes: usize) -
     let spans: Option<Vec<Span>> = call.need("places")?.split('.').map(span_of).collect();
     let spans = spans.filter(|spans| spans.len() <= MAX_EXPORT_RECORDS).ok_or_else(|| {
         ApiError::bad_request(format!(
-            "places must be at most {MAX_EXPORT_RECORDS} PARTITION:OFFSET pairs, separated by dots"
+            "the query parameter \"places\" must list at most {MAX_EXPORT_RECORDS} PARTITION:OFFSET pairs, \
+             separated by dots"
         ))
     })?;
     let cluster = session.cluster().await?;

@@ -24,7 +24,8 @@ pub struct PartitionCursor {
     partition: i32,
     /// Start offset of the scan.
     begin: i64,
-    /// Next offset to read; when scanning backward, that offset plus 1.
+    /// When scanning forward, the next offset to read. When scanning backward, the exclusive end of the next
+    /// range to read.
     next: i64,
     /// Offset at which the scan ends.
     bound: i64,
@@ -37,7 +38,7 @@ pub struct Found<R> {
     partition: i32,
     offset: i64,
     time: i64,
-    /// The row to display.
+    /// The record as the console displays it in the record list.
     pub what: R,
 }
 
@@ -58,7 +59,8 @@ impl<R> Walk<R> {
     /// complete.
     pub fn next(&mut self, wanted: usize) -> Vec<Span> {
         self.sort();
-        // Skip partitions whose remaining records would all sort after the last one on the page.
+        // Once enough records are found, do not read from a partition whose remaining records would all sort
+        // after the last wanted record.
         let last = wanted.checked_sub(1).and_then(|index| self.found.get(index)).map(|found| found.time);
         let ways = self.ways.len().max(1);
         let share = |all: usize| i64::try_from(all.div_ceil(ways)).unwrap_or(1);
@@ -107,8 +109,8 @@ impl<R> Walk<R> {
         (self.found, more.then_some(past))
     }
 
-    /// Returns the timestamp up to which every partition was scanned. If all partitions were scanned to their
-    /// end, returns the timestamp of the furthest record.
+    /// Returns how far in time the scan has got: the timestamp that all unfinished partitions have reached.
+    /// If every partition is finished, returns the timestamp that is furthest in the scan direction.
     pub fn reached(&self) -> Option<i64> {
         let open = self.ways.iter().filter(|way| way.next != way.bound).filter_map(|way| way.time);
         let all = self.ways.iter().filter_map(|way| way.time);
@@ -116,8 +118,8 @@ impl<R> Walk<R> {
         reached.filter(|time| *time >= 0)
     }
 
-    /// Sorts by timestamp but keeps offset order within a partition: an out-of-order record takes its
-    /// predecessor's timestamp.
+    /// Sorts the found records by timestamp, but keeps offset order within a partition. To achieve that, a
+    /// record whose timestamp is out of order is sorted with the timestamp of the record scanned before it.
     fn sort(&mut self) {
         self.found.sort_by_key(|found| (found.partition, found.offset));
         if self.backwards {
@@ -158,7 +160,7 @@ impl PartitionCursor {
 pub struct PageCursor(BTreeMap<i32, i64>);
 
 impl PageCursor {
-    /// Returns the next offset of a partition.
+    /// Returns the offset at which the scan of `partition` resumes.
     pub fn of(&self, partition: i32) -> Option<i64> {
         self.0.get(&partition).copied()
     }
@@ -182,9 +184,11 @@ impl FromStr for PageCursor {
             Some((partition.parse().ok()?, offset.parse().ok()?))
         };
         let places: Option<_> = text.split('.').filter(|part| !part.is_empty()).map(place).collect();
-        places
-            .map(PageCursor)
-            .ok_or_else(|| ApiError::bad_request("past must be PARTITION:OFFSET pairs, separated by dots"))
+        places.map(PageCursor).ok_or_else(|| {
+            ApiError::bad_request(
+                "the query parameter \"past\" must list PARTITION:OFFSET pairs, separated by dots",
+            )
+        })
     }
 }
 
@@ -197,7 +201,7 @@ mod tests {
     /// Timestamps by offset; `None` for a record removed by compaction.
     type Log = Vec<Option<i64>>;
 
-    /// Reads all pages in sequence.
+    /// Scans `logs` page by page, as the console does, and returns the matching records of all pages.
     fn pages(
         logs: &[Log],
         backwards: bool,

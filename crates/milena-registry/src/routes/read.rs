@@ -206,7 +206,8 @@ impl<'a> Handler<'a> {
     fn matching_subjects(&self, usual_prefix: &str) -> Vec<(&'a str, &'a Subject)> {
         let usual_prefix = if self.request.context.is_some() { "" } else { usual_prefix };
         let given = self.request.parameter("subjectPrefix").unwrap_or(usual_prefix);
-        // A prefix may also end inside a context name.
+        // The subject prefix may stop in the middle of a context name. For example, `:.te` matches the
+        // subjects of the context `.team`.
         let is_partial = given.starts_with(":.") && given.matches(':').count() == 1;
         let prefix = if is_partial { given.to_owned() } else { self.request.qualify(given) };
         let matches = |name: &str| match prefix.strip_prefix(ANY_CONTEXT) {

@@ -29,8 +29,8 @@ impl<'a> Handler<'a> {
         let given = self.given_definition(subject)?;
         given.rules.as_ref().map_or(Ok(()), check_rules)?;
         let config = self.registry.config_for(subject);
-        // Look for an existing version before checking the mode, because serializers register their schema on
-        // every start, even if the subject is read-only.
+        // Return an existing version before checking the subject's mode. Serializers register their schema on
+        // every start, and that must succeed even if the subject is read-only.
         if let Ok(Some(known)) = self.find_registered(subject, &given, &config, wanted_number)
             && wanted_id.map_or(wanted_number <= 0, |id| id == known.id)
             && (wanted_number <= 0 || wanted_number == known.number)
@@ -54,8 +54,9 @@ impl<'a> Handler<'a> {
             true => self.prepare_import(subject, given)?,
             false => self.prepare_version(subject, given, &config, number, wanted_number != 0)?,
         };
-        // A request with only metadata or rules gets its schema text from the latest version, so a repeat of
-        // such a request is detectable only now.
+        // Look for an existing version again, now that the definition is complete. A request with only
+        // metadata or rules has no schema text of its own, so the first lookup cannot tell that it repeats an
+        // earlier request.
         let is_same = |it: &&Arc<Version>| {
             !it.is_deleted && it.definition == definition && wanted_id.is_none_or(|id| id == it.id)
         };
@@ -114,7 +115,8 @@ impl<'a> Handler<'a> {
     ) -> Result<Definition> {
         let latest = self.registry.version(subject, LATEST, false);
         if let Some(latest) = latest.filter(|_| given.text.trim().is_empty()) {
-            // The new version changes only the metadata or the rules.
+            // The request has no schema text, so it changes only the metadata or the rules. Take the schema
+            // from the latest version.
             given = Definition { metadata: given.metadata, rules: given.rules, ..latest.definition.clone() };
         }
         let mut definition = inherit(given, latest, config);
@@ -247,7 +249,8 @@ impl<'a> Handler<'a> {
 
     /// Reads the definition in the request body, and resolves references to `latest` to version numbers.
     fn given_definition(&self, subject: &str) -> Result<Definition> {
-        // Ignoring a tag would disable the rules that match it, such as the encryption of personal data.
+        // Reject tag edits instead of ignoring them. Data contract rules select fields by tag, so a missing
+        // tag could silently turn off a rule that encrypts personal data.
         for name in ["schemaTagsToAdd", "schemaTagsToRemove"] {
             if !list(&self.request.body, name)?.is_empty() {
                 return Err(invalid(format!(
@@ -259,8 +262,8 @@ impl<'a> Handler<'a> {
         let mut allowed = Ok(());
         for reference in &mut given.references {
             let name = qualify(context_of(subject), &reference.subject);
-            // Check access to every reference even after a denial, so that the caller learns all required
-            // permissions in one pass.
+            // Check access to every reference even after a denial, so that the authorization callback sees
+            // all the permissions that this request needs in one call of `answer`.
             allowed = allowed.and(self.require(Access::Read, &name));
             if reference.version == LATEST && allowed.is_ok() {
                 let latest = self.registry.version(&name, LATEST, false);
@@ -421,8 +424,8 @@ fn inherit(given: Definition, latest: Option<&Arc<Version>>, config: &Config) ->
     }
 }
 
-/// Returns whether a version matches `wanted` in everything except the text. A client may omit the references and the
-/// version property in the metadata.
+/// Returns whether a version has the same schema type, references, metadata and rules as `wanted`. The texts
+/// are not compared. `wanted` may omit the references and the `confluent:version` metadata property.
 fn has_same_parts(wanted: &Definition, version: &Version) -> bool {
     let own = &version.definition;
     let (wanted_metadata, own_metadata) = (wanted.metadata.as_ref(), own.metadata.as_ref());

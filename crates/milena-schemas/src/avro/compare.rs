@@ -146,8 +146,9 @@ impl Comparison<'_> {
         }
         let detail = format!("reader union lacking writer type: {}", writer.kind.name().to_uppercase());
         let mut found = Findings::of(MISSING_UNION_BRANCH, "", &detail);
-        // Unlike Java, also report why the union branch of the same type does not match. Otherwise users
-        // would have to search an optional record for the incompatible field.
+        // If the reader's union has a branch of the writer's type, also report why that branch is
+        // incompatible. Java's Avro library does not, so for a union of null and a record, users would have
+        // to find the incompatible field themselves.
         found.add_below("", inside);
         Ok(found)
     }

@@ -36,7 +36,8 @@ struct Decoder<'a> {
     schema: &'a Schema,
     input: Reader<'a>,
     size: usize,
-    /// Limits the work of deciding which union values must name their branch, as in `{"string": "a"}`.
+    /// Limits the work spent on deciding whether a union value needs its type in the JSON (`{"string": "a"}`)
+    /// or can be written bare (`"a"`).
     budget: Budget,
     out: String,
 }
@@ -90,15 +91,16 @@ impl<'a> Decoder<'a> {
         if matches!(this.kind, Kind::Null | Kind::Boolean | Kind::Array(_)) {
             return false;
         }
-        // Naming the branch is always correct, so it is also the fallback when the work budget is used up.
+        // If the work budget is used up, wrap the value in its type name. That is always correct, only more
+        // verbose.
         if self.budget.spend(branches.len() / 16).is_err() {
             return true;
         }
         let mut others = branches.iter().filter(|other| **other != branch).map(|other| schema.get(*other));
         if this.is_object() {
-            // Name the branch if another branch is also an object, because edited JSON could match that
-            // branch. Also name it if the first field is named like a branch, because the encoder would read
-            // the field as the branch name.
+            // Wrap an object in its type name if another branch of the union is also an object, because
+            // edited JSON could match that branch. Also wrap it if its first field has the name of a branch,
+            // because the encoder would mistake the object for a wrapped value.
             let first_name = json.split('"').nth(1).unwrap_or_default();
             return this.has_label(first_name)
                 || others.any(|other| other.is_object() || other.has_label(first_name));

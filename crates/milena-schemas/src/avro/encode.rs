@@ -14,7 +14,8 @@ impl Schema {
         let size = value.to_line().len();
         let mut encoder = Encoder { schema: self, out, size, budget: &mut Budget::new(), in_default: false };
         let root = self.get(self.root);
-        // Serializers write a top-level `bytes` value without a length.
+        // If the whole schema is `bytes`, Confluent's serializers write the bytes without Avro's length
+        // prefix.
         if matches!(root.kind, Kind::Bytes) {
             let bytes = encoder.read_bytes(root, value, None);
             encoder.out.extend(bytes.ok_or_else(|| Mismatch::expected(&self.describe(self.root), value))?);
@@ -61,7 +62,8 @@ struct Encoder<'a> {
     out: &'a mut Vec<u8>,
     size: usize,
     budget: &'a mut Budget,
-    /// Whether a default value is being encoded. The default of a decimal is raw bytes, even if they look like digits.
+    /// Whether the value being encoded is a field's default from the schema. Avro writes a decimal's default
+    /// as raw bytes, so it must not be parsed as a number even if it looks like one.
     in_default: bool,
 }
 
@@ -136,8 +138,9 @@ impl Encoder<'_> {
     fn read_bytes(&self, this: &Type, value: &Json, size: Option<usize>) -> Option<Vec<u8>> {
         if let Some(logical) = this.logical.filter(|_| !self.in_default) {
             let text = value.as_digits()?;
-            // Avro's JSON encoding has raw bytes here. Printable text is never read as raw bytes, because it could be a
-            // mistyped number.
+            // A decimal or UUID may be given as readable text, or as raw bytes as in Avro's JSON encoding.
+            // Always parse printable text as the readable form, so that a mistyped number is rejected instead
+            // of being stored as raw bytes.
             if text.chars().all(|character| matches!(character, ' '..='~')) {
                 return logical.parse_bytes(text, size);
             }
@@ -180,8 +183,9 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    /// Encodes `{"string": "a"}` with the branch that it names, and any other value with the first branch that it matches.
-    /// An object that matches several branches is rejected, because the choice would decide which kind of event it is.
+    /// Encodes a union value. `{"string": "a"}` uses the branch that it names, and any other value uses the
+    /// first branch that it matches. An object that matches several branches is rejected, because a guess
+    /// could store it as the wrong record type.
     fn encode_union(&mut self, id: Id, branches: &[Id], value: &Json, depth: usize) -> Result<(), Mismatch> {
         let schema = self.schema;
         let mut attempts: Vec<_> =

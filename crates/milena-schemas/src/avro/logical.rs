@@ -85,7 +85,8 @@ impl Logical {
 
     /// Parses a date or time. Precision below the unit is truncated, as serializers do.
     pub fn parse_integer(self, text: &str) -> Option<i64> {
-        // Plain digits would otherwise parse as ISO 8601's basic format.
+        // Reject text without `-` or `:`. Otherwise a number such as `20240517` would be parsed as a date in
+        // ISO 8601's basic format.
         if !text.contains(['-', ':']) {
             return None;
         }
@@ -111,7 +112,8 @@ impl Logical {
         }
     }
 
-    /// Parses a decimal or a UUID. `size` is the size of a fixed type.
+    /// Converts the text of a decimal or a UUID to its Avro bytes. `size` is the length in bytes if the
+    /// underlying Avro type is `fixed`.
     pub fn parse_bytes(self, text: &str, size: Option<usize>) -> Option<Vec<u8>> {
         match self {
             Self::Decimal { precision, scale } => {

@@ -80,7 +80,8 @@ impl Schema {
         Ok(())
     }
 
-    /// Checks a default as leniently as Java, which accepts any string for an enum and any branch of a union.
+    /// Returns whether `value` is a valid default for the type `id`. The check is as lenient as Java's Avro
+    /// library: any string is valid for an enum, and a union's default may match any branch.
     fn is_valid_default(
         &self,
         id: Id,
@@ -130,7 +131,7 @@ impl Schema {
 
 /// The first use of a name that was not defined at that point.
 struct ForwardReference<'a> {
-    /// The ID of the placeholder type, which the later definition replaces.
+    /// The ID of the placeholder that stands for the named type until its definition is parsed.
     id: Id,
     name: &'a str,
     field: Option<&'a str>,

@@ -44,7 +44,8 @@ impl Printer<'_> {
     fn print_type(&mut self, id: Id, outer: &str, depth: usize) -> Json {
         let this = self.schema.get(id);
         let is_named = !this.name.is_empty();
-        // References to other types can make the output deeper than the parsed text.
+        // Print only the name if the type is not to be inlined, or was already printed. Do the same beyond
+        // the depth limit, because inlining named types can nest the output more deeply than the parsed text.
         if is_named && (id < self.first_inline || depth > MAX_DEPTH || !self.printed.insert(&this.name)) {
             return Json::text(abbreviate(&this.name, outer));
         }

@@ -19,8 +19,9 @@ use crate::{Error, check_memory};
 
 /// URI of the bundled document in the resource registry of the `jsonschema` crate.
 pub const BUNDLE_URI: &str = "urn:milena:bundle";
-/// The custom keyword that is added before every subschema to enforce limits during validation. Its value is
-/// the relative cost of the subschema.
+/// A custom JSON Schema keyword that is added to every subschema, so that validation checks its depth and
+/// work limits before it enters the subschema. The keyword's value is the relative cost of validating against
+/// the subschema.
 pub const GUARD_KEYWORD: &str = "x-guard";
 /// Estimated peak memory for compiling one subschema, in bytes.
 const BYTES_PER_SUBSCHEMA: usize = 8 << 10;
@@ -88,7 +89,8 @@ struct Bundler<'a> {
     /// All subschemas found so far, in the order of their IDs.
     subschemas: Vec<ScopedSchema<'a>>,
     ids: HashMap<*const Json, usize>,
-    /// For each converted subschema, the IDs that it reaches through [`IN_PLACE`] keywords.
+    /// For each converted subschema, the IDs of its subschemas that apply to the same JSON value, such as
+    /// those in `allOf` or `$ref` (see [`IN_PLACE`]).
     in_place: Vec<Vec<usize>>,
     /// Whether `jsonschema` can compile each regular expression.
     patterns: HashMap<&'a str, bool>,
@@ -123,7 +125,8 @@ impl<'a> Bundler<'a> {
         }
         let is_tuple = matches!(json.get("items"), Some(Json::Array(_)));
         for (keyword, value) in json.members().iter().filter(|(keyword, _)| dialect.has_keyword(keyword)) {
-            // Earlier drafts have other names for tuples and for exclusive bounds.
+            // Translate the keywords for tuples and exclusive bounds from earlier drafts to their names in
+            // draft 2020-12.
             let is_set = |flag| json.get(flag) == Some(&Json::Bool(true));
             let keyword = match (keyword.as_str(), value) {
                 ("items", _) if is_tuple => "prefixItems",
@@ -147,8 +150,8 @@ impl<'a> Bundler<'a> {
         base: &Rc<str>,
     ) -> Result<Option<Value>, Error> {
         Ok(Some(match (keyword, value) {
-            // Keep a boolean inline. `jsonschema` names the rejected fields in its error only if `false` is
-            // not behind a `$ref`.
+            // Do not move a boolean subschema behind a `$ref` like the others. The `jsonschema` crate lists
+            // the unexpected properties in its error only if `false` is written directly.
             ("additionalProperties" | "unevaluatedProperties", Json::Bool(allows)) => (*allows).into(),
             (
                 "additionalProperties"
@@ -185,7 +188,8 @@ impl<'a> Bundler<'a> {
             ("required" | "type", Json::Array(names)) => distinct_names(names),
             ("type" | "enum" | "const" | "uniqueItems" | "multipleOf", _)
             | ("minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum", _) => value.to_value()?,
-            // The remaining limits are counts. A stored schema may have a negative or fractional one.
+            // The remaining numeric keywords, such as `maxLength`, are counts. Drop a negative or fractional
+            // count, which an already stored schema may have.
             _ if TYPES.iter().any(|(_, limits, _)| limits.contains(&keyword)) => {
                 return Ok(value.as_i64().filter(|count| *count >= 0).map(Value::from));
             }
@@ -206,8 +210,9 @@ impl<'a> Bundler<'a> {
         Ok(compiled.is_some())
     }
 
-    /// Returns the length of the longest chain of subschemas that apply to one value. Fails on a `$ref`
-    /// cycle, which `jsonschema` would treat as matching every value.
+    /// Returns the length of the longest chain of subschemas, linked by keywords such as `$ref` and `allOf`,
+    /// that all apply to the same JSON value. Fails on a `$ref` cycle, which `jsonschema` would treat as
+    /// matching every value.
     fn measure_chain(
         &self,
         id: usize,

@@ -17,8 +17,9 @@ pub fn compare(reader: &Schema, writer: &Schema, lenient: bool) -> Result<Findin
         Comparison { lenient, known: HashMap::new(), has_assumed: false, budget: Budget::new() };
     let (reader, writer) =
         (NodeRef { schema: reader, id: reader.root }, NodeRef { schema: writer, id: writer.root });
-    // Schemas in a `$ref` cycle are first assumed to be compatible. If that turns out to be wrong, the
-    // results that relied on the assumption are recomputed.
+    // When the comparison runs into a `$ref` cycle, it assumes that the pair of schemas that it is still
+    // comparing is compatible. If such a pair turns out to be incompatible, other results may be wrong, so
+    // compare again, keeping only the known incompatibilities.
     loop {
         let refuted = comparison.known.len();
         comparison.has_assumed = false;
@@ -30,7 +31,8 @@ pub fn compare(reader: &Schema, writer: &Schema, lenient: bool) -> Result<Findin
     }
 }
 
-/// A node together with its schema, because reader and writer swap roles under `not`.
+/// A node together with the schema that it belongs to. The schema cannot be inferred from the node's role,
+/// because reader and writer swap roles inside `not`.
 #[derive(Clone, Copy)]
 struct NodeRef<'a> {
     schema: &'a Schema,
@@ -176,8 +178,8 @@ impl Comparison {
         } else if parts.len() < written.len() && written_how != Combination::All {
             found.add(rules::SUM_NARROWED, "", "");
         }
-        // Compare by position first. Most parts keep their position, and comparing all pairs is too expensive for a
-        // long list.
+        // First compare the reader's and the writer's subschemas at the same positions. Most subschemas keep
+        // their position, and comparing all pairs is too expensive for a long list.
         let mut in_place = true;
         for (part, written) in parts.iter().zip(written) {
             in_place = in_place && self.reads(reader.to(*part), writer.to(*written), depth)?;
@@ -274,8 +276,9 @@ impl Comparison {
         Ok(found)
     }
 
-    /// Checks a property or item that only the reader declares. It is compared with the schema that the
-    /// writer applies to undeclared properties or items.
+    /// Checks a property or item that only the reader declares. `model` is the writer's schema for undeclared
+    /// properties or items, such as `additionalProperties`. The reader must accept every value that `model`
+    /// allows.
     fn check_covered(
         &mut self,
         read: NodeRef<'_>,
@@ -481,8 +484,9 @@ fn compare_limits(reader: &Typed, writer: &Typed, found: &mut Findings) {
     }
 }
 
-/// Returns the size of a maximum matching: the number of the writer's parts that can be paired with distinct reader
-/// parts.
+/// Returns how many of the writer's subschemas can each be paired with a different, compatible subschema of
+/// the reader (a maximum bipartite matching). `readers_of` lists the compatible reader subschemas for each
+/// writer subschema.
 fn count_pairs(readers_of: &[Vec<usize>], readers: usize) -> usize {
     fn assign(
         writer: usize,

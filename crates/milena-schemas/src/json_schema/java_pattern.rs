@@ -19,7 +19,8 @@ pub fn check(pattern: &str) -> Result<(), &'static str> {
             '(' => {
                 open_groups += 1;
                 if input.next_if_eq(&'?').is_some() {
-                    // The flag `x` enables comments, which may contain anything.
+                    // Stop checking if the pattern sets the flag `x`. It allows comments in the pattern, and
+                    // their text could look like syntax errors.
                     if take_while(input, |flag| "idmsuxUc-".contains(*flag)).contains('x') {
                         return Ok(());
                     }

@@ -11,7 +11,8 @@ use crate::limits::{Budget, shorten};
 use crate::mismatch::Mismatch;
 use crate::{Error, Reference};
 
-/// Each type with its numeric or boolean keywords, and its other keywords.
+/// The JSON types and the keywords that apply to each: the type's name, its keywords with a numeric or
+/// boolean value, and its other keywords.
 pub const TYPES: [(&str, &[&str], &[&str]); 6] = [
     (
         "array",
@@ -39,7 +40,7 @@ pub const TYPES: [(&str, &[&str], &[&str]); 6] = [
     ("null", &[], &[]),
 ];
 
-/// Keywords that drafts before 2019-09 ignore.
+/// Keywords that exist only in JSON Schema draft 2019-09 and later. Earlier drafts ignore them.
 const MODERN: &[&str] = &[
     "minContains",
     "maxContains",
@@ -107,7 +108,9 @@ impl Dialect {
                 "exclusiveMinimum" | "exclusiveMaximum" if is_draft4 && !is_bool => {
                     "true or false in draft 4"
                 }
-                "exclusiveMinimum" | "exclusiveMaximum" if !is_draft4 && is_bool => "a number after draft 4",
+                "exclusiveMinimum" | "exclusiveMaximum" if !is_draft4 && is_bool => {
+                    "a number in draft 6 and later"
+                }
                 "minLength" | "maxLength" | "minItems" | "maxItems" | "minProperties" | "maxProperties"
                     if value.as_integer().is_none() =>
                 {
@@ -146,7 +149,8 @@ impl Schema {
         Ok(schema)
     }
 
-    /// Applies the keyword checks that a newly registered schema has to pass, but a stored schema does not.
+    /// Rejects invalid keyword values, such as a malformed `pattern`. Only newly registered schemas are
+    /// checked, so that stored schemas stay readable.
     pub fn check_keywords(&self) -> Result<(), Error> {
         self.load(true).map(drop)
     }
@@ -186,7 +190,8 @@ impl Schema {
 
 struct Loader<'a> {
     dialect: Dialect,
-    /// Whether to apply [`Dialect::check_keywords`].
+    /// Whether to reject invalid keyword values ([`Dialect::check_keywords`]), as is done for newly
+    /// registered schemas.
     is_strict: bool,
     index: Index<'a>,
     nodes: Vec<Node>,
@@ -241,9 +246,9 @@ impl<'a> Loader<'a> {
         Ok(id)
     }
 
-    /// Returns the canonical text of an `enum` or `const` value. The text counts against the work budget,
-    /// because a `$ref` can point into such a value, so that the same bytes are copied once per nesting
-    /// level.
+    /// Returns the canonical text of an `enum` or `const` value, and charges its length to the work budget. A
+    /// `$ref` can point inside such a value, so a crafted schema could have the same bytes copied once per
+    /// nesting level.
     fn identify(&mut self, value: &Json) -> Result<String, Error> {
         let identity = value.to_identity();
         self.budget.spend(identity.len() / 8).map(|()| identity)

@@ -10,7 +10,8 @@ use crate::limits::{Budget, check_name_length, shorten};
 /// A schema with the base URL that its `$id` and `$ref` are relative to.
 pub type ScopedSchema<'a> = (&'a Json, Rc<str>);
 
-/// Stands in for the meta-schemas, which are not bundled.
+/// The target of a `$ref` to a JSON Schema meta-schema. The meta-schemas are not included in this crate, so
+/// such a `$ref` accepts every value.
 static EMPTY_SCHEMA: Json = Json::Object(Vec::new());
 
 pub struct Index<'a> {
@@ -85,7 +86,8 @@ impl<'a> Index<'a> {
             base = self.enter(json, &base)?;
             let step = step.replace("~1", "/").replace("~0", "~");
             let next = json.get(&step).or_else(|| json.items().get(step.parse::<usize>().ok()?));
-            // Confluent's registry also resolves `$defs` to `definitions`.
+            // If the `$ref` path says `$defs` but the schema has only `definitions`, use that, as Confluent's
+            // registry does.
             json =
                 next.or_else(|| json.get("definitions").filter(|_| step == "$defs")).ok_or_else(missing)?;
         }
@@ -103,7 +105,8 @@ fn join(base: &str, relative: &str) -> String {
         return relative.to_owned();
     }
     let mut steps: Vec<_> = base.split('/').collect();
-    // Keep the scheme, the empty segment after it, and the host.
+    // The first three segments of `scheme://host/…` (the scheme, an empty segment and the host) are never
+    // removed.
     let fixed = if base.contains("://") { 3 } else { 0 };
     steps.truncate(if relative.starts_with('/') { fixed } else { fixed.max(steps.len() - 1) });
     for step in relative.split('/') {

@@ -26,7 +26,8 @@ const fn rule(name: &'static str, sentence: &'static str) -> Rule {
     Rule { name, sentence }
 }
 
-/// A keyword that sets a numeric limit, with the rules for adding it and for tightening it.
+/// A keyword that sets a numeric limit, such as `maxLength`, and the incompatibilities to report if the
+/// reader schema adds or tightens it.
 pub struct Bound {
     pub keyword: &'static str,
     pub is_upper: bool,

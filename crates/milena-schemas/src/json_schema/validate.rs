@@ -30,7 +30,8 @@ impl Schema {
     pub fn encode(&self, value: &Json, out: &mut Vec<u8>) -> Result<(), Error> {
         let validator = self.validator.get_or_init(|| self.compile()).as_ref().map_err(Error::clone)?;
         let instance = value.to_value()?;
-        // Errors contain copies of the record, so they are built only for a record that is known to be invalid.
+        // First validate without building errors, because the errors of `jsonschema` contain copies of the
+        // record. Only an invalid record is validated again to get the error.
         if run_guarded(false, || validator.is_valid(&instance))? {
             out.extend(value.to_line().bytes());
             return Ok(());
@@ -66,7 +67,8 @@ impl Schema {
 struct Usage {
     stack_start: usize,
     budget: Budget,
-    /// Upper bound on the bytes copied into errors, or `None` if no errors are built.
+    /// Upper bound on the bytes of the record that `jsonschema` has copied into its errors so far, or `None`
+    /// if this validation builds no errors.
     error_bytes: Option<usize>,
     /// The first limit that was exceeded.
     result: Result<(), Error>,
@@ -91,7 +93,8 @@ impl Usage {
     }
 }
 
-/// Runs a validation. Fails if it exceeded a limit, because subschemas were skipped in that case.
+/// Runs `validate` with limits on stack depth, work and memory. Fails if a limit was exceeded, because
+/// validation then skipped subschemas and its result is unreliable.
 fn run_guarded<T>(builds_errors: bool, validate: impl FnOnce() -> T) -> Result<T, Error> {
     let error_bytes = builds_errors.then_some(0);
     USAGE.set(Some(Usage {
@@ -123,9 +126,11 @@ fn estimate_size(value: &Value) -> usize {
     }
 }
 
-/// A keyword that matches every value until the validation exceeds a limit.
+/// A custom JSON Schema keyword that enforces the limits on stack depth, work and memory. It accepts every
+/// value until a limit is exceeded, and then rejects every value, which ends the validation.
 struct Guard {
-    /// Number of patterns and required names in the guarded subschema, plus 1.
+    /// Relative cost of validating a value against the subschema: the number of its patterns and required
+    /// property names, plus 1.
     weight: usize,
 }
 

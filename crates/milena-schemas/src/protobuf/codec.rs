@@ -56,7 +56,8 @@ impl Schema {
         if let Kind::Message(id) = self.types.get(url.rsplit_once('/')?.1)? { Some(*id) } else { None }
     }
 
-    /// Returns the fields of each message, including its extensions.
+    /// Returns one list of fields per message: its declared fields, followed by the extension fields that
+    /// extend it.
     fn collect_fields(&self) -> Vec<Vec<Field>> {
         let mut fields = Vec::from_iter(self.messages.iter().map(|message| message.fields.clone()));
         let files = self.others.iter().map(|(_, file)| file).chain([&self.file]);
@@ -99,7 +100,10 @@ impl Schema {
             ..FileDescriptorProto::default()
         })
         .map_err(|error| {
-            Error(format!("the schema cannot be used for records: {}", shorten(&error.to_string(), 300)))
+            Error(format!(
+                "the schema cannot be used to encode or decode records: {}",
+                shorten(&error.to_string(), 300)
+            ))
         })?;
         let codecs = pool.all_messages().zip(fields).map(|(descriptor, fields)| {
             let json_names = fields.iter().map(json_name).zip(0..);
@@ -110,8 +114,9 @@ impl Schema {
         Ok(codecs.collect())
     }
 
-    /// Returns the name of a message in the `DescriptorPool`. Well-known types keep their real names, which
-    /// select their JSON mapping.
+    /// Returns the name under which a message is added to the `DescriptorPool`. Most names are generated.
+    /// Well-known types keep their real names, because `prost-reflect` chooses their special JSON form by
+    /// name.
     fn descriptor_name(&self, id: usize) -> String {
         match self.messages.get(id) {
             Some(Message { name, .. })

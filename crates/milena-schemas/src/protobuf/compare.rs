@@ -53,7 +53,8 @@ pub fn compare(reader: &Schema, writer: &Schema) -> Result<Findings, Error> {
 struct Comparison<'a> {
     reader: &'a Schema,
     writer: &'a Schema,
-    /// Results for pairs of referenced messages. A pair that is still being compared counts as compatible.
+    /// Cached results for pairs of imported reader and writer messages, by name. A pair that is still being
+    /// compared counts as compatible, which ends recursion.
     imported: HashMap<(&'a str, &'a str), Findings>,
     budget: Budget,
 }
@@ -123,7 +124,8 @@ impl<'a> Comparison<'a> {
             .map(|message| BTreeMap::from_iter(message.fields.iter().map(|field| (field.number, field))));
         let mut found = Findings::default();
         check_oneofs(reader, &written, &mut found);
-        // A oneof may be removed entirely, with its name and all its fields.
+        // Removing a field from a oneof is incompatible, but removing the whole oneof is allowed. A oneof
+        // counts as kept if the reader still has its name or any of its fields.
         let names: HashSet<_> = reader.oneofs.iter().map(|(name, _)| name).collect();
         let kept = writer
             .fields
@@ -201,8 +203,9 @@ impl<'a> Comparison<'a> {
         })
     }
 
-    /// Compares the reader's and the writer's message type of a field. Types that the two schemas declare
-    /// themselves, instead of importing them, are compared at their declarations.
+    /// Compares the message types that a field has in the reader and in the writer. If both schemas declare
+    /// the type themselves instead of importing it, its fields are not compared here, because
+    /// `compare_scopes` does that.
     fn compare_named(
         &mut self,
         reader: &'a Message,

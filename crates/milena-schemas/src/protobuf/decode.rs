@@ -38,13 +38,18 @@ impl Schema {
     }
 
     fn read_indexes(&self, input: &mut Reader<'_>) -> Result<usize, Error> {
-        let unknown = || Error("the record names a message that its schema does not have".to_owned());
+        let unknown = || {
+            Error(
+                "the record's message indexes refer to a message type that its schema does not have"
+                    .to_owned(),
+            )
+        };
         let mut scope = self.record_scope();
         let mut found = self.declared_ids(scope).next();
         for _ in 0..input.zigzag()?.cast_unsigned() {
             let index = usize::try_from(input.zigzag()?).map_err(|_| unknown())?;
-            // Fall back to the list of all messages. Serializers with generated code also count map entry
-            // types in message indexes, and the schema text may not declare those.
+            // If the index is beyond the declared messages, count map entry types too. Serializers with
+            // generated code include them in message indexes, although the schema text may not declare them.
             found = self.declared_ids(scope).nth(index).or(scope.messages.get(index).copied());
             scope = &found.and_then(|id| self.messages.get(id)).ok_or_else(unknown)?.scope;
         }
@@ -77,7 +82,8 @@ impl Decoder<'_> {
         self.memory += if bytes.is_empty() { 0 } else { BYTES_PER_MESSAGE };
         for (number, value) in Raw::parse(bytes)?.0 {
             let field = codec.field_by_number(number);
-            // Charge by the number of fields, because setting one field of a oneof clears all the others.
+            // Decoding a field of a oneof clears the oneof's other fields, so charge the work budget in
+            // proportion to the message's field count.
             self.budget.spend(field.and_then(|field| field.oneof).map_or(0, |_| codec.fields.len() / 64))?;
             let memory_per_byte = match field.map(|field| (field, field.kind)) {
                 Some((field, Kind::Message(inner))) => {
@@ -86,7 +92,8 @@ impl Decoder<'_> {
                     0
                 }
                 Some((_, Kind::Scalar(Scalar::String | Scalar::Bytes) | Kind::Unknown)) => 1,
-                // Packed numbers and unknown groups can hold one value per byte.
+                // Assume the worst case for memory: in a packed list of numbers or an unknown group, every
+                // input byte can become a decoded value.
                 _ => BYTES_PER_VALUE / 2,
             };
             if let Some((field, descriptor)) = field.zip(codec.descriptor.get_field(number.cast_unsigned()))
@@ -157,8 +164,8 @@ impl Decoder<'_> {
         self.budget.spend(fields.len() / 64)?;
         for field in fields {
             let number = field.number.cast_unsigned();
-            // An unset field is shown with its default if the wire format cannot tell the two apart. Unset
-            // extensions are never shown.
+            // If a field has no presence tracking, an unset field and its default value look the same on the
+            // wire, so show the default. Unset extensions are never shown.
             let shows_default = !field.has_presence() && !field.name.starts_with('[');
             if (shows_default || message.has_field_by_number(number))
                 && let Some(value) = message.get_field_by_number(number)

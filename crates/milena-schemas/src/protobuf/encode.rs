@@ -86,8 +86,9 @@ impl Encoder<'_> {
             (name, _) if has_special_json(name) => {
                 match DynamicMessage::deserialize(codec.descriptor.clone(), value.to_value()?) {
                     Ok(message) => Ok(message),
-                    // Accept a well-known type as an object of its fields, which the decoder writes if the
-                    // value does not fit the special JSON form.
+                    // If the value is not in the well-known type's special JSON form, also accept an object
+                    // with the type's fields. The decoder writes that for values such as an out-of-range
+                    // timestamp.
                     Err(_) if !value.members().is_empty() => {
                         self.read_fields(id, value.members().iter(), depth)
                     }
@@ -145,8 +146,8 @@ impl Encoder<'_> {
                 );
             }
             let value = self.read_field(field, json, depth).map_err(|error| error.in_field(&field.name))?;
-            // Omit default values, as generated code does. Equal record keys then have equal bytes, and go to
-            // the same partition.
+            // Omit fields that have their default value, as generated Protobuf code does. Equal record keys
+            // then have the same bytes from every producer, and go to the same partition.
             if field.has_presence() || !is_zero(&value) {
                 values.push((field.number, value));
             }
@@ -241,7 +242,7 @@ fn parse_scalar(scalar: Scalar, json: &Json) -> Option<Value> {
             let text = json.as_str()?.trim_end_matches('=').replace('-', "+").replace('_', "/");
             Value::Bytes(STANDARD_NO_PAD.decode(text).ok()?.into())
         }
-        // Map keys are strings in JSON.
+        // Also accept the strings "true" and "false", because JSON writes a boolean map key as a string.
         Scalar::Bool => {
             Value::Bool(if let Json::Bool(flag) = json { *flag } else { json.as_str()?.parse().ok()? })
         }

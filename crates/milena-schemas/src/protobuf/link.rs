@@ -28,7 +28,8 @@ impl Schema {
         {
             schema.require_type(&file.package, name)?;
         }
-        // Well-known files are appended during this loop.
+        // Loop by index, because resolving a field can append the messages of a well-known file to
+        // `schema.messages`.
         let mut id = 0;
         while let Some(message) = schema.messages.get_mut(id) {
             let name = message.name.clone();
@@ -42,7 +43,8 @@ impl Schema {
             if id >= first_own {
                 linked?;
             }
-            // An `Any` may contain a well-known type that the schema does not import.
+            // If the schema uses `google.protobuf.Any`, load the other well-known types too. A record can
+            // pack them into an `Any` without the schema importing them.
             if name == well_known::ANY {
                 for short in well_known::SPECIAL_JSON.iter().chain(&["Empty"]) {
                     schema.require_type("", &qualify("google.protobuf", short))?;
@@ -66,7 +68,8 @@ impl Schema {
         Ok(schema)
     }
 
-    /// Resolves as many fields as possible, and returns the first error.
+    /// Resolves the type names of `fields` and `extensions`. After an error it continues with the remaining
+    /// fields, and returns the first error at the end.
     fn link_fields(
         &mut self,
         scope: &str,
@@ -84,8 +87,8 @@ impl Schema {
             if let Kind::Message(id) = field.kind
                 && let Some(group) = self.messages.get_mut(id).filter(|_| field.is_group)
             {
-                // A group is printed inside its field, so the type must be the message that `group` declares in this
-                // scope.
+                // A proto2 group is printed with its message inside the field. Keep the field as a group only
+                // if its message is declared in this scope and no other group has claimed it.
                 field.is_group =
                     !group.is_implied && group.name == qualify(scope, super::short_name(&field.type_name));
                 group.is_implied |= field.is_group;

@@ -19,13 +19,14 @@ pub enum Constant {
 pub enum Shape {
     Text,
     Texts,
-    /// Enum or boolean values, numbered from 0.
+    /// An enum or boolean option, with the names of its values. A name's index is its number in a descriptor.
     Words(&'static [&'static str]),
     Map(OptionTable),
     Maps(OptionTable),
 }
 
-/// The numbers, names and shapes of options, in the order in which Confluent's registry prints them.
+/// The known Protobuf options of one kind of declaration, each with its field number, name and value type.
+/// They are in the order in which Confluent's registry prints them.
 pub type OptionTable = &'static [(i32, &'static str, Shape)];
 
 const FLAG: Shape = Shape::Words(&["false", "true"]);
@@ -271,7 +272,8 @@ pub fn nest(name: &str, value: &Constant) -> (String, Constant) {
     (format!("{extension})"), value)
 }
 
-/// Encodes the options that have a number in `known` for a descriptor.
+/// Encodes options in the binary form that a descriptor uses. Options that are not in `known` are skipped,
+/// because their field numbers are unknown.
 pub fn write(options: &Options, known: OptionTable) -> Vec<u8> {
     let mut out = Vec::new();
     for (name, value) in options {

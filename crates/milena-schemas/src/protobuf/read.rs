@@ -12,13 +12,16 @@ use super::{
 use crate::Error;
 use crate::limits::{check_name_length, shorten};
 
-/// Maximum nesting of messages, as in `protoc`. The stored text must be parseable again.
+/// Maximum nesting depth of message declarations. It is the limit of `protoc`, so that the `.proto` text that
+/// the registry stores can be parsed again.
 const MAX_NESTING: usize = 31;
-/// Maximum number of types and extensions. Each holds a copy of its full name.
+/// Maximum number of types and extensions in a schema. It bounds memory, because each of them stores its full
+/// name.
 const MAX_TYPES: usize = 20_000;
 
 impl Schema {
-    /// Adds the types of a file. They replace existing types with the same names.
+    /// Parses a `.proto` file or a descriptor and adds its types to the schema. They replace existing types
+    /// with the same names.
     pub(super) fn add_file(&mut self, text: &str) -> Result<File, Error> {
         let source = Source::parse(text)?;
         let raw = Raw::parse(&source.descriptor)?;
@@ -70,7 +73,7 @@ fn read_name(raw: &Raw<'_>) -> Result<String, Error> {
 fn check_levels(name: &str) -> Result<(), Error> {
     check_name_length(name)?;
     if name.matches('.').count() > 2 * MAX_NESTING {
-        return Err(Error(format!("the name {name} has too many parts")));
+        return Err(Error(format!("the name {name} has too many parts between dots")));
     }
     Ok(())
 }
@@ -160,7 +163,9 @@ impl FileReader<'_> {
             scope: self.read_scope(raw, [3, 4, 6], &name, path)?,
             package: self.package.to_owned(),
             is_proto3: self.is_proto3,
-            // The parser sets `map_entry` for `map<,>`, but leaves an explicit `map_entry` option uninterpreted.
+            // Tell the entry message that the parser generates for a `map<K, V>` field from a declared
+            // message with `option map_entry = true`. Only the generated one has the `map_entry` field (7)
+            // set; the parser leaves a written option uninterpreted.
             is_implied: self.source.is_text && raw_options.flag(7),
             extension_ranges: self.read_ranges(raw, 5, 1, path)?,
             name,
@@ -228,8 +233,9 @@ impl FileReader<'_> {
         })
     }
 
-    /// Reads reserved or extension ranges. `beyond` is the amount to subtract to make a range's end
-    /// inclusive: 1 for messages and 0 for enums.
+    /// Reads the reserved ranges or extension ranges in the descriptor field `list`. `beyond` is subtracted
+    /// from each range's end to make it inclusive. It is 1 for messages, whose ends are exclusive in a
+    /// descriptor, and 0 for enums.
     fn read_ranges(
         &self,
         raw: &Raw<'_>,
@@ -243,7 +249,8 @@ impl FileReader<'_> {
         Ok(self.group(raw.messages(list)?.iter().map(read).collect(), list, path))
     }
 
-    /// Groups reserved numbers, reserved names or extension ranges by the statement that declared them.
+    /// Groups reserved numbers, reserved names or extension ranges into one list per `reserved` or
+    /// `extensions` statement of the `.proto` text.
     fn group(&self, items: Vec<Reserved>, list: i32, path: &[i32]) -> Vec<Vec<Reserved>> {
         let mut statements: Vec<Vec<Reserved>> = Vec::new();
         for (item, index) in items.into_iter().zip(0..) {

@@ -21,7 +21,8 @@ fn put_options(out: &mut Vec<u8>, number: i32, options: &Options, known: OptionT
     }
 }
 
-/// Writes reserved ranges and names. `numbers` has the field numbers of the two lists.
+/// Writes reserved ranges and names to a descriptor. `numbers` has the field numbers of the descriptor's
+/// `reserved_range` and `reserved_name` lists.
 fn put_reserved(out: &mut Vec<u8>, numbers: [i32; 2], statements: &[Vec<Reserved>], beyond: i64) {
     let [ranges, names] = numbers;
     for item in statements.iter().flatten() {
@@ -68,8 +69,9 @@ impl Schema {
 
     fn put_scope(&self, out: &mut Vec<u8>, lists: [i32; 3], scope: &Scope, name: &str) {
         let [messages, enums, extensions] = lists;
-        // Write map entry and group messages last, so that message indexes are the same as in the text, which
-        // does not declare them.
+        // Write the messages of map entries and groups last. The `.proto` text has no `message` declaration
+        // for them, so this keeps the indexes of the other messages the same in the descriptor and in the
+        // text.
         for message in
             self.declared(scope).chain(self.messages_of(scope).filter(|message| message.is_implied))
         {

@@ -15,9 +15,10 @@ use crate::limits::shorten;
 /// Maximum number of declarations and list items. The parser uses up to a few KiB for each.
 const MAX_ELEMENTS: usize = 50_000;
 
-/// Replaces a hyphen in a name while the text is parsed.
+/// Temporary replacement for a hyphen in a package or type name, because the parser rejects hyphens.
 const HYPHEN_MARK: &str = "__x2d__";
-/// Precedes a name part that starts with a digit while the text is parsed.
+/// Temporary prefix for a part of a package or type name that starts with a digit, which the parser would
+/// reject.
 const DIGIT_MARK: &str = "__x30__";
 
 /// A `FileDescriptorProto`, and the details of the text that it does not preserve.
@@ -25,9 +26,11 @@ const DIGIT_MARK: &str = "__x30__";
 pub struct Source {
     pub descriptor: Vec<u8>,
     pub is_text: bool,
-    /// Whether the text has a `syntax` statement. A descriptor omits the syntax for proto2 in either case.
+    /// Whether the `.proto` text has a `syntax` statement. The descriptor does not show this for proto2,
+    /// because it omits the syntax even if the text states it.
     pub names_syntax: bool,
-    /// Paths of the reserved numbers, names and extension ranges that are in the same statement as the previous item.
+    /// The descriptor paths of the reserved numbers, reserved names and extension ranges that do not start a
+    /// new statement, such as the `2` in `reserved 1, 2;`. A descriptor keeps only flat lists.
     pub continuations: HashSet<Vec<i32>>,
 }
 
@@ -54,7 +57,9 @@ impl Source {
         let starts: BTreeSet<_> = locations.iter().map(|at| (at.path.as_slice(), at.span.get(..2))).collect();
         let mut continuations = HashSet::new();
         let mut earlier_items = Vec::new();
-        // Locations are sorted by path, so a list item follows the previous item and everything inside it.
+        // Find the list items that are in the same statement as the previous item. `starts` is sorted by
+        // descriptor path, so each item is visited after the previous item of its list and after that item's
+        // children.
         for (path, start) in &starts {
             let Some((index, list)) = path.split_last() else { continue };
             earlier_items.resize(path.len(), None);
@@ -78,7 +83,7 @@ impl Source {
 /// - Package and type names are escaped with [`escape_name`].
 fn adapt_dialect(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
-    // For each open bracket, whether it was wrapped in braces.
+    // One entry per `[` that is still open: whether it starts a list value that was wrapped in braces.
     let mut brackets = Vec::new();
     let (mut statement, mut last, mut quote, mut is_escaped, mut is_dropping) = (0, ' ', None, false, false);
     let (mut word_start, mut follows_package) = (0, false);

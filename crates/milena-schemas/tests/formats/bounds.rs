@@ -143,7 +143,8 @@ fn damaged_schemas_and_records_are_refused_or_stable() {
     }
 }
 
-/// Returns a JSON Schema whose root refers to the first of `count` definitions, followed by `last`.
+/// Returns a JSON Schema with a chain of `count` definitions that ends in `last`. `define` builds each
+/// definition from the `$ref` to the next one.
 fn chain(count: usize, define: impl Fn(&str) -> String, last: &str) -> Schema {
     let definitions = (0..count).map(|n| format!("'{n}':{}", define(&format!("{{'$ref':'#/d/{}'}}", n + 1))));
     parse(
@@ -161,7 +162,7 @@ fn json_validation_is_bounded() {
 
     let long = chain(400, str::to_owned, "{}");
     assert!(long.encode(1, "1", None).unwrap_err().0.contains("levels deep"));
-    // Each level of the value passes through the whole chain.
+    // Every nesting level of the value is validated through all 150 `$ref`s, so the depths multiply.
     let repeated = chain(150, str::to_owned, "{'items':{'$ref':'#'}}");
     assert_mismatch(&repeated, &nest("[", "", "]", 150), "the value and its schema are nested too deeply");
     // Reporting the errors of all branches would take 2 to the power of 40 steps.

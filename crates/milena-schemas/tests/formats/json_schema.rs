@@ -198,7 +198,9 @@ fn property_changes_depend_on_the_content_model() {
     }
 }
 
-/// `b` appears compatible while `a` is still being compared, and the `anyOf` hides that `a` is incompatible.
+/// The definitions `a` and `b` refer to each other, and `a` changes incompatibly. The check first reaches `a`
+/// inside an `anyOf`, which hides the incompatibility, and meanwhile assumes that `b` is compatible. It must
+/// still find the incompatibility when it reaches `b` directly.
 #[test]
 fn incompatibility_inside_a_cycle_is_found() {
     let schema = |x: &str, of: &str| {
@@ -256,7 +258,8 @@ fn records_are_validated_by_the_draft_of_their_schema() {
         (&format!("{{{MODERN},'prefixItems':[true],'unevaluatedItems':false}}"), "[1]", "[1,2]"),
         // `\d` is ASCII, as in Java and JavaScript.
         (r"{'pattern':'^\\d\\w{1,255}$'}", "'1a'", "'\u{663}a'"),
-        // These violate the meta-schema, but Confluent's registry accepts them.
+        // A duplicate in `required` and a non-array `examples` violate the meta-schema, but Confluent's
+        // registry accepts them.
         ("{'required':['a','a'],'examples':'x'}", "{'a':1}", "{}"),
     ];
     for (text, valid, invalid) in rows {

@@ -284,7 +284,8 @@ fn records_name_their_message_and_merge_as_protobuf_does() {
             .0
             .ends_with("its messages are: shop.Order, shop.Order.Item")
     );
-    // The record has two fields of a oneof, an unknown field, an unknown enum value, and a message split in two.
+    // Decoding must merge these bytes as Protobuf does. They set two fields of one oneof, and contain an
+    // unknown field, an unknown enum value, and a message field that occurs twice.
     let merged =
         order.decode(&[0, 0x3a, 0, 0x30, 5, 0x78, 1, 0x10, 1, 0x10, 9, 0x2a, 2, 8, 1, 0x2a, 2, 0x10, 1]);
     let expected =

@@ -15,7 +15,8 @@ const LISTING_VERBS: &[&str] = &["get", "list", "ls"];
 /// Rewrites arguments from kubectl's `VERB RESOURCE` order to `RESOURCE VERB`.
 pub fn normalize_order(mut words: Vec<OsString>) -> Vec<OsString> {
     let command = Args::command();
-    // Other commands, such as `consume`, take a name or a file in the position of the verb.
+    // Only commands that name a resource type, such as `topics`, can be combined with a verb. For other
+    // commands, such as `consume`, the next word is a topic or file name, even if it looks like a verb.
     let is_thing = |word: &str| {
         let found = command.find_subcommand(word);
         found.is_some_and(|found| found.has_subcommands() || found.get_positionals().next().is_none())

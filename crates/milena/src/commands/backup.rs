@@ -36,7 +36,8 @@ pub struct Args {
 enum Action {
     /// List a cluster's restore points
     List(BucketArgs),
-    /// Delete the objects that a cluster copy wrote. Refuses to delete any other cluster's prefix
+    /// Delete the objects that a disposable cluster copy (spec.copyOf) wrote to its bucket. Refuses if the
+    /// URL belongs to a regular cluster
     Delete {
         #[command(flatten)]
         place: BucketArgs,

@@ -96,7 +96,7 @@ async fn show(
     let mut settings = cluster.settings_with_defaults(&of).await?;
     for name in names {
         if !settings.iter().any(|setting| setting.name == *name) {
-            let advice = "Omit the name to list all configs.";
+            let advice = "Omit the config name to list all configs.";
             return Err(CommandError::new_with_advice(format!("{of} has no config {name}"), advice));
         }
     }

@@ -136,8 +136,8 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
         topics: &topics,
         decoders: topics.iter().filter(|_| !args.raw).map(|topic| Decoder::new(cluster, topic)).collect(),
         warnings: Vec::new(),
-        // Show no progress line if unfiltered records go to a terminal, because the records themselves show
-        // progress.
+        // If unfiltered records go to a terminal, hide the progress line, because the printed records already
+        // show progress.
         progress: Progress::new(!out.is_terminal() || !filter.is_empty()),
         filter,
         template: args.template,
@@ -260,7 +260,8 @@ impl Printer<'_> {
                         Some(topic) => serde_json::to_string(&RecordWithTopic { topic, record: decoded }),
                         None => serde_json::to_string(decoded),
                     };
-                    // Convert through JSON, because decoded keys and values are raw JSON.
+                    // Serialize to JSON first and convert that to YAML. Decoded keys and values are raw JSON
+                    // text, which only the JSON serializer can embed.
                     let yaml = json.and_then(|json| serde_json::from_str::<serde_yaml::Value>(&json));
                     out.value(&yaml.map_err(CommandError::new)?)?
                 }

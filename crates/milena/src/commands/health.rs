@@ -62,8 +62,8 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
             report.mirrors.iter().try_for_each(|problem| out.message(&problem.to_string()))?;
         }
     }
-    // Scripts wait for success before they restart a broker, so a stalled consumer group does not fail the
-    // command.
+    // A stalled consumer group does not fail the command. Scripts wait for `milena health` to succeed before
+    // they restart the next broker, and a stalled group is no reason to wait.
     if ailing.is_empty() && report.mirrors.is_empty() && report.conditions.is_empty() {
         Ok(())
     } else {

@@ -33,7 +33,7 @@ pub struct Args {
     /// Brokers to show or change [default: all running brokers]
     #[arg(long, value_name = "N", value_delimiter = ',')]
     broker: Vec<i32>,
-    /// Remove the level of this module, so that it inherits one
+    /// Remove the level that was set for this module, so that the module inherits its level again
     #[arg(long, value_name = "MODULE")]
     unset: Vec<String>,
     /// Show or change the operator's levels instead of the brokers'

@@ -104,8 +104,8 @@ async fn list(name: Option<&str>, cluster: &Cluster, out: &mut Out) -> CommandRe
     if !out.writes_tables() {
         return Ok(());
     }
-    // Print warnings below the table, which has no room for them. Even a Ready mirror can have a warning that
-    // blocks its cutover.
+    // Print each mirror's warning conditions below the table, because the messages are too long for a column.
+    // Do this for Ready mirrors too, because a warning can block their cutover.
     for mirror in &mirrors {
         for warning in
             mirror.conditions.iter().filter(|one| !matches!(one.kind.as_str(), "Ready" | "CaughtUp"))

@@ -65,7 +65,8 @@ pub struct Args {
     /// Partition for every record [default: chosen by key]
     #[arg(short, long, value_name = "N")]
     partition: Option<i32>,
-    /// With --json, ignore the partition field and partition by key. Useful if the topic has fewer partitions
+    /// With --json, ignore each record's partition field and choose the partition by key. Useful when copying
+    /// records to a topic with fewer partitions
     #[arg(long, requires = "json", conflicts_with = "partition")]
     by_key: bool,
     /// Compression codec: none, gzip, snappy, lz4 or zstd
@@ -138,8 +139,8 @@ impl Args {
                 Ok(None) => {}
                 Err(stop) if number == 1 => return Err(stop),
                 Err(stop) => {
-                    // Write all lines before the invalid line, so that the set of written lines does not
-                    // depend on how fast the input arrived.
+                    // Flush the lines before the invalid line. Otherwise it would depend on the timing of the
+                    // input which of them were written.
                     writer.flush().await?;
                     return Err(stop.with_advice("All earlier lines were written."));
                 }

@@ -72,8 +72,8 @@ enum Action {
     Diff {
         /// Subject to compare
         subject: String,
-        /// Two versions or files. A single one is compared with the latest version [default: the last two
-        /// versions]
+        /// Versions or schema files to compare, at most two. If only one is given, it is compared with the
+        /// latest version [default: the last two versions]
         #[arg(value_name = "VERSION|FILE", num_args = 0..=2)]
         sides: Vec<String>,
     },
@@ -114,7 +114,7 @@ enum Action {
 struct PolicyArgs {
     /// Subject [default: the whole registry]
     subject: Option<String>,
-    /// New value
+    /// Compatibility level or mode to set. Omit it to show the current value
     value: Option<String>,
     /// Reset the value. A subject then inherits the registry's value
     #[arg(long, conflicts_with = "value")]
@@ -255,8 +255,8 @@ async fn policy(registry: &Registry, policy: Policy, args: PolicyArgs, out: &mut
     }
     let now = registry.policy(policy, subject).await?;
     if let Some(subject) = subject.filter(|_| now.is_inherited && !changes) {
-        // Check that the subject exists. Otherwise a mistyped compatibility level or mode would be taken for
-        // a subject name.
+        // Fail if the subject does not exist. The argument may be a mistyped compatibility level or mode that
+        // was taken for a subject name, and printing the inherited value would hide the typo.
         registry.version_numbers(subject, true).await?;
     }
     if !out.writes_tables() {
@@ -276,7 +276,8 @@ async fn delete(
 ) -> CommandResult {
     let mut doomed = Vec::new();
     for subject in select(registry, patterns, permanent).await? {
-        // Resolve `latest` to a number first, because a soft delete changes which version is the latest.
+        // Resolve `latest` to a number now. A permanent delete starts with a soft delete, after which
+        // `latest` would mean a different version.
         let number = match version {
             Some(_) => Some(registry.version(&subject, version).await?.version),
             None => None,

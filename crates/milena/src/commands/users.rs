@@ -96,7 +96,8 @@ async fn password(name: &str) -> Result<String, CommandError> {
             let mut line = String::new();
             let _ = typed.send(io::stdin().lock().read_line(&mut line).map(|_| line));
         });
-        // Catch Ctrl-C, so that echo is always restored.
+        // Catch Ctrl-C during the password prompt, so that the terminal's echo is turned back on before the
+        // process exits.
         let read = tokio::select! {
             read = read => read.ok(),
             _ = tokio::signal::ctrl_c() => None,

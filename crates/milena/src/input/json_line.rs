@@ -31,7 +31,8 @@ struct LineFields<'a> {
     value_schema: Option<&'a RawValue>,
     #[serde(default, borrow)]
     headers: Option<&'a RawValue>,
-    /// The record's original offset. Accepted and ignored, like `topic`.
+    /// The offset that `milena consume -o json` prints. It is accepted so that such output is valid input,
+    /// but it is ignored, as is `topic`.
     #[serde(default, rename = "offset")]
     _offset: Option<i64>,
     #[serde(default, rename = "topic")]
@@ -61,7 +62,7 @@ pub struct Line {
 pub enum InputForm {
     /// Text or JSON, with the schema id if the line has one.
     Text(Option<i32>),
-    /// Base64.
+    /// Raw bytes from `keyBase64` or `valueBase64`, which are written unchanged.
     Bytes,
     /// Both base64 and JSON, as `milena consume` prints a key or value that has a schema. The record holds
     /// the bytes, and `text` holds the JSON.
@@ -81,7 +82,8 @@ impl InputForm {
         schema: Option<&RawValue>,
     ) -> Result<InputForm, String> {
         let id = match schema.map(RawValue::get) {
-            // A string here is a schema GUID. Ignore it, because it is also in one of the record's headers.
+            // If `keySchema` or `valueSchema` is a string, it is a schema GUID. Ignore it, because one of the
+            // record's headers has the GUID too.
             Some(guid) if has_base64 && guid.starts_with('"') => None,
             id => id
                 .map(str::parse)
@@ -101,7 +103,7 @@ impl InputForm {
 /// # Errors
 /// Returns the reason why the line is not a valid record.
 pub fn parse(line: &str) -> Result<Line, String> {
-    // serde would also accept an array of the fields in declaration order.
+    // Require an object, because serde would also accept a JSON array with the values of the struct's fields.
     if !line.trim_start().starts_with('{') {
         return Err("expected a JSON object such as {\"key\": \"a\", \"value\": \"b\"}".to_owned());
     }

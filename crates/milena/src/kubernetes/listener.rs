@@ -24,10 +24,12 @@ struct Authentication {
     audience: Option<String>,
 }
 
-/// Client properties that each provide an OAuth token. The next two lists do the same for passwords and
-/// certificates.
+/// Client properties that provide an OAuth token. If any of them is set, the user wants to authenticate with
+/// a token.
 const TOKEN_PROPERTIES: [&str; 2] = ["sasl.oauthbearer.token", "sasl.oauthbearer.token.endpoint.url"];
+/// Client properties that provide a username and password.
 const PASSWORD_PROPERTIES: [&str; 2] = ["sasl.username", "sasl.jaas.config"];
+/// Client properties that provide a TLS client certificate.
 const CERTIFICATE_PROPERTIES: [&str; 3] =
     ["ssl.keystore.location", "ssl.keystore.certificate.chain", "ssl.certificate.location"];
 

@@ -13,7 +13,8 @@ use serde_json::json;
 use crate::CommandError;
 
 const LEVELS_ANNOTATION: &str = "milena.dev/log-levels";
-/// Label of the operator's Deployment. The Helm chart gives the Lease the same name as the Deployment.
+/// Label selector for the operator's Deployment. Finding the Deployment also gives the name of the operator's
+/// Lease, because the Helm chart names them the same.
 const OPERATOR_LABEL: &str = "app.kubernetes.io/name=milena-operator";
 
 #[derive(Deserialize)]

@@ -15,7 +15,7 @@ pub struct Pool {
 pub struct Pods {
     /// Name of the KafkaCluster.
     pub cluster: String,
-    /// Number of brokers outside any pool.
+    /// The KafkaCluster's `spec.brokers`: the number of brokers that are not in `spec.pools`.
     pub brokers: i32,
     /// The broker pools.
     pub pools: Vec<Pool>,

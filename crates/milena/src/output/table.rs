@@ -186,7 +186,8 @@ impl Table {
                 if row.len() < widths.len() { cell.text.clone() } else { shortened(&cell.text, *width) };
             let space = width.saturating_sub(text.width());
             let (before, after) = if column.numbers { (space, 0) } else { (0, space) };
-            // Pad before the cell, so that lines have no trailing spaces.
+            // Write the previous cell's padding only now, before this cell, so that lines have no trailing
+            // spaces.
             write!(to, "{:1$}", "", gap + before)?;
             match cell.style.code() {
                 style if colors && !style.is_empty() => write!(to, "{style}{text}\x1b[0m")?,

@@ -12,7 +12,7 @@ use super::escape;
 /// The valid template fields, for error messages.
 const TEMPLATE_FIELDS: &str = "topic, partition, offset, timestamp, time, zone, key, value, headers, header.NAME, and key.PATH and value.PATH for a JSON field";
 
-/// A parsed template.
+/// The parsed `--template` of `milena consume`: literal text and record fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Template(Vec<Part>);
 
@@ -82,7 +82,8 @@ impl Template {
         Ok(Template(parts))
     }
 
-    /// Writes a record. If `people` is true, the output is a terminal and the record's bytes are escaped.
+    /// Writes a record as the template specifies. If `is_terminal` is true, control characters in the record
+    /// are escaped.
     ///
     /// # Errors
     /// Returns the writer's error.
@@ -91,7 +92,7 @@ impl Template {
         to: &mut impl io::Write,
         topic: &str,
         record: &Record,
-        people: bool,
+        is_terminal: bool,
     ) -> io::Result<()> {
         for part in &self.0 {
             let field = match part {
@@ -101,7 +102,7 @@ impl Template {
                 }
                 Part::Field(field) => field,
             };
-            let mut put = |bytes: &[u8]| match people {
+            let mut put = |bytes: &[u8]| match is_terminal {
                 true => to.write_all(escape::bytes(bytes).as_bytes()),
                 false => to.write_all(bytes),
             };
@@ -211,7 +212,7 @@ mod tests {
 
     use super::*;
 
-    fn written(template: &str, people: bool) -> String {
+    fn written(template: &str, is_terminal: bool) -> String {
         let record = Record {
             partition: 1,
             offset: 42,
@@ -221,7 +222,7 @@ mod tests {
             headers: vec![Header { key: "h".to_owned(), value: Some(Bytes::from_static(b"\x1bv")) }],
         };
         let mut bytes = Vec::new();
-        Template::parse(template).unwrap().write(&mut bytes, "t", &record, people).unwrap();
+        Template::parse(template).unwrap().write(&mut bytes, "t", &record, is_terminal).unwrap();
         String::from_utf8(bytes).unwrap()
     }
 

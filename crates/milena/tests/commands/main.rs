@@ -285,7 +285,7 @@ fn limit_and_tail_merge_partitions_by_timestamp() {
             1_772_375_400_000 + time * 1000
         )
     };
-    // Partition 0 has the most records, and partition 2 has the last one.
+    // Interleave the records of three partitions, so that timestamp order differs from partition order.
     let times =
         |from: i64, to: i64| (from..to).map(|time| line(time, if time % 3 == 1 { 1 } else { time % 2 * 2 }));
     run_ok(&broker, &["produce", "one", "--json"], &times(0, 300).collect::<String>());
@@ -400,7 +400,7 @@ fn empty_result_is_explained_on_a_terminal() {
         let mut child = command(&broker, words).stderr(theirs).spawn().unwrap();
         assert!(child.wait().unwrap().success());
         let mut said = String::new();
-        // The other end is closed, so the read fails after the last byte.
+        // Reading a pseudo-terminal whose other end is closed fails after the last byte, so ignore the error.
         let _ = File::from(ours).read_to_string(&mut said);
         said
     };

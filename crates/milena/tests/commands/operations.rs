@@ -41,7 +41,8 @@ fn with_stalled_group() -> Broker {
 #[test]
 fn stalled_group_shows_its_record_and_a_skip_command() {
     let broker = with_stalled_group();
-    // The records are old, but the group has just committed, like a Flink job that works through a backlog.
+    // The group is not stalled yet: its next record is old, but it has just committed an offset, like a Flink
+    // job that works through a backlog.
     assert!(run(&broker, "health").starts_with("Healthy"));
     assert!(!run(&broker, "groups describe billing").contains("To skip"));
     let health = run(&broker, "health --stalled-after 0s");
@@ -78,7 +79,7 @@ fn recommitting_an_offset_keeps_its_timestamp() {
     };
     let first = since();
     run(&broker, "groups reset billing --topic orders:0 --to 0 --yes");
-    // This commits both partitions.
+    // This reset changes partition 0, and commits the unchanged offset of partition 1 again.
     run(&broker, "groups reset billing --topic orders --to 1 --yes");
     assert_eq!(since(), first);
     run(&broker, "groups reset billing --topic orders:1 --by 1 --yes");

@@ -146,7 +146,8 @@ fn records_are_written_and_read_by_schema() {
     run(&broker, "produce orders --json", "{\"key\": \"k-7\", \"value\": null}\n");
     assert_eq!(last_record(&broker, "orders")["value"], Value::Null);
 
-    // A copy keeps the same bytes, even in a cluster without these schemas. Edited JSON is encoded again.
+    // Piping `consume -o json` into `produce --json` keeps a record's bytes, even in a cluster without its
+    // schemas. If the JSON was edited in between, it is encoded again.
     let line = run(&broker, "consume orders --from 1 --limit 1 -o json", "");
     let (other, _) = start();
     for cluster in [&broker, &other] {

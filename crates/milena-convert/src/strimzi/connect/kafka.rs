@@ -96,7 +96,10 @@ fn user(conversion: &Conversion<'_>, login: Field<'_>) -> Option<String> {
         _ => None,
     };
     let Some(name) = name else {
-        return login.reject("the operator creates a user for the workers, with access to all topics unless spec.acls restricts it");
+        return login.reject(
+            "cannot be converted to a KafkaUser; instead, the operator creates a user for the Connect \
+             workers, with access to all topics unless spec.acls restricts it",
+        );
     };
     login.take();
     let name = object_name(&format!("{name}{SUFFIX}"));

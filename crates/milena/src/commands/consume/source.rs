@@ -3,12 +3,13 @@
 use futures::future::select_all;
 use milena_admin::{Cluster, InOrder, Query, Reader, Record, Result};
 
-/// Records, each with the index of its topic in the list of queries.
+/// A batch of records, each with the index of the query (and so of the topic) that it was read for.
 pub type Records = Vec<(usize, Record)>;
 
 /// The readers of the requested topics.
 pub enum RecordSource {
-    /// Reads in timestamp order, up to the current end offsets.
+    /// Reads the existing records in timestamp order, up to the current end offsets. With `then_follows`, it
+    /// then continues with new records.
     InOrder { reader: InOrder, then_follows: bool },
     /// Reads in arrival order. This is faster, and can follow new records indefinitely.
     AsTheyCome(Vec<(usize, Reader)>),
@@ -73,7 +74,8 @@ impl RecordSource {
             let ((place, records), ended, _) = select_all(next).await;
             match records? {
                 Some(records) => {
-                    // Rotate the readers, so that a busy topic cannot starve the others.
+                    // Rotate the readers, because `select_all` prefers the first one that is ready. A busy
+                    // topic could otherwise starve the others.
                     readers.rotate_left(1);
                     return Ok(Some(records.into_iter().map(|record| (place, record)).collect()));
                 }

@@ -87,7 +87,8 @@ fn show(group: &GroupDetails, watch: bool, out: &mut Out) -> CommandResult {
             return Ok(out.message("No partition has lag.")?);
         }
         if let Some((_, rows)) = terminal_size().filter(|_| out.is_terminal()) {
-            // Rows that scroll off the terminal cannot be redrawn.
+            // Limit the table to the terminal's height, because `--watch` cannot redraw rows that have
+            // scrolled off.
             most_rows = rows.saturating_sub(WATCH_HEAD_LINES);
         }
     }
@@ -108,7 +109,7 @@ fn show(group: &GroupDetails, watch: bool, out: &mut Out) -> CommandResult {
     }
     if waiting.len() > shown {
         out.message(&format!(
-            "\nRecords are pending in {}. Use -o wide to show them.",
+            "\nUnconsumed records are waiting in {}. Use -o wide to show them.",
             count(waiting.len() - shown, "more partition")
         ))?;
     }

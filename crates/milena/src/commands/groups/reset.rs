@@ -25,7 +25,7 @@ pub struct Args {
     /// Reset only these partitions. Requires a single topic
     #[arg(short, long, value_name = "N", value_delimiter = ',')]
     partition: Vec<i32>,
-    /// Create a share group if the group does not exist
+    /// If the group does not exist yet, create it as a share group instead of a consumer group
     #[arg(long)]
     share: bool,
     /// Show the changes without applying them
@@ -79,8 +79,15 @@ impl Args {
         let missing = |topic: &str, partition: &i32| {
             let there = changes.iter().any(|change| change.topic == topic && change.partition == *partition);
             (!there).then(|| {
-                let error = format!("group {} has no committed offset in partition {partition} of topic {topic}", self.group);
-                CommandError::new_with_advice(error, "If the partition exists, use --to to set an offset. Run `milena groups describe` to list the partitions.")
+                let error = format!(
+                    "group {} has no committed offset in partition {partition} of topic {topic}",
+                    self.group
+                );
+                CommandError::new_with_advice(
+                    error,
+                    "Run `milena groups describe` to list the partitions with committed offsets. To set the \
+                     first offset for another partition, use --to.",
+                )
             })
         };
         let wanted =

@@ -47,7 +47,7 @@ fn show_dead_letters(letters: &DeadLetters, out: &mut Out) -> CommandResult {
             return Ok(out.message(&format!("{head} cannot be read: {}", escape::line(problem)))?);
         }
         None if letters.newest.is_empty() => {
-            return Ok(out.message(&format!("{head}: none among its newest records"))?);
+            return Ok(out.message(&format!("{head}: none among the topic's newest records"))?);
         }
         None => out.message(&format!("{head}, newest first:"))?,
     }

@@ -81,7 +81,7 @@ fn show(mirror: &Mirror, watch: bool, out: &mut Out) -> CommandResult {
         out.message("")?;
         out.tables(&[topics], rows.unwrap_or(usize::MAX))?;
         if let Some(more) = topics_not_listed(mirror) {
-            out.message(&format!("Not shown: {more} with at most that lag."))?;
+            out.message(&format!("Not shown: {more}, with no more lag than those above."))?;
         }
     }
     show_missing(mirror, out)

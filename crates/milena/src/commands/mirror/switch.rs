@@ -47,7 +47,7 @@ pub async fn run(
         several => {
             return Err(CommandError::new_with_advice(
                 format!("there are several mirrors: {}", names(several)),
-                "Pass the name of one.",
+                "Pass the name of the mirror to switch.",
             ));
         }
     };
@@ -91,7 +91,9 @@ fn question(mirror: &Mirror) -> String {
         let (known, time) = (count(topic.records_behind, "record"), seconds(topic.seconds_behind));
         format!("  {}: {known}, plus any that the source accepted in the last {time}", topic.name)
     }));
-    lines.extend(topics_not_listed(mirror).map(|more| format!("  and {more} with at most that lag")));
+    lines.extend(
+        topics_not_listed(mirror).map(|more| format!("  and {more}, with no more lag than those above")),
+    );
     if mirror.topics.is_empty() {
         lines.push("  all records, because the mirror reports no topics".to_owned());
     }

@@ -46,7 +46,7 @@ fn choice(text: &str) -> Result<SchemaChoice, String> {
     }
 }
 
-/// Encodes the records of one topic.
+/// Encodes keys and values with the schemas of the topic that `milena produce` writes to.
 pub struct Encoding<'a> {
     args: &'a SchemaArgs,
     cluster: &'a Cluster,
@@ -95,8 +95,8 @@ impl<'a> Encoding<'a> {
             let mut old_payload = None;
             let schema = match given {
                 InputForm::Bytes => continue,
-                // The input starts with a schema id, so it is already encoded, even though it is also valid
-                // text. Leave it unchanged.
+                // The bytes start with the schema id prefix of an encoded record, and only happen to be valid
+                // text. Do not encode them again.
                 InputForm::Text(None) if has_schema_id(&mut record, part) => continue,
                 InputForm::Text(schema) => schema,
                 InputForm::Both { text, schema } => {
@@ -121,14 +121,19 @@ impl<'a> Encoding<'a> {
                     format!("Select a schema with --{}-schema.", part.name()),
                 ));
             };
-            // The first message type of a Protobuf file is encoded as the single index 0.
+            // Check whether the original bytes used the first message type of their Protobuf schema, which is
+            // what the encoder defaults to. In that case, the byte after the schema id is 0.
             let was_first = old_payload
                 .is_none_or(|old| wire::split(&old).is_some_and(|(_, rest)| rest.starts_with(&[0])));
             if encoder.is_protobuf() && message.is_none() && !was_first {
-                let error = format!("the {} may not be the first message type of its schema", part.name());
+                let error = format!(
+                    "cannot tell which Protobuf message type to encode the {} with: it may not be the first \
+                     message type of its schema",
+                    part.name()
+                );
                 return Err(CommandError::new_with_advice(
                     error,
-                    format!("Select the type with --{}-message NAME.", part.name()),
+                    format!("Select the Protobuf message type with --{}-message NAME.", part.name()),
                 ));
             }
             let encoded = encoder.encode(&typed, message);
@@ -162,7 +167,9 @@ impl<'a> Encoding<'a> {
                 Err(error @ (Error::Unreachable { .. } | Error::Lost { .. } | Error::Setting(_)))
                     if choice == SchemaChoice::OfTopic && !self.needs_registry =>
                 {
-                    self.warn(&format!("writing records without a schema: {error}"));
+                    self.warn(&format!(
+                        "cannot use the schema registry, so writing records without a schema: {error}"
+                    ));
                     None
                 }
                 found => found?,

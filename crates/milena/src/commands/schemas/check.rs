@@ -1,4 +1,4 @@
-//! `milena schemas check` and `register`
+//! `milena schemas check` and `milena schemas register`
 
 use std::{
     fs,
@@ -180,8 +180,8 @@ async fn find_reasons(
     Ok(())
 }
 
-/// Checks compatibility locally. The registry cannot check against a different compatibility level, or with
-/// references that are not registered yet.
+/// Checks compatibility in this process instead of asking the registry. This is needed if the manifest
+/// changes the subject's compatibility level, or if the schema refers to schemas that are not registered yet.
 async fn check_locally(
     registry: &Registry,
     it: &Candidate,
@@ -245,7 +245,8 @@ pub async fn register(
         }
         Err(error) => return Err(about(error)),
     };
-    // Another instance of the registry may not have seen the new version yet.
+    // Look up the new version's number, but tolerate a failure. The lookup may reach another instance of the
+    // registry that has not seen the version yet.
     let version = registry.look_up(subject, text, normalize).await.ok().flatten().map(|it| it.version);
     if !out.writes_tables() {
         return Ok(out.value(&json!({ "subject": subject, "version": version, "id": id }))?);

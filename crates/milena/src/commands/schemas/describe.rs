@@ -77,7 +77,8 @@ fn version_row(it: &SubjectVersion, uses: &SubjectUses) -> [Cell; 6] {
     ]
 }
 
-/// Returns the label and the text of one side of a diff, which is a version or a file.
+/// Returns the label and the schema text for one argument of `milena schemas diff`, which is a version or a
+/// file name.
 async fn read_side(
     registry: &Registry,
     subject: &str,
@@ -121,7 +122,8 @@ pub async fn diff(registry: &Registry, subject: &str, sides: &[String], out: &mu
         return Ok(out.value(&pairs)?);
     }
     let width_of = |text: &str| escape::line(text).width();
-    // A line that is longer than half the terminal shifts the right side instead of being truncated.
+    // The left column of the diff takes at most half the terminal. A longer line is not truncated; it pushes
+    // the right column aside.
     let half = terminal_size().map_or(usize::MAX, |(columns, _)| columns.saturating_sub(GUTTER_WIDTH) / 2);
     let width = old.lines().chain([old_name.as_str()]).map(width_of).max().unwrap_or(0).min(half);
     let colors = out.has_colors();

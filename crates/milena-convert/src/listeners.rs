@@ -8,11 +8,11 @@ use crate::{objects::compact, tree::Field};
 const MAX_LISTENERS: usize = 16;
 const MAX_NAME: usize = 11;
 /// Ports reserved by the brokers.
-const TAKEN_PORTS: [u16; 2] = [INTERNAL_PORT, HTTP_PORT];
+const RESERVED_PORTS: [u16; 2] = [INTERNAL_PORT, HTTP_PORT];
 /// Allowed listener ports. An external listener also uses the ports after its own, one per broker.
 const PORTS: std::ops::RangeInclusive<u16> = 1024..=64_000;
 /// Names reserved for the cluster's Services.
-const TAKEN_NAMES: [&str; 3] = ["bootstrap", "broker", "zookeeper"];
+const RESERVED_NAMES: [&str; 3] = ["bootstrap", "broker", "zookeeper"];
 
 /// A listener of the source cluster.
 pub struct Listener<'a> {
@@ -47,7 +47,7 @@ pub fn convert(listeners: &[Listener<'_>], all: Field<'_>) -> Vec<Value> {
             json!({ "name": "tls", "port": 9093, "tls": true, "authentication": { "type": "scram-sha-512" } }),
         ];
     }
-    let (mut converted, mut names, mut ports) = (Vec::new(), Vec::new(), TAKEN_PORTS.to_vec());
+    let (mut converted, mut names, mut ports) = (Vec::new(), Vec::new(), RESERVED_PORTS.to_vec());
     for (index, listener) in listeners.iter().enumerate() {
         let Listener { field, outside, tls, authentication, configuration, .. } = listener;
         if index >= MAX_LISTENERS {
@@ -65,7 +65,7 @@ pub fn convert(listeners: &[Listener<'_>], all: Field<'_>) -> Vec<Value> {
             .take(MAX_NAME)
             .collect();
         let is_free = |name: &String| {
-            !name.is_empty() && !names.contains(name) && !TAKEN_NAMES.contains(&name.as_str())
+            !name.is_empty() && !names.contains(name) && !RESERVED_NAMES.contains(&name.as_str())
         };
         let name = [own].into_iter().chain((index..).map(|number| format!("listener{number}"))).find(is_free);
         let is_unused = |port: &u16| listeners.iter().all(|other| other.port != *port);

@@ -17,7 +17,7 @@ pub const ACL_HINT: &str = "docs/reference/mirrors.md lists the required ACLs";
 const MECHANISMS: &[&str] = &["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
 const PROTOCOLS: &[&str] = &["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 /// Pairs of key names in a Secret that mean the same to a mirror. It reads either name of a pair.
-const SAME_KEYS: &[(&str, &str)] = &[("tls.crt", "user.crt"), ("tls.key", "user.key")];
+const EQUIVALENT_KEYS: &[(&str, &str)] = &[("tls.crt", "user.crt"), ("tls.key", "user.key")];
 
 /// Where a Kafka client config entry goes in the generated KafkaMirror or its Secret.
 #[derive(Clone, Copy)]
@@ -111,7 +111,7 @@ impl Source {
             own.extend(bytes);
             return;
         }
-        if key != wanted && !SAME_KEYS.contains(&(wanted, key)) {
+        if key != wanted && !EQUIVALENT_KEYS.contains(&(wanted, key)) {
             field.remark(format!(
                 "a mirror reads the Secret key {wanted}, not {key}: add the Secret {name} to the input, so \
                  that the value is copied under the right key"

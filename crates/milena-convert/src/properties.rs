@@ -10,9 +10,9 @@ use milena_crds::settings::broker_setting;
 
 use crate::{Conversion, read::Document, tree::Field};
 
-pub const NO_CONNECT: &str =
+pub const CONNECT_NOT_NEEDED: &str =
     "not needed: a mirror runs inside the brokers and syncs topics, configs, ACLs and offsets";
-pub const SAME_NAMES: &str =
+pub const TOPIC_NAMES_KEPT: &str =
     "topics keep their names and offsets; names are not prefixed with the cluster alias";
 /// Config keys that Milena does not support, but that identify a properties file as a broker's.
 const BROKER_ONLY_KEYS: &[&str] =

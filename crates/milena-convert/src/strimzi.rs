@@ -44,7 +44,7 @@ const OTHER_KINDS: &[(&str, &str)] = &[
     ),
 ];
 /// Metadata fields that the API server and controllers set.
-const WRITTEN_METADATA: &[&str] = &[
+const SERVER_SET_METADATA: &[&str] = &[
     "uid",
     "resourceVersion",
     "generation",
@@ -259,7 +259,7 @@ fn collect_resources<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>
             continue;
         }
         field.get("status").take();
-        WRITTEN_METADATA.iter().for_each(|name| metadata.get(name).take());
+        SERVER_SET_METADATA.iter().for_each(|name| metadata.get(name).take());
         match is_strimzis {
             true => objects.push(Object { field, kind, name, namespace }),
             false => conversion.secrets.add(field, name, namespace),

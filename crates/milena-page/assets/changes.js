@@ -61,7 +61,7 @@ function pairs(lines, mark) {
   });
 }
 
-export function makeTopic() {
+export function createTopic() {
   const fields = [
     field("Name", text("name", { required: true, pattern: "[A-Za-z0-9._\\-]{1,249}", title: "Letters, digits, dots, underscores and hyphens" })),
     field("Partitions", h("input", { name: "partitions", type: "number", min: 1, placeholder: "Cluster default" })),

@@ -2,7 +2,7 @@
 // is never parsed as markup.
 
 const SVG = "http://www.w3.org/2000/svg";
-const DRAWN = new Set(["svg", "path", "line", "rect"]);
+const SVG_TAGS = new Set(["svg", "path", "line", "rect"]);
 // The tags of form fields. Testing an element for a property such as `value` would not work, because a <form>
 // has a property for each of its fields, and a field may be named "value".
 const FIELDS = new Set(["INPUT", "SELECT", "TEXTAREA"]);
@@ -20,7 +20,7 @@ function dispatch(event) {
 /// Creates an element. `on…` sets a handler, `key` identifies it among its siblings, `style` is an object,
 /// and the rest are attributes.
 export function h(tag, attributes, ...children) {
-  const element = DRAWN.has(tag) ? document.createElementNS(SVG, tag) : document.createElement(tag);
+  const element = SVG_TAGS.has(tag) ? document.createElementNS(SVG, tag) : document.createElement(tag);
   for (const [name, value] of Object.entries(attributes ?? {})) {
     if (value === null || value === undefined || value === false) continue;
     if (name === "key") element[key] = value;

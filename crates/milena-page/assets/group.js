@@ -5,7 +5,7 @@ import { resetGroup, skipRecord } from "./changes.js";
 import { deliveries } from "./deliveries.js";
 import { count, duration, line, many, zonedTime } from "./format.js";
 import { h } from "./dom.js";
-import { groupState, lagOf, partlyBegun } from "./groups.js";
+import { groupState, lagOf, uncommittedNote } from "./groups.js";
 import { changed, link } from "./place.js";
 import { changeButton, openedRow, table } from "./parts.js";
 import { linkToRecord } from "./record.js";
@@ -56,7 +56,7 @@ function summary(told) {
     ` · ${many(told.members.length, "member")} · `,
     standing.lag === null ? "no committed offsets" : [h("b", null, many(standing.lag, "record")), " behind"],
     standing.behindMs !== null && [", or ", h("b", null, duration(standing.behindMs))],
-    partlyBegun(standing) && [" · ", h("span", { class: "warn" }, `${partlyBegun(standing)} (${many(standing.unread, "unread record")})`)],
+    uncommittedNote(standing) && [" · ", h("span", { class: "warn" }, `${uncommittedNote(standing)} (${many(standing.unread, "unread record")})`)],
   );
 }
 
@@ -73,11 +73,11 @@ function partitions(told, query, session) {
     { name: "Time lag", number: true, cell: ({ waiting }) => h("span", { class: waiting?.standsStill && "warn" }, duration(waiting?.behindMs)) },
     { name: "Consumer", grow: true, wide: true, cell: ({ client }) => (client === null ? h("span", { class: "dim" }, "none") : line(client)) },
   ];
-  const nothingWaits = ({ topic, partition, committed, end }) => [
+  const noPendingRecord = ({ topic, partition, committed, end }) => [
     end === null ? "The partition is offline or was deleted. " : committed === null ? "The group has no committed offset for this partition. " : "The group is caught up. ",
     h("a", { href: link(["topics", topic], { partition }) }, "Records of this partition"),
   ];
-  const after = (at) => isOpen(at) && openedRow(columns, at.waiting ? waitingRecord(told, at, session) : nothingWaits(at));
+  const after = (at) => isOpen(at) && openedRow(columns, at.waiting ? waitingRecord(told, at, session) : noPendingRecord(at));
   return table("Partitions of the group", columns, rows, nameOf, { after });
 }
 

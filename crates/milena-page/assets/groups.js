@@ -26,7 +26,7 @@ export const groups = {
       { name: "Members", number: true, sort: "members", wide: true, cell: ({ members }) => count(members) },
       { name: "Topics", number: true, wide: true, cell: ({ topics }) => count(topics) },
       { name: "Time lag", number: true, sort: "behind", cell: ({ behindMs }) => duration(behindMs) },
-      { name: "Lag", number: true, sort: "lag", cell: lagWithBegun },
+      { name: "Lag", number: true, sort: "lag", cell: lagWithNote },
     ];
     return [
       h("h1", null, "Groups ", h("span", { class: "dim" }, count(all))),
@@ -49,13 +49,13 @@ export function groupWithNotes({ group, reason, standsStill }) {
 
 /// Returns "47 of 48 partitions have no committed offset" if the lag leaves out such partitions, otherwise
 /// false.
-export function partlyBegun({ begunPartitions, partitions }) {
+export function uncommittedNote({ begunPartitions, partitions }) {
   const missing = partitions - begunPartitions;
   return missing > 0 && `${count(missing)} of ${count(partitions)} partitions ${missing === 1 ? "has" : "have"} no committed offset`;
 }
 
-export function lagWithBegun(standing) {
-  return [lagOf(standing.lag), partlyBegun(standing) && h("small", { class: "note warn" }, partlyBegun(standing))];
+export function lagWithNote(standing) {
+  return [lagOf(standing.lag), uncommittedNote(standing) && h("small", { class: "note warn" }, uncommittedNote(standing))];
 }
 
 export function lagOf(lag) {

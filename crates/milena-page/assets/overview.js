@@ -4,7 +4,7 @@ import { get } from "./api.js";
 import { chart } from "./chart.js";
 import { bytes, count, duration, many, rate } from "./format.js";
 import { h } from "./dom.js";
-import { groupWithNotes, lagWithBegun } from "./groups.js";
+import { groupWithNotes, lagWithNote } from "./groups.js";
 import { link } from "./place.js";
 import { NO_TOPICS_ALLOWED, meter, table } from "./parts.js";
 
@@ -21,7 +21,7 @@ export const overview = {
     return [
       verdict(told),
       troubles(told),
-      heldGroups(told.lagging),
+      notAdvancingGroups(told.lagging),
       moving(told),
       h(
         "div",
@@ -52,14 +52,14 @@ function verdict({ brokers: running, away, topics, partitions, offline, behind, 
   );
 }
 
-function heldGroups({ groups, all, still, error }) {
+function notAdvancingGroups({ groups, all, still, error }) {
   if (error) return h("p", { class: "dim", key: "no groups" }, `Cannot load consumer groups: ${error}`);
   if (!all) return null;
   const title = still === all ? "Stalled groups" : still ? "Stalled or waiting groups" : "Waiting groups";
   const columns = [
     { name: "Group", grow: true, cell: groupWithNotes },
     { name: "Time lag", number: true, cell: ({ behindMs }) => duration(behindMs) },
-    { name: "Lag", number: true, cell: lagWithBegun },
+    { name: "Lag", number: true, cell: lagWithNote },
   ];
   return h(
     "section",

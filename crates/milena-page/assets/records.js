@@ -10,7 +10,7 @@ import { changeButton, choice, field, openedRow, table, withNotice } from "./par
 import { detail, short } from "./record.js";
 import { heading } from "./topic.js";
 
-const BEGINNINGS = [["newest", "Newest"], ["oldest", "Oldest"], ["time", "From a time"], ["offset", "From an offset"]];
+const START_POSITIONS = [["newest", "Newest"], ["oldest", "Oldest"], ["time", "From a time"], ["offset", "From an offset"]];
 const VALUE_FORMATS = [["", "Auto"], ["text", "Text"], ["json", "JSON"], ["bytes", "Bytes"]];
 const RECORD_FILTERS = { key: "Key", value: "Value", header: "Header" };
 
@@ -20,7 +20,7 @@ let known = null;
 
 /// Returns whether the list is hovered, touched or focused. Touch uses `:active`, because `:hover` persists
 /// after a touch.
-function isAimedAt() {
+function isHoveredOrFocused() {
   const listed = document.querySelector('table[aria-label="Records"]');
   return Boolean(listed?.matches(lastPointer === "touch" ? ":active" : ":hover") || listed?.querySelector(":focus-visible"));
 }
@@ -42,7 +42,7 @@ export const records = {
     const raw = as === "bytes" ? 1 : null;
     const [partition, offset] = (open ?? "").split(":");
     const [list, look] = [JSON.stringify([topic, asked]), JSON.stringify([open, as])];
-    const isHeld = () => Boolean(live) && known?.list === list && (Boolean(open) || isAimedAt());
+    const isHeld = () => Boolean(live) && known?.list === list && (Boolean(open) || isHoveredOrFocused());
     const stays = known?.raw === raw && (isHeld() || (known.list === list && known.look !== look));
     const [found, one] = await Promise.all([
       stays ? known.found : get("records", { topic, ...asked, raw }, signal),
@@ -82,7 +82,7 @@ function tools({ partitions }, topic, query, session) {
   return h(
     "form",
     { class: "tools records", key: "tools", onsubmit: submit },
-    field("Show", choice("from", BEGINNINGS, from, { onchange: chooseBeginning })),
+    field("Show", choice("from", START_POSITIONS, from, { onchange: chooseBeginning })),
     from === "time" && field("Time", h("input", { name: "at", type: "datetime-local", step: "1", value: forInput(query.at), required: true })),
     from === "offset" && field("Offset", h("input", { name: "at", inputmode: "numeric", pattern: "[0-9]+", value: query.at ?? "0", required: true })),
     field("Partition", choice("partition", every, query.partition ?? "", { onchange: choose })),
@@ -122,7 +122,7 @@ function searchReach({ reached, more }, query) {
 
 /// Returns the number of records searched since the last match, including those of earlier pages
 /// (`query.seen`).
-const searchedInVain = ({ searched }, query) => searched + (Number(query.seen) || 0);
+const searchedSinceMatch = ({ searched }, query) => searched + (Number(query.seen) || 0);
 
 function list(told, topic, query, session) {
   const { records: found, open, searched, more } = told;
@@ -147,14 +147,14 @@ function list(told, topic, query, session) {
     open && !here && h("section", { class: "opened", key: "opened" }, h("h2", null, `Partition ${opened.replace(":", ", offset ")}`), detail(open, topic, query, session)),
     found.length
       ? table("Records", columns, found, placeOf, { after })
-      : h("p", { class: "empty" }, searched ? `No match in ${many(searchedInVain(told, query), "record")}${searchReach(told, query)}.` : more ? "" : "There are no records here."),
+      : h("p", { class: "empty" }, searched ? `No match in ${many(searchedSinceMatch(told, query), "record")}${searchReach(told, query)}.` : more ? "" : "There are no records here."),
   ];
 }
 
 function onwards(told, query) {
   const { more, searched, records: found } = told;
   if (!more && !query.past) return null;
-  const next = changed({ past: more, seen: found.length ? null : searchedInVain(told, query), open: null, live: null });
+  const next = changed({ past: more, seen: found.length ? null : searchedSinceMatch(told, query), open: null, live: null });
   return h(
     "nav",
     { class: "pages", key: "pages", "aria-label": "More records" },

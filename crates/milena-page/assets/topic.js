@@ -4,7 +4,7 @@ import { get } from "./api.js";
 import { addPartitions, alterSetting } from "./changes.js";
 import { bytes, count, duration, line, many } from "./format.js";
 import { h } from "./dom.js";
-import { groupState, groupWithNotes, lagWithBegun } from "./groups.js";
+import { groupState, groupWithNotes, lagWithNote } from "./groups.js";
 import { link } from "./place.js";
 import { changeButton, readOnlyHint, search, table, tabs } from "./parts.js";
 import { linkBack } from "./visits.js";
@@ -80,7 +80,7 @@ function readers({ groups }) {
     { name: "Group", grow: true, cell: groupWithNotes },
     { name: "State", cell: groupState },
     { name: "Time lag", number: true, cell: ({ behindMs }) => duration(behindMs) },
-    { name: "Lag", number: true, cell: lagWithBegun },
+    { name: "Lag", number: true, cell: lagWithNote },
   ];
   return table("Groups that read this topic", columns, groups, ({ group }) => group);
 }

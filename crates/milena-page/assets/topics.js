@@ -1,7 +1,7 @@
 // Paginated list of topics.
 
 import { get } from "./api.js";
-import { makeTopic, restore } from "./changes.js";
+import { createTopic, restore } from "./changes.js";
 import { bytes, count, rate, zonedTime } from "./format.js";
 import { h } from "./dom.js";
 import { changed, link } from "./place.js";
@@ -36,7 +36,7 @@ export const topics = {
         { class: "tools", key: "tools" },
         search("Search topics"),
         h("a", { class: "button", href: changed({ internal: internal ? null : 1, page: null }) }, internal ? "Hide internal topics" : "Show internal topics"),
-        changeButton(session, "New topic", makeTopic),
+        changeButton(session, "New topic", createTopic),
       ),
       rows.length
         ? table("Topics", columns, rows, ({ name }) => name, { order: sort, descending: up !== "1" })

@@ -15,7 +15,7 @@ const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(900);
 const MAX_REFRESH_INTERVAL: Duration = Duration::from_secs(20);
 /// Lifetime of a cached value, as a multiple of the time it took to load. This bounds the CPU cost of an open
 /// web console.
-const REFRESH_REST_FACTOR: u32 = 20;
+const LIFETIME_PER_LOAD_TIME: u32 = 20;
 
 /// A cached value. Concurrent callers share one load.
 pub struct Cached<T>(Mutex<Option<CachedAnswer<T>>>);
@@ -44,7 +44,7 @@ impl<T> Cached<T> {
         let begun = Instant::now();
         let told = Arc::new(ask().await?);
         let until = Instant::now()
-            + (begun.elapsed() * REFRESH_REST_FACTOR).clamp(MIN_REFRESH_INTERVAL, MAX_REFRESH_INTERVAL);
+            + (begun.elapsed() * LIFETIME_PER_LOAD_TIME).clamp(MIN_REFRESH_INTERVAL, MAX_REFRESH_INTERVAL);
         *known = Some(CachedAnswer { told: told.clone(), until });
         Ok(told)
     }

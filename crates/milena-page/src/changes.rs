@@ -23,7 +23,7 @@ use crate::{
 };
 
 #[derive(Deserialize)]
-struct MakeTopic {
+struct CreateTopic {
     name: String,
     partitions: Option<i32>,
     replicas: Option<i16>,
@@ -118,7 +118,7 @@ enum ResetTo {
 /// Handles a POST request, then invalidates the session's caches.
 pub async fn answer(session: &Session, route: &str, call: &ApiRequest) -> ApiResult {
     let answer = match route {
-        "topics" => make_topic(session, call.body()?).await,
+        "topics" => create_topic(session, call.body()?).await,
         "deleted" => restore(session, call.body()?).await,
         "partitions" => add_partitions(session, call.body()?).await,
         "settings" => change_setting(session, call.body()?).await,
@@ -133,8 +133,8 @@ pub async fn answer(session: &Session, route: &str, call: &ApiRequest) -> ApiRes
     answer
 }
 
-async fn make_topic(session: &Session, asked: MakeTopic) -> ApiResult {
-    let MakeTopic { name, partitions, replicas, settings: mut config } = asked;
+async fn create_topic(session: &Session, asked: CreateTopic) -> ApiResult {
+    let CreateTopic { name, partitions, replicas, settings: mut config } = asked;
     for (name, value) in &mut config {
         *value = plain_value(name, value).map_err(ApiError::bad_request)?;
     }

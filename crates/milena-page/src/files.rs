@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_file_that_the_page_names_is_served() {
+    fn every_referenced_file_is_served() {
         let text = |name: &str| {
             let (.., content) = FILES.iter().find(|(known, ..)| *known == name).unwrap();
             std::str::from_utf8(content).unwrap()
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_browser_that_has_a_file_gets_no_second_copy() {
+    fn matching_etag_returns_not_modified() {
         let first = answer("/", &HeaderMap::new());
         let mut headers = HeaderMap::new();
         headers.insert(IF_NONE_MATCH, first.headers()[ETAG].clone());

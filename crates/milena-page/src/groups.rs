@@ -44,10 +44,10 @@ impl GroupRow<'_> {
 
 /// Returns all consumer groups with their offsets and lag, from the session's cache if possible.
 pub async fn lags(session: &Session) -> Result<Arc<Lags>> {
-    session.lags.get(|| ask_lags(session)).await
+    session.lags.get(|| fetch_lags(session)).await
 }
 
-async fn ask_lags(session: &Session) -> Result<Lags> {
+async fn fetch_lags(session: &Session) -> Result<Lags> {
     let cluster = session.cluster().await?;
     let mut groups = cluster.describe_listed(&cluster.groups().await?).await?;
     groups.sort_by(|one, other| one.name.cmp(&other.name));

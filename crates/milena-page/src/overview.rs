@@ -89,7 +89,7 @@ pub async fn answer(session: &Session) -> ApiResult {
     let (disks, moves) = (disks.unwrap_or_default(), moves.unwrap_or_default());
     let loads = loads(&topics, &disks);
     let load = |id| loads.get(&id).copied().unwrap_or_default();
-    let troubles = without_moves(&health.ailing, &moves);
+    let troubles = without_reassigning(&health.ailing, &moves);
     let offline = troubles.iter().filter(|ailing| ailing.condition == Condition::Offline).count();
     let row =
         |broker: Broker| BrokerRow { load: load(broker.id), disks: disks_of(&disks, broker.id), broker };
@@ -114,7 +114,7 @@ pub async fn answer(session: &Session) -> ApiResult {
 
 /// Returns the unhealthy partitions. A partition is left out if it is under-replicated only because the new
 /// replicas of a reassignment are still catching up.
-fn without_moves<'a>(
+fn without_reassigning<'a>(
     ailing: &'a [UnhealthyPartition],
     moves: &[Reassignment],
 ) -> Vec<&'a UnhealthyPartition> {
@@ -196,7 +196,7 @@ mod tests {
             removing: vec![0],
         };
         let all = [ailing(&[0, 1]), ailing(&[0])];
-        assert_eq!(without_moves(&all, &[to_two]), [&all[1]]);
-        assert_eq!(without_moves(&all, &[]).len(), 2);
+        assert_eq!(without_reassigning(&all, &[to_two]), [&all[1]]);
+        assert_eq!(without_reassigning(&all, &[]).len(), 2);
     }
 }

@@ -14,7 +14,7 @@ const MIN_SAMPLE_AGE: Duration = Duration::from_secs(2);
 /// Age at which a sample of a topic's end offsets is discarded as stale.
 const MAX_SAMPLE_AGE: Duration = Duration::from_secs(30);
 /// Pause between samples of all topics, as a multiple of the time that sampling took.
-const SAMPLING_REST_FACTOR: u32 = 20;
+const SAMPLING_PAUSE_FACTOR: u32 = 20;
 
 /// Produce rates by topic.
 #[derive(Default)]
@@ -73,8 +73,9 @@ impl Rates {
             samples.topics.insert(topic, Sample { at, end, rate });
         }
         if all {
-            samples.all =
-                Some(at + (begun.elapsed() * SAMPLING_REST_FACTOR).clamp(MIN_SAMPLE_AGE, MAX_SAMPLE_AGE / 2));
+            samples.all = Some(
+                at + (begun.elapsed() * SAMPLING_PAUSE_FACTOR).clamp(MIN_SAMPLE_AGE, MAX_SAMPLE_AGE / 2),
+            );
         }
         Ok(())
     }

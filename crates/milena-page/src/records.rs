@@ -38,7 +38,7 @@ const SEARCHED_RECORDS: usize = 50_000;
 const SEARCHED_BYTES: usize = 64 << 20;
 /// Maximum number of times that one request reads the same records. They are read again after their missing
 /// schemas were fetched.
-const MAX_READINGS: usize = 3;
+const MAX_READ_PASSES: usize = 3;
 
 #[derive(Serialize)]
 struct RecordRow {
@@ -87,7 +87,7 @@ pub async fn answer(session: &Session, call: &ApiRequest) -> ApiResult {
             break;
         }
         let mut seen = Vec::new();
-        for reading in 1..=MAX_READINGS {
+        for reading in 1..=MAX_READ_PASSES {
             seen.clear();
             let see = |record: Record| {
                 let decoded = decoder.as_mut().and_then(|decoder| decoder.decode_known(&record).readable());
@@ -96,7 +96,7 @@ pub async fn answer(session: &Session, call: &ApiRequest) -> ApiResult {
                 seen.push((place, size(shown), filter.takes(shown).then(|| RecordRow::new(shown))));
             };
             cluster.scan(&topic, spans.clone(), see).await?;
-            let Some(decoder) = decoder.as_mut().filter(|_| reading < MAX_READINGS) else { break };
+            let Some(decoder) = decoder.as_mut().filter(|_| reading < MAX_READ_PASSES) else { break };
             if !decoder.fetch_wanted().await {
                 break;
             }

@@ -52,8 +52,8 @@ async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
             answer::json(&page.host.traffic().await)
         }
         "topics" => topics::answer(session, &call).await,
-        "busiest" => topics::busiest(session).await.or_else(missing_part),
-        "lagging" => groups::lagging(session).await.or_else(missing_part),
+        "busiest" => topics::busiest(session).await.or_else(section_error),
+        "lagging" => groups::lagging(session).await.or_else(section_error),
         "clients" => clients::connected(session, &call).await,
         "applications" => traffic::by_application(session, &call).await,
         "transactions" => clients::transactions(session).await,
@@ -77,7 +77,7 @@ async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
 
 /// Returns the error of one section of the overview page as a normal JSON response, so that the other
 /// sections still appear. Sections fail during outages, when the overview is needed most.
-fn missing_part(refusal: ApiError) -> ApiResult {
+fn section_error(refusal: ApiError) -> ApiResult {
     match refusal.status {
         StatusCode::UNAUTHORIZED => Err(refusal),
         _ => answer::json(&json!({ "error": refusal.text })),

@@ -307,7 +307,7 @@ fn metadata_and_rules_are_inherited_and_belong_to_the_id() {
 }
 
 #[test]
-fn a_registration_that_is_repeated_adds_no_version() {
+fn repeated_registration_adds_no_version() {
     let numbered = |version: i32| with(avro("a"), json!({"version": version}));
     let owner = |name: &str| json!({"properties": {"owner": name}});
     let version = |version: i32| json!({"version": version});

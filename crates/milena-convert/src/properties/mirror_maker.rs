@@ -1,6 +1,6 @@
 //! Converts an `mm2.properties` file to one KafkaMirror per enabled replication flow.
 
-use super::{NO_CONNECT, SAME_NAMES, list};
+use super::{CONNECT_NOT_NEEDED, TOPIC_NAMES_KEPT, list};
 use crate::{
     Conversion,
     mirror::{Source, is_client_setting},
@@ -30,7 +30,7 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, file: Field<'a>) {
                  different target",
             );
         } else if add_mirror(conversion, file, from, to) {
-            enabled.remark(SAME_NAMES);
+            enabled.remark(TOPIC_NAMES_KEPT);
             flows.push((from, to));
         } else {
             enabled.leave_out(format!("{from}.bootstrap.servers is missing"));
@@ -46,7 +46,7 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, file: Field<'a>) {
         field.leave_out(if is_of_target {
             "not needed: the target cluster is the KafkaCluster that the KafkaMirror names in spec.cluster"
         } else {
-            NO_CONNECT
+            CONNECT_NOT_NEEDED
         });
     }
 }

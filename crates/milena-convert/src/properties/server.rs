@@ -44,7 +44,7 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, files: &[Field<'a>]) {
     let authorization = authorization(file);
     let source = source(conversion, file, &served, authorization.is_some());
     let users = users(conversion, &served, &cluster);
-    let listeners = listeners_of(served, file);
+    let listeners = convert_listeners(served, file);
     let rest = file.entries().into_iter().filter(|(_, field)| !field.is_taken()).collect();
     let spec = json!({
         "brokers": brokers,
@@ -104,7 +104,7 @@ fn authorization(file: Field<'_>) -> Option<Value> {
 /// Builds `spec.listeners`. Returns an empty list for a single plaintext listener without authentication,
 /// which is Milena's default. Without `spec.listeners`, a standalone broker takes its port from `--listen`,
 /// so it can run next to the old broker.
-fn listeners_of(served: Vec<BrokerListener<'_>>, file: Field<'_>) -> Vec<Value> {
+fn convert_listeners(served: Vec<BrokerListener<'_>>, file: Field<'_>) -> Vec<Value> {
     let all: Vec<_> = served.into_iter().map(|served| served.listener).collect();
     match all.as_slice() {
         [only] if !only.tls && only.login().is_none() => {

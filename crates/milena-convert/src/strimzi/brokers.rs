@@ -137,7 +137,7 @@ fn broker_template(own: Field<'_>, kafka: Field<'_>, cluster: &str) -> Value {
         // template.
         let field = template.get(name).or(kafka.get(name));
         let mut value = field.json();
-        if select_our_pods(&mut value, (names::CLUSTER, cluster)) {
+        if replace_strimzi_selectors(&mut value, (names::CLUSTER, cluster)) {
             field.remark("selectors that used Strimzi's labels now select the Milena brokers");
         }
         set(Some(&mut pod), name, value);
@@ -155,17 +155,19 @@ fn broker_template(own: Field<'_>, kafka: Field<'_>, cluster: &str) -> Value {
 
 /// Replaces the label selectors that mention Strimzi with a selector for `label`. Returns whether any
 /// selector was replaced.
-pub fn select_our_pods(value: &mut Value, label: (&str, &str)) -> bool {
+pub fn replace_strimzi_selectors(value: &mut Value, label: (&str, &str)) -> bool {
     let mut found = false;
     match value {
-        Value::Array(items) => items.iter_mut().for_each(|item| found |= select_our_pods(item, label)),
+        Value::Array(items) => {
+            items.iter_mut().for_each(|item| found |= replace_strimzi_selectors(item, label))
+        }
         Value::Object(fields) => {
             for (name, field) in fields {
                 if name == "labelSelector" && field.to_string().contains("strimzi") {
                     *field = json!({ "matchLabels": { (label.0): label.1 } });
                     found = true;
                 }
-                found |= select_our_pods(field, label);
+                found |= replace_strimzi_selectors(field, label);
             }
         }
         _ => {}

@@ -19,7 +19,7 @@ const MAX_VOLUME_NAME: usize = 63;
 const IMAGE: &str = "apache/kafka";
 const VERSION: &str = "4.3.1";
 /// The oldest Kafka Connect version that the operator supports.
-const OLDEST: (u32, u32) = (3, 9);
+const MIN_CONNECT_VERSION: (u32, u32) = (3, 9);
 const LEVELS: [&str; 7] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL", "OFF"];
 /// Strimzi's config provider for Secrets, and the name under which Strimzi registers it by default.
 const SECRETS_CLASS: &str = "io.strimzi.kafka.KubernetesSecretConfigProvider";
@@ -129,7 +129,10 @@ fn image(connect: &Object<'_>) -> String {
     let named = built.or(spec.get("image").text_up_to(1024));
     if version.is_some_and(is_too_old) {
         let what = if named.is_some() { "set spec.image to a newer image" } else { "using a newer version" };
-        spec.get("version").remark(format!("workers need Kafka {}.{} or newer: {what}", OLDEST.0, OLDEST.1));
+        spec.get("version").remark(format!(
+            "workers need Kafka {}.{} or newer: {what}",
+            MIN_CONNECT_VERSION.0, MIN_CONNECT_VERSION.1
+        ));
     }
     named.map(str::to_owned).unwrap_or_else(|| {
         let image = format!("{IMAGE}:{}", version.filter(|version| !is_too_old(version)).unwrap_or(VERSION));
@@ -140,7 +143,7 @@ fn image(connect: &Object<'_>) -> String {
 
 fn is_too_old(version: &str) -> bool {
     let mut numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
-    numbers.next().zip(numbers.next()).is_some_and(|version| version < OLDEST)
+    numbers.next().zip(numbers.next()).is_some_and(|version| version < MIN_CONNECT_VERSION)
 }
 
 /// Returns the names of the config providers that read Secrets.
@@ -283,7 +286,7 @@ fn pod(spec: Field<'_>, name: &str) -> Value {
     }));
     for field in POD_FIELDS {
         let mut value = template.get(field).json();
-        if super::brokers::select_our_pods(&mut value, (milena_crds::connect::CONNECT, name)) {
+        if super::brokers::replace_strimzi_selectors(&mut value, (milena_crds::connect::CONNECT, name)) {
             template.get(field).remark("selectors that used Strimzi's labels now select these workers");
         }
         set(Some(&mut pod), field, value);

@@ -6,7 +6,7 @@ use crate::{
     mirror::Source,
     objects::cluster_name,
     patterns,
-    properties::{NO_CONNECT, SAME_NAMES},
+    properties::{CONNECT_NOT_NEEDED, TOPIC_NAMES_KEPT},
     tree::Field,
 };
 
@@ -51,9 +51,9 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, object: &Object<'a>) {
         };
         conversion.add_mirror(&name, &cluster, source, lists.collect());
         for connector in ["sourceConnector", "checkpointConnector", "heartbeatConnector"] {
-            mirror.get(connector).leave_out(NO_CONNECT);
+            mirror.get(connector).leave_out(CONNECT_NOT_NEEDED);
         }
-        mirror.remark(SAME_NAMES);
+        mirror.remark(TOPIC_NAMES_KEPT);
         sources.push(from);
     }
     if sources.is_empty() {
@@ -71,7 +71,7 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, object: &Object<'a>) {
         );
     }
     for (_, field) in spec.entries().into_iter().filter(|(name, _)| !["clusters", "mirrors"].contains(name)) {
-        field.leave_out(NO_CONNECT);
+        field.leave_out(CONNECT_NOT_NEEDED);
     }
 }
 

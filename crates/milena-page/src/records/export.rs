@@ -8,7 +8,7 @@ use hyper::{
 };
 use milena_admin::{Record, Span, schemas::Decoder};
 
-use super::MAX_READINGS;
+use super::MAX_READ_PASSES;
 use crate::{
     answer::{self, ApiError, ApiResult},
     call::ApiRequest,
@@ -35,7 +35,7 @@ pub async fn export(session: &Session, call: &ApiRequest, memory_bytes: usize) -
     let topic = cluster.topic(call.need("topic")?).await?;
     let (mut lines, mut bytes) = (HashMap::new(), 0);
     let mut decoder = Decoder::new(cluster, &topic.name);
-    for reading in 1..=MAX_READINGS {
+    for reading in 1..=MAX_READ_PASSES {
         bytes = 0;
         let keep = |span: Span, record: &Record| {
             if bytes <= most
@@ -46,7 +46,7 @@ pub async fn export(session: &Session, call: &ApiRequest, memory_bytes: usize) -
             }
         };
         cluster.first_records(&topic, spans.clone(), true, keep).await?;
-        if reading == MAX_READINGS || !decoder.fetch_wanted().await {
+        if reading == MAX_READ_PASSES || !decoder.fetch_wanted().await {
             break;
         }
     }

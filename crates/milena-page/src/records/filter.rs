@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_found_as_they_are() {
+    fn search_text_is_matched_literally() {
         let record = Record {
             partition: 0,
             offset: 0,

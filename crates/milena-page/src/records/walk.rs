@@ -276,7 +276,7 @@ mod tests {
         }
 
         #[test]
-        fn a_partition_keeps_its_order_whatever_the_times_are(
+        fn partition_order_is_kept_regardless_of_timestamps(
             logs in proptest::collection::vec(proptest::collection::vec((0..50_i64).prop_map(Some), 0..40), 1..4),
             backwards: bool, wanted in 1..20_usize,
         ) {

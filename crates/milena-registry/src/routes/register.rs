@@ -88,9 +88,9 @@ impl<'a> Handler<'a> {
             let mut canonical = wanted.clone();
             let schema = self.canonicalize(subject, &mut canonical, *normalize, false)?;
             let text_hash = canonical.text_hash(&schema, &canonical.text);
-            if latest
-                .is_some_and(|it| has_same_parts(&canonical, it) && self.has_text(it, &canonical, text_hash))
-            {
+            if latest.is_some_and(|it| {
+                matches_except_text(&canonical, it) && self.has_text(it, &canonical, text_hash)
+            }) {
                 return Ok(latest);
             }
         }
@@ -351,7 +351,8 @@ impl<'a> Handler<'a> {
             let find = |wanted: &Definition| {
                 let same = versions().find(|it| it.definition == *wanted);
                 same.or_else(|| {
-                    versions().find(|it| has_same_parts(wanted, it) && self.has_text(it, wanted, text_hash))
+                    versions()
+                        .find(|it| matches_except_text(wanted, it) && self.has_text(it, wanted, text_hash))
                 })
             };
             if let Some(found) = find(&canonical).or_else(|| find(&inherited)) {
@@ -426,7 +427,7 @@ fn inherit(given: Definition, latest: Option<&Arc<Version>>, config: &Config) ->
 
 /// Returns whether a version has the same schema type, references, metadata and rules as `wanted`. The texts
 /// are not compared. `wanted` may omit the references and the `confluent:version` metadata property.
-fn has_same_parts(wanted: &Definition, version: &Version) -> bool {
+fn matches_except_text(wanted: &Definition, version: &Version) -> bool {
     let own = &version.definition;
     let (wanted_metadata, own_metadata) = (wanted.metadata.as_ref(), own.metadata.as_ref());
     wanted.kind == own.kind

@@ -55,8 +55,10 @@ pub fn build(schema: &Schema) -> Result<Value, Error> {
             Json::Bool(allows) => (*allows).into(),
             _ => bundler.convert(json, &outer)?.into(),
         };
-        definitions
-            .insert(definitions.len().to_string(), json!({"if": {GUARD_KEYWORD: weigh(json)}, "then": body}));
+        definitions.insert(
+            definitions.len().to_string(),
+            json!({"if": {GUARD_KEYWORD: estimate_cost(json)}, "then": body}),
+        );
     }
     let mut heights = HashMap::new();
     for id in 0..definitions.len() {
@@ -68,7 +70,7 @@ pub fn build(schema: &Schema) -> Result<Value, Error> {
 
 /// Estimates the cost of validating a value against a subschema: the number of its patterns and required
 /// names, plus 1. Each pattern or name can cost a pass over the value or produce an error.
-fn weigh(json: &Json) -> usize {
+fn estimate_cost(json: &Json) -> usize {
     let members = |keyword| json.get(keyword).map_or(&[][..], Json::members);
     let dependent =
         members("dependencies").iter().chain(members("dependentRequired")).map(|(_, names)| names);

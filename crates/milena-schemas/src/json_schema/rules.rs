@@ -11,7 +11,7 @@ const DIFFERENT: &str =
 const OTHER_TYPE: &str =
     "The type at path '{path}' in the {reader} schema does not accept all values of the {writer} schema";
 const FEWER: &str = "The {reader} schema allows fewer values at path '{path}' than the {writer} schema";
-const MORE_DEMANDS: &str =
+const MORE_CONSTRAINTS: &str =
     "The {reader} schema has more constraints at path '{path}' than the {writer} schema";
 const NOW_REQUIRED: &str = "The property at path '{path}' is required and has no default in the {reader} schema, but the {writer} schema may omit it";
 const ADDED_TO_OPEN: &str = "The {reader} schema restricts the property or item at path '{path}', where the open content \
@@ -112,7 +112,7 @@ pub const ENUM_CHANGED: Rule = rule("ENUM_ARRAY_CHANGED", DIFFERENT);
 pub const NOT_EXTENDED: Rule = rule("NOT_TYPE_EXTENDED", FEWER);
 pub const COMBINATION_CHANGED: Rule = rule("COMBINED_TYPE_CHANGED", OTHER_TYPE);
 pub const PARTS_CHANGED: Rule = rule("COMBINED_TYPE_SUBSCHEMAS_CHANGED", OTHER_TYPE);
-pub const PRODUCT_EXTENDED: Rule = rule("PRODUCT_TYPE_EXTENDED", MORE_DEMANDS);
+pub const PRODUCT_EXTENDED: Rule = rule("PRODUCT_TYPE_EXTENDED", MORE_CONSTRAINTS);
 pub const SUM_NARROWED: Rule = rule("SUM_TYPE_NARROWED", FEWER);
 pub const REQUIRED_ADDED: Rule = rule("REQUIRED_ATTRIBUTE_ADDED", NOW_REQUIRED);
 pub const REQUIRED_ADDED_TO_UNOPEN: Rule =
@@ -123,6 +123,6 @@ pub const DEFAULTED_ADDED_TO_OPEN: Rule =
 pub const OPTIONAL_ADDED_TO_OPEN: Rule = rule("OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", ADDED_TO_OPEN);
 pub const ITEM_ADDED_TO_OPEN: Rule = rule("ITEM_ADDED_TO_OPEN_CONTENT_MODEL", ADDED_TO_OPEN);
 pub const DEPENDENCY_ADDED: Rule = rule("DEPENDENCY_ARRAY_ADDED", ADDED);
-pub const DEPENDENCY_EXTENDED: Rule = rule("DEPENDENCY_ARRAY_EXTENDED", MORE_DEMANDS);
+pub const DEPENDENCY_EXTENDED: Rule = rule("DEPENDENCY_ARRAY_EXTENDED", MORE_CONSTRAINTS);
 pub const DEPENDENCY_CHANGED: Rule = rule("DEPENDENCY_ARRAY_CHANGED", DIFFERENT);
 pub const DEPENDENCY_SCHEMA_ADDED: Rule = rule("DEPENDENCY_SCHEMA_ADDED", ADDED);

@@ -60,7 +60,7 @@ struct Comparison<'a> {
 }
 
 /// Returns a representative type that is the same for all types with a compatible wire encoding.
-fn find_family(kind: Kind) -> Option<Scalar> {
+fn wire_compatible_scalar(kind: Kind) -> Option<Scalar> {
     Some(match kind {
         Kind::Enum(_) | Kind::Scalar(Scalar::Int32 | Scalar::Uint32 | Scalar::Uint64 | Scalar::Bool) => {
             Scalar::Int64
@@ -182,7 +182,7 @@ impl<'a> Comparison<'a> {
             _ => return Ok(because(KIND_CHANGED)),
         }
         let has_other_label = reader.label.zip(writer.label).is_some_and(|(read, written)| read != written);
-        Ok(match (find_family(reader.kind), find_family(writer.kind)) {
+        Ok(match (wire_compatible_scalar(reader.kind), wire_compatible_scalar(writer.kind)) {
             (Some(read), Some(written)) if read != written => because(SCALAR_CHANGED),
             (Some(family), Some(_)) if has_other_label && family != Scalar::Bytes => {
                 Findings::of(LABEL_CHANGED, "", &reader.name)

@@ -30,7 +30,7 @@ impl Schema {
             return Err(Error("only proto2 and proto3 are supported, not editions".to_owned()));
         }
         let package = unescape_name(raw.text(2).unwrap_or_default());
-        check_levels(&package)?;
+        check_name_parts(&package)?;
         let is_proto3 = syntax.as_deref() == Some("proto3");
         let mut reader =
             FileReader { schema: self, source: &source, package: &package, is_proto3, names: HashSet::new() };
@@ -70,7 +70,7 @@ fn read_name(raw: &Raw<'_>) -> Result<String, Error> {
 }
 
 /// Limits the length and the number of parts of a name, because resolution searches every enclosing scope.
-fn check_levels(name: &str) -> Result<(), Error> {
+fn check_name_parts(name: &str) -> Result<(), Error> {
     check_name_length(name)?;
     if name.matches('.').count() > 2 * MAX_NESTING {
         return Err(Error(format!("the name {name} has too many parts between dots")));
@@ -85,7 +85,7 @@ fn extend_path(path: &[i32], list: i32, index: i32) -> Vec<i32> {
 impl FileReader<'_> {
     fn declare(&mut self, raw: &Raw<'_>, outer: &str) -> Result<String, Error> {
         let name = qualify(outer, &read_name(raw)?);
-        check_levels(&name)?;
+        check_name_parts(&name)?;
         if self.schema.types.len() + self.schema.extensions.len() > MAX_TYPES {
             return Err(Error(format!("the schema has more than {MAX_TYPES} types and extensions")));
         }

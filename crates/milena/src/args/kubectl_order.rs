@@ -17,7 +17,7 @@ pub fn normalize_order(mut words: Vec<OsString>) -> Vec<OsString> {
     let command = Args::command();
     // Only commands that name a resource type, such as `topics`, can be combined with a verb. For other
     // commands, such as `consume`, the next word is a topic or file name, even if it looks like a verb.
-    let is_thing = |word: &str| {
+    let is_resource_type = |word: &str| {
         let found = command.find_subcommand(word);
         found.is_some_and(|found| found.has_subcommands() || found.get_positionals().next().is_none())
     };
@@ -29,12 +29,12 @@ pub fn normalize_order(mut words: Vec<OsString>) -> Vec<OsString> {
         words.splice(first..=first, ["--version".into()]);
     }
     let Some(second) = second else { return words };
-    if is_thing(&one) && LISTING_VERBS.contains(&two.as_str()) {
+    if is_resource_type(&one) && LISTING_VERBS.contains(&two.as_str()) {
         words.remove(second);
         return words;
     }
     let (thing, name) = two.split_once('/').map_or((two.as_str(), None), |(thing, name)| (thing, Some(name)));
-    if KUBECTL_VERBS.contains(&one.as_str()) && is_thing(thing) {
+    if KUBECTL_VERBS.contains(&one.as_str()) && is_resource_type(thing) {
         let action = (!LISTING_VERBS.contains(&one.as_str())).then_some(one);
         words.splice(second..=second, action.into_iter().chain(name.map(ToOwned::to_owned)).map(Into::into));
         words.splice(first..=first, [thing.into()]);

@@ -115,8 +115,8 @@ async fn show(
             let style = if setting.is_changed() { Style::Warn } else { Style::Plain };
             table.row([
                 setting.name.as_str().into(),
-                Cell::styled(with_meaning(setting, value(setting)), style),
-                Cell::maybe(setting.default.as_ref().map(|default| with_meaning(setting, default))),
+                Cell::styled(with_readable_unit(setting, value(setting)), style),
+                Cell::maybe(setting.default.as_ref().map(|default| with_readable_unit(setting, default))),
                 set_by(setting.source).into(),
             ]);
         }
@@ -134,7 +134,7 @@ fn value(setting: &Setting) -> &str {
 }
 
 /// Appends a readable form to a duration or size: `604800000 (7d)`.
-pub fn with_meaning(setting: &Setting, value: &str) -> String {
+pub fn with_readable_unit(setting: &Setting, value: &str) -> String {
     meaning(&setting.name, value).map_or_else(|| value.to_owned(), |meaning| format!("{value} ({meaning})"))
 }
 
@@ -151,9 +151,9 @@ fn set_by(source: Source) -> &'static str {
 
 /// Prints one config with its documentation.
 fn explain(setting: &Setting, out: &mut Out) -> CommandResult {
-    out.message(&format!("{}={}", setting.name, with_meaning(setting, value(setting))))?;
+    out.message(&format!("{}={}", setting.name, with_readable_unit(setting, value(setting))))?;
     if let Some(default) = &setting.default {
-        out.message(&format!("Default: {}", with_meaning(setting, default)))?;
+        out.message(&format!("Default: {}", with_readable_unit(setting, default)))?;
     }
     if setting.is_changed() {
         out.message(&format!("Source:  {}", set_by(setting.source)))?;

@@ -12,7 +12,7 @@ pub enum RecordSource {
     /// then continues with new records.
     InOrder { reader: InOrder, then_follows: bool },
     /// Reads in arrival order. This is faster, and can follow new records indefinitely.
-    AsTheyCome(Vec<(usize, Reader)>),
+    ArrivalOrder(Vec<(usize, Reader)>),
 }
 
 impl RecordSource {
@@ -26,7 +26,7 @@ impl RecordSource {
         }
         Ok(match in_order {
             true => RecordSource::InOrder { reader: InOrder::new(readers), then_follows: follows },
-            false => RecordSource::AsTheyCome(readers.into_iter().enumerate().collect()),
+            false => RecordSource::ArrivalOrder(readers.into_iter().enumerate().collect()),
         })
     }
 
@@ -51,7 +51,7 @@ impl RecordSource {
         newest.sort_by_key(|(time, _)| *time);
         let too_many = newest.len().saturating_sub(limit);
         let newest = newest.into_iter().skip(too_many).map(|(_, record)| record).collect();
-        Ok((newest, RecordSource::AsTheyCome(readers)))
+        Ok((newest, RecordSource::ArrivalOrder(readers)))
     }
 
     /// Returns the next records, or `None` at the end. This method is cancel safe.
@@ -62,10 +62,10 @@ impl RecordSource {
                 if records.is_some() || !*then_follows {
                     return Ok(records);
                 }
-                *self = RecordSource::AsTheyCome(reader.take_followers().into_iter().enumerate().collect());
+                *self = RecordSource::ArrivalOrder(reader.take_followers().into_iter().enumerate().collect());
                 return Ok(Some(Records::new()));
             }
-            RecordSource::AsTheyCome(readers) => readers,
+            RecordSource::ArrivalOrder(readers) => readers,
         };
         while !readers.is_empty() {
             let next = readers

@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::{
     CommandResult,
     args::Output,
-    commands::{configs::with_meaning, ids},
+    commands::{configs::with_readable_unit, ids},
     output::{Cell, Out, Style, Table, bytes},
 };
 
@@ -89,7 +89,7 @@ fn show(topic: &DescribedTopic, out: &mut Out) -> CommandResult {
     }
     let mut title = "Configs:";
     for setting in &topic.settings {
-        let value = with_meaning(setting, setting.value.as_deref().unwrap_or("(secret)"));
+        let value = with_readable_unit(setting, setting.value.as_deref().unwrap_or("(secret)"));
         out.message(&format!("{title:<10} {}={value}", setting.name))?;
         title = "";
     }

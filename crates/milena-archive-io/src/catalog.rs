@@ -28,15 +28,16 @@ use crate::Services;
 /// Interval between checks for metadata changes that call for a new restore point, and between attempts after
 /// a failure.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// If no consistent cut of the cluster can be taken for this long, restore points are written without one, so
-/// that newer records can still be restored.
+/// Time for which consistent restore points (which capture all partitions and offsets at the same instant)
+/// must keep failing before inconsistent ones are written instead, so that newer records can still be
+/// restored.
 const FALLBACK_DELAY: Duration = Duration::from_secs(10 * 60);
 /// Timeout for a broker's step in taking a restore point, if the step needs no request to the bucket.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the step in which a broker uploads its records for a restore point.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
-/// The level of the [`OBJECT_STORAGE`] feature from which a broker takes part in the consistent cuts of
-/// restore points.
+/// The lowest level of the [`OBJECT_STORAGE`] feature at which a broker supports consistent restore points,
+/// which capture all partitions and offsets at the same instant.
 const CUTS_LEVEL: i16 = 2;
 
 /// Takes and expires restore points while this broker has the lowest ID among the live brokers.

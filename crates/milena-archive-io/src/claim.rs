@@ -48,8 +48,9 @@ const RACE_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
     .with_max_delay(Duration::from_millis(200))
     .with_jitter()
     .with_max_times(7);
-/// Pause between a change in the control plane and the next ownership check, because a broker writes an
-/// ownership token to its Lease shortly before it writes the token to the bucket.
+/// Delay between a change in the control plane and the next check of who owns the bucket prefix. A broker
+/// writes a new ownership token to its Lease first, so an immediate check would still find the old token in
+/// the bucket.
 const CHANGE_DELAY: Duration = Duration::from_millis(500);
 
 impl Storage {
@@ -96,7 +97,7 @@ pub(super) fn has_had_bucket(node: &Node) -> bool {
 /// Returns whether the log directories contain any partition.
 pub(super) fn has_logs(node: &Node) -> bool {
     let mut names = node.dirs.in_service().flat_map(|dir| dir.partition_names().unwrap_or_default());
-    // In standalone mode, the metadata is in a directory that is named like a partition.
+    // Standalone mode's metadata directory is named like a partition, but does not count as one.
     names.any(|name| name.topic() != "__cluster_metadata")
 }
 
@@ -106,7 +107,7 @@ pub(super) async fn acquire_claim(storage: &Storage, node: &Node) -> Result<Clai
     let (bucket, url) = (&storage.ungated, storage.ungated.location());
     let cluster_id = node.control.image().borrow().cluster_id.to_string();
     if cluster_id.is_empty() {
-        return Err(BucketError::Unavailable("the cluster has no id yet".to_owned()));
+        return Err(BucketError::Unavailable("the cluster ID is not assigned yet".to_owned()));
     }
     let claimant = storage.claimant.as_ref();
     let own = Claim {
@@ -126,8 +127,8 @@ pub(super) async fn acquire_claim(storage: &Storage, node: &Node) -> Result<Clai
                 if known.is_none() {
                     check_prefix(bucket, node).await?;
                 }
-                // Do not update `cluster.json` during a restore, because the restore would then have to run
-                // again.
+                // Do not update `cluster.json` during a restore. The restoring broker's conditional write
+                // that marks the restore as done would fail, and the restore would have to run again.
                 let may_wait = claim.is_restoring() && claim.belongs_to(&own);
                 if may_wait || own.uids.iter().all(|uid| claim.uids.contains(uid)) {
                     break claim;
@@ -138,15 +139,15 @@ pub(super) async fn acquire_claim(storage: &Storage, node: &Node) -> Result<Clai
             }
             None => match known.clone().filter(|known| known.has_same_names(&own)) {
                 Some(known) => {
-                    // An empty prefix is expected for a disposable copy (`--copy-of`), which empties its
-                    // prefix when it is deleted.
+                    // Skip the check for a disposable copy of another cluster (`--copy-of`), because deleting
+                    // such a copy empties its bucket prefix.
                     if !known.is_copy() {
                         check_not_empty(bucket)
                             .await
                             .inspect_err(|error| storage.gate.set(Err(error.clone())))?;
                     }
-                    // Deleting `cluster.json` is how an administrator lets a fenced cluster take the prefix
-                    // over.
+                    // An administrator deletes `cluster.json` to let a fenced cluster take over the bucket
+                    // prefix. Only a cluster that still owns the prefix keeps its incarnation ID.
                     let is_owner =
                         storage.was_open.load(Ordering::Relaxed) && storage.ownership.fenced().is_none();
                     let incarnation = if is_owner { known.incarnation } else { own.incarnation };
@@ -232,19 +233,21 @@ async fn plan_restore(storage: &Storage, node: &Node) -> Result<Option<RestorePl
     Ok(Some(beginning))
 }
 
-/// Returns whether a topic's ISRs name this broker's current disk. If that disk has no logs, the partitions
-/// were only just created, from a KafkaTopic left by a deleted cluster of the same name.
+/// Returns whether the ISR of any of the topic's partitions lists this broker with its current disk. If that
+/// disk has no logs, the topic has never been used: it was just created from a KafkaTopic that a deleted
+/// cluster of the same name left behind.
 fn was_placed_on(topic: &Topic, me: Member) -> bool {
     topic.partitions.iter().flatten().any(|state| state.isr.contains(&me))
 }
 
-/// Allows writes to the bucket if the prefix is claimed by this cluster, the server enforces preconditions,
-/// and no clone or restored backup of the cluster has taken the prefix.
+/// Allows writes to the bucket if `cluster.json` names this cluster as the prefix's owner, the object store
+/// enforces conditional writes, and no clone or restored backup of the cluster has taken over the prefix.
 pub(super) async fn open_gate(storage: &Storage, node: &Node) -> Result<(), BucketError> {
     let verdict = async {
         let claim = acquire_claim(storage, node).await?;
-        // After a crash or on an empty volume, this cluster could be a restored backup that has the current
-        // ownership token. Wait to see whether the original cluster still runs.
+        // After a crash or on an empty volume, this cluster could have been restored from a backup so recent
+        // that its ownership token for the bucket is still valid. Wait before writing, so that the original
+        // cluster, if it still runs, can replace the token.
         if let Some(claimant) = &storage.claimant
             && !storage.has_yielded.load(Ordering::Relaxed)
             && !claim.is_restoring()
@@ -263,7 +266,8 @@ pub(super) async fn open_gate(storage: &Storage, node: &Node) -> Result<(), Buck
     verdict
 }
 
-/// Allows writes to the bucket for as long as this cluster owns the prefix.
+/// Acquires and keeps ownership of the bucket prefix, and allows writes to the bucket only while this cluster
+/// owns it. Never returns.
 pub(super) async fn keep(storage: &Storage, node: &Node) {
     let mut changes = storage.claimant.as_ref().map(|claimant| claimant.changes());
     loop {
@@ -278,8 +282,8 @@ pub(super) async fn keep(storage: &Storage, node: &Node) {
     }
 }
 
-/// Periodically checks the prefix's claim and renews the ownership token. Returns the error once either is
-/// denied.
+/// Periodically checks that `cluster.json` still names this cluster as the bucket prefix's owner, and renews
+/// the ownership token. Returns only when the check or the renewal is denied.
 async fn hold(storage: &Storage, node: &Node, changes: &mut Option<watch::Receiver<Lineage>>) -> BucketError {
     let (mut renew_at, mut settle_at) = (Instant::now() + RENEW_INTERVAL, Instant::now() + CHECK_INTERVAL);
     loop {
@@ -290,8 +294,9 @@ async fn hold(storage: &Storage, node: &Node, changes: &mut Option<watch::Receiv
             renew_at = now + RENEW_INTERVAL;
         }
         let check = async {
-            // The UID of a re-created KafkaCluster or KafkaPartitions is added to the claim at once, because
-            // it may soon be the only UID that still identifies this cluster.
+            // If the KafkaCluster or a KafkaPartitions resource was re-created, add its new UID to
+            // `cluster.json` at once. The other resources may be re-created next, and then no listed UID
+            // would identify this cluster.
             if now >= settle_at
                 || storage.claimant.as_ref().is_some_and(|claimant| claimant.has_new_objects())
             {
@@ -302,8 +307,8 @@ async fn hold(storage: &Storage, node: &Node, changes: &mut Option<watch::Receiv
         };
         match check.await {
             Err(refusal @ BucketError::Denied(_)) => return refusal,
-            // Only a debug log: the `ObjectStorage` condition reports a failing bucket, and the Lease shows a
-            // failing API server.
+            // Debug level is enough, because a bucket failure already shows in the `ObjectStorage` condition,
+            // and an API server failure shows when this broker renews its Lease.
             Err(error) => debug!(%error, "cannot check the ownership of the prefix; retrying"),
             Ok(()) => {}
         }

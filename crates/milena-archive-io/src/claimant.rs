@@ -1,7 +1,8 @@
 //! The identity with which a cluster in Kubernetes claims a bucket prefix as its own.
 //!
-//! A restored backup has the same cluster ID and, in another Kubernetes cluster, also the same namespace and
-//! name. Its leader epochs are far ahead, so a single manifest write would fence the original permanently.
+//! A cluster restored from a backup has the original's cluster ID and, in another Kubernetes cluster, also
+//! its namespace and name. It must not write to the original's prefix: its leader epochs are far ahead, so a
+//! single write of a partition's manifest would lock the original's leader out of that manifest permanently.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -21,15 +22,16 @@ const WATCH_LAG: Duration = Duration::from_secs(3);
 /// Time to wait for this broker's own Lease to show the ownership tokens that it wrote there.
 const SHARE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The Kubernetes identity with which this cluster claims its bucket prefix. It distinguishes a restored
-/// backup from the original cluster.
+/// The KafkaCluster name, resource UIDs and Lease tokens with which this cluster proves that it owns its
+/// bucket prefix. They distinguish a cluster restored from a backup from the original cluster.
 pub struct Claimant {
     /// `namespace/name` of the KafkaCluster.
     pub(super) name: String,
     lineage: watch::Receiver<Lineage>,
-    /// The resource UIDs in the claim (`cluster.json`) that this process last verified. They are kept because
-    /// resources re-created under a running broker still belong to the same cluster. They are never loaded
-    /// from disk, because a backup would include them.
+    /// The custom resource UIDs that `cluster.json` listed when this process last verified that it owns the
+    /// bucket prefix. They let a running broker recognize its own prefix after the resources are re-created
+    /// with new UIDs. They are never loaded from disk, because a cluster restored from a backup would then
+    /// have them too.
     held: Mutex<Vec<String>>,
 }
 
@@ -56,19 +58,20 @@ impl Claimant {
         self.held.lock().clone_from(&claim.uids);
     }
 
-    /// Returns whether the cluster has a custom resource whose UID is still missing from its claim
-    /// (`cluster.json`).
+    /// Returns whether any of the cluster's custom resources has a UID that is not yet listed in
+    /// `cluster.json`, the object that names the bucket prefix's owner.
     pub(super) fn has_new_objects(&self) -> bool {
         self.uids().unwrap_or_default().iter().any(|uid| !self.held.lock().contains(uid))
     }
 
-    /// Subscribes to changes of the cluster's resource UIDs, its takeover annotation and the ownership tokens
-    /// in its Leases.
+    /// Subscribes to changes of the Kubernetes state that decides who owns the bucket prefix: custom resource
+    /// UIDs, the KafkaCluster's takeover annotation, and the ownership tokens in the brokers' Leases.
     pub(super) fn changes(&self) -> watch::Receiver<Lineage> {
         self.lineage.clone()
     }
 
-    /// Writes bucket ownership tokens to this broker's Lease, and waits until the watch shows them.
+    /// Writes bucket ownership tokens to this broker's Lease, and waits until the Lease watch confirms the
+    /// write.
     pub(super) async fn share_tokens(
         &self,
         control: &dyn ControlPlane,
@@ -85,8 +88,9 @@ impl Claimant {
         }
     }
 
-    /// Decides whether the ownership token in the bucket is this cluster's. A cluster restored from a backup
-    /// of etcd has the original's UIDs, but its volumes and Leases have only old tokens.
+    /// Decides whether the ownership token in the bucket belongs to this cluster. Resource UIDs cannot decide
+    /// this, because a cluster restored from an etcd backup has the original's UIDs. Its volumes and Leases,
+    /// however, have only old tokens.
     pub(super) async fn standing(&self, token: Token, is_saved: bool, url: &Location) -> Standing {
         let series = token.series.to_string();
         if self.lineage.borrow().takes_over.as_ref() == Some(&series) {
@@ -109,9 +113,11 @@ impl Claimant {
     }
 
     /// Waits up to `limit` before using the bucket prefix, in case this cluster was restored from a recent
-    /// backup of a cluster that still runs. The wait gives the original cluster time to replace the ownership
-    /// token, which fences this cluster. The wait ends early if a new token appears in a Lease, because
-    /// another broker of this cluster then already uses the prefix.
+    /// backup and the original cluster still runs. The original then replaces the prefix's ownership token
+    /// during the wait, which blocks this cluster's writes.
+    ///
+    /// The wait ends early if a new token appears in a Lease, because another broker of this cluster then
+    /// already uses the prefix.
     pub(super) async fn yield_to_original(&self, has_saved_tokens: bool, limit: Duration) {
         let shared =
             |lineage: &Lineage| lineage.owner_tokens.values().flatten().copied().collect::<BTreeSet<_>>();
@@ -137,10 +143,12 @@ impl Claimant {
         self.known_uids().iter().any(|uid| claim.uids.contains(uid))
     }
 
-    /// Rejects a claim (`cluster.json`) that has this cluster's name and ID but none of its resource UIDs,
-    /// because this cluster may be a restored backup of the owner. The takeover annotation on the
-    /// KafkaCluster overrides the check. The annotation names the owner to replace, so it has no effect in a
-    /// later backup or against a later owner.
+    /// Fails if `cluster.json` has this cluster's name and ID but none of its custom resource UIDs, because
+    /// this cluster may then be a restored backup of the bucket prefix's owner.
+    ///
+    /// The takeover annotation on the KafkaCluster overrides the check. Its value is the UID of the owner to
+    /// replace, so a leftover annotation cannot take the prefix from a later owner, even if it is restored
+    /// from a backup.
     pub(super) fn check_objects(&self, claim: &Claim, url: &Location) -> Result<(), BucketError> {
         let Some(owner) = claim.uids.first() else { return Ok(()) };
         if self.has_objects_of(claim) || self.lineage.borrow().takes_over.as_ref() == Some(owner) {

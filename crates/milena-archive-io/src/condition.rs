@@ -24,14 +24,14 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between updates of the numbers in the `ObjectStorage` condition's message. Updates are infrequent
 /// because the message is stored in the broker's Lease, and each change of a Lease is sent to all brokers.
 const RENEW_INTERVAL: Duration = Duration::from_secs(30);
-/// Upload lag in seconds that is reported even if the bucket responds.
+/// Upload lag in seconds at which the `ObjectStorage` condition becomes false, even if the bucket responds.
 const BEHIND_SECONDS: u64 = 15 * 60;
 /// Time for which restore points must keep failing before the `ObjectStorage` condition reports it. The
 /// failures during a coordinator change end sooner.
 const FAILING_RESTORE_POINTS: Duration = Duration::from_secs(60);
 /// Time for which partitions must keep failing before the condition reports it. A leader change causes brief failures.
 const FAILING_PARTITIONS: Duration = Duration::from_secs(5);
-/// The reason that a healthy broker reports.
+/// The reason in the `ObjectStorage` condition while the bucket is healthy.
 const READY: &str = "Ready";
 const RESTORING: &str = "Restoring";
 
@@ -44,7 +44,8 @@ pub(super) struct BucketHealth {
     pub until_full_ms: Option<i64>,
 }
 
-/// Reports each change of the bucket's health to the operator and the log.
+/// Logs each change of the bucket's health, and reports it to the Kubernetes operator for the `ObjectStorage`
+/// condition.
 pub(super) async fn report(storage: &Storage, node: &Node) {
     let (mut told, mut told_at) = ("", Instant::now());
     let mut free_before: Option<(Instant, Vec<u64>)> = None;
@@ -103,7 +104,8 @@ fn if_persistent(problem: Option<String>, since: &mut Option<Instant>, duration:
     problem.filter(|_| since.is_some_and(|since| since.elapsed() >= duration))
 }
 
-/// Returns the reason and message of the most important problem, if any.
+/// Returns the reason and message for the `ObjectStorage` condition, from the most important current problem.
+/// Returns `None` if there is no problem.
 fn find_problem(
     storage: &Storage,
     lag_seconds: u64,
@@ -122,7 +124,8 @@ fn find_problem(
         return Some((reason, trouble.error.to_string()));
     }
     let behind = || {
-        (lag_seconds >= BEHIND_SECONDS).then(|| "segments are closed faster than they are copied".to_owned())
+        (lag_seconds >= BEHIND_SECONDS)
+            .then(|| "segments roll faster than they are uploaded to the bucket".to_owned())
     };
     let refusal = obstacle.or_else(|| Some(storage.ownership.fenced()?.reason));
     (refusal.map(|why| ("PrefixRefused", why)))
@@ -145,8 +148,9 @@ pub(super) fn ignored_origin(storage: &Storage) -> Option<String> {
         .and_then(|claimed| Some(claimed.claim.beginning.as_ref()?.url.clone()));
     (began.as_ref() != Some(&origin)).then(|| {
         format!(
-            "only a new cluster can begin from {origin}, and this one has run before: create one with empty volumes (another \
-                         --data-dir), a new prefix, and no KafkaPartitions left by a deleted cluster of the same name"
+            "cannot restore or copy from {origin}: only a new cluster can do that, and this one has run before. \
+            Create a cluster with empty volumes (another --data-dir), a new bucket prefix, and no \
+            KafkaPartitions left by a deleted cluster of the same name"
         )
     })
 }
@@ -172,5 +176,5 @@ fn describe_lag(lag_bytes: u64, lag_seconds: u64, until_full_ms: Option<i64>) ->
         Some(time_ms) => format!("at this rate a disk is full in {}", duration(time_ms)),
         None => "disk usage has not grown".to_owned(),
     };
-    format!("; the bucket is {size} and {age} behind, and {disks}")
+    format!("; uploads to the bucket are {size} and {age} behind, and {disks}")
 }

@@ -6,10 +6,10 @@
 //!
 //! # Invariants
 //!
-//! - Apart from the claim and the ownership token, nothing is written until the prefix is verified to be this
-//!   cluster's (rule 22).
+//! - Nothing is written to the bucket prefix until it is verified to be this cluster's (rule 22), apart from
+//!   the two objects that establish ownership: `cluster.json` (the claim) and `owner.json` (the token).
 //! - Clients are served only after a restore has completed.
-//! - The origin of a restore is only read (rule 21).
+//! - The bucket prefix that a cluster is restored from is only read (rule 21).
 
 mod args;
 mod catalog;
@@ -58,7 +58,7 @@ pub use metrics::metrics_text;
 pub use milena_node::node::OriginTopic;
 pub use tokens::is_copy_of_bucket_owner;
 
-/// Delays between attempts at work that the bucket keeps failing.
+/// Delays between retries of background work that fails, for example because the bucket is unavailable.
 const RETRY_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(500))
     .with_max_delay(Duration::from_secs(8))
@@ -109,7 +109,8 @@ pub struct Storage {
     attempt: Mutex<marks::Attempt>,
     /// Whether a topic deletion was recorded in the bucket since restore points were last expired.
     has_deleted_topics: AtomicBool,
-    /// Deleted topics that no restore point contains, so that their objects can be deleted.
+    /// IDs of deleted topics that no restore point contains any more. Their objects can be deleted from the
+    /// bucket.
     unreferenced_topics: Mutex<Vec<Uuid>>,
     /// The state shared by tiered partitions.
     archive: OnceLock<Arc<Archive>>,
@@ -201,13 +202,15 @@ impl Storage {
     /// the broker has stopped.
     pub async fn delete_copy(&self) {
         let Some(claimed) = self.claimed.borrow().clone() else { return };
-        self.gate.set(Err(BucketError::Denied("the copy is deleted".to_owned())));
+        self.gate
+            .set(Err(BucketError::Denied("this disposable cluster (--copy-of) is being deleted".to_owned())));
         let url = self.bucket.location();
-        // Use the resource UIDs from Kubernetes, because the cached claim may come from a restored volume.
+        // Take the custom resource UIDs from Kubernetes, because the `cluster.json` that is cached on disk
+        // may come from a restored volume and list the original cluster's UIDs.
         let uids = self.claimant.as_ref().map(|claimant| claimant.known_uids()).unwrap_or_default();
         let deletion = async {
-            // A missing ownership token does not stop the deletion, because another broker of this cluster
-            // may have deleted it already.
+            // Continue if the ownership token is missing from the bucket, because another broker of this
+            // cluster may have deleted it already.
             if let Err(error @ BucketError::Unavailable(_)) = self.ownership.verify().await {
                 return Err(error);
             }
@@ -217,7 +220,9 @@ impl Storage {
             delete_copy(&self.ungated, Some(&Claim { uids, ..claimed.claim.clone() })).await
         };
         match deletion.await {
-            Ok(objects) => info!(%url, objects, "the copy was deleted; removed its objects from the bucket"),
+            Ok(objects) => {
+                info!(%url, objects, "removed the objects of this disposable copy from the bucket")
+            }
             Err(error) => {
                 warn!(%url, %error, "failed to delete the copy's objects; remove them with `milena backup delete`")
             }
@@ -262,7 +267,8 @@ pub async fn open_with_sibling(
         ));
     }
     let remembered = claim::remembered(node, url);
-    // Create the directory only on first use. If it is missing later, its volume is not mounted.
+    // Create the directory of a `file://` bucket only on first use. If it is missing later, its volume is not
+    // mounted, and re-creating it would hide that.
     if url.scheme() == Scheme::File && remembered.is_none() {
         std::fs::create_dir_all(url.root()).map_err(|error| format!("cannot create {url}: {error}"))?;
     }
@@ -300,7 +306,7 @@ pub async fn open_with_sibling(
         };
         Arc::new(StorageHandle::new(storage.bucket.clone(), storage))
     });
-    let storage = Storage::of(node).ok_or("this broker already has another object storage")?;
+    let storage = Storage::of(node).ok_or("a different object storage is already attached to this broker")?;
     let waits = match &remembered {
         Some(claim) => claim.is_restoring(),
         None => args.origin().is_some() && !claim::has_logs(node),
@@ -357,7 +363,8 @@ pub async fn until_restored(node: Arc<Node>, mut stop: watch::Receiver<bool>) {
 pub async fn write_final_restore_point(broker: &Services) {
     let Some(storage) = Storage::of(&broker.node) else { return };
     if storage.bucket.trouble().is_none() && !storage.is_restoring() && runs_cluster_tasks(&broker.node) {
-        // An attempt fails if a partition changes meanwhile, for example because its topic was just created.
+        // Retry, because taking a restore point fails if a partition changes meanwhile, for example because
+        // its topic was just created.
         let delays = ExponentialBuilder::new().with_min_delay(Duration::from_millis(25)).with_max_times(5);
         let write = (|| catalog::write(storage, broker)).retry(delays).sleep(sleep);
         let result = timeout(FINAL_RESTORE_POINT_TIMEOUT, write).await;

@@ -25,31 +25,32 @@ use crate::Services;
 
 /// Maximum time for which a restore point delays transaction commit markers, in milliseconds.
 const MAX_PAUSE_MS: u32 = 2000;
-/// Interval between checks of whether the transactions that committed before the pause have written all their
-/// markers.
+/// Polling interval while a restore point pauses commits and waits for earlier transactions to finish writing
+/// their commit markers.
 const DRAIN_POLL: Duration = Duration::from_millis(1);
-/// Time after which the partition ends noted for a restore point (marks) are dropped if they are neither
-/// saved nor canceled, because they block compaction.
+/// Time for which a broker keeps the partition end offsets that it noted for a restore point, if the restore
+/// point is neither saved nor canceled. They expire because they block compaction.
 const MARK_LIFETIME: Duration = Duration::from_secs(15);
 /// Maximum number of partitions that are saved concurrently for a restore point.
 const CONCURRENCY: usize = 16;
-/// No restore point is taken while a partition has more bytes than this overdue for upload, because both the
-/// restore point and tiering would upload them.
+/// Largest overdue upload backlog of a partition, in bytes, at which a restore point is still taken. The
+/// limit exists because the restore point and tiered storage would each upload the backlog.
 const MAX_BACKLOG_BYTES: u64 = 2 << 30;
 
 /// The newest attempt to take a restore point that this broker has taken part in.
 #[derive(Default)]
 pub(super) struct Attempt {
     sequence: u64,
-    /// The partitions that have to be saved for the restore point, with their names. `None` before their ends
-    /// are noted, and once they are handed over for saving or dropped.
+    /// The name and end offset of each partition whose records must be uploaded for the restore point. `None`
+    /// before the end offsets are noted, and after the upload starts or the attempt is canceled or expires.
     marks: Option<Vec<(String, Mark)>>,
 }
 
-/// Carries out one step of a restore point, as requested by the broker that takes it.
+/// Carries out one step of taking a restore point, such as pausing commits or uploading records, at the
+/// request of the broker that coordinates the restore point.
 pub async fn answer_restore_point(broker: &Services, question: &Request) -> Response {
     let Some(storage) = Storage::of(&broker.node) else {
-        return Response::Failed("it has no object storage".to_owned());
+        return Response::Failed("the broker has no object storage configured".to_owned());
     };
     let none = |()| Vec::<LedPartition>::new();
     let outcome = match question {
@@ -81,7 +82,7 @@ fn prepare(broker: &Services) -> Result<(), CutError> {
         slow = slow.take().or_else(|| coordinator.slow_commit(now_ms.saturating_sub(MAX_PAUSE_MS.into())));
     });
     if let Some(id) = slow {
-        return Err(CutError::Failed(format!("transactional id {id} cannot write its commit markers")));
+        return Err(CutError::Failed(format!("the commit markers of transactional id {id} are overdue")));
     }
     let view = broker.node.view();
     for replica in view.hosted.replicas().filter(|replica| replica.is_leader() && replica.is_tiered()) {
@@ -90,7 +91,10 @@ fn prepare(broker: &Services) -> Result<(), CutError> {
         }
         let backlog = replica.backlog();
         if backlog.waited_ms > 0 && backlog.segments > 1 && backlog.bytes > MAX_BACKLOG_BYTES {
-            return Err(CutError::Failed(format!("{} is too far behind with its uploads", replica.name())));
+            return Err(CutError::Failed(format!(
+                "partition {} has too large a backlog of segments to upload",
+                replica.name()
+            )));
         }
     }
     Ok(())
@@ -98,7 +102,7 @@ fn prepare(broker: &Services) -> Result<(), CutError> {
 
 fn not_ready(replica: &Partition) -> CutError {
     CutError::Failed(format!(
-        "the leader of {} has not read its manifest or high watermark yet",
+        "the leader of {} has not loaded its manifest from the bucket or established its high watermark yet",
         replica.name()
     ))
 }
@@ -143,7 +147,7 @@ async fn pause(
         }
         sleep(DRAIN_POLL).await;
     }
-    Err(CutError::Failed("commit markers were not written in time".to_owned()))
+    Err(CutError::Failed("timed out waiting for committing transactions to write their markers".to_owned()))
 }
 
 fn resume(coordinators: &Coordinators, sequence: u64) -> Result<Vec<LedPartition>, CutError> {
@@ -153,7 +157,7 @@ fn resume(coordinators: &Coordinators, sequence: u64) -> Result<Vec<LedPartition
     });
     if coordinators.transactions.loaded().is_none_or(|loaded| loaded.len() != resumed) {
         return Err(CutError::Failed(
-            "a transaction coordinator resumed commits before all partitions were marked".to_owned(),
+            "a transaction coordinator resumed commits before all end offsets were recorded".to_owned(),
         ));
     }
     coordinator_partitions(coordinators)
@@ -166,8 +170,8 @@ fn mark(storage: &Storage, node: &Arc<Node>, sequence: u64) -> Result<Vec<LedPar
         let scope = match (replica.is_tiered(), replica.copies_to_bucket()) {
             (true, true) => Scope::Committed,
             (true, false) => Scope::Copied,
-            // The topic may have been tiered before. Its objects are kept until a restore point records that
-            // it has no records in the bucket.
+            // Include an untiered partition too, because it may have been tiered before. Its old objects stay
+            // in the bucket until a restore point records that the partition has no records there.
             (false, _) => Scope::Nothing,
         };
         let Some(mark) = Mark::new(archived, replica.clone(), scope, || bounds(replica, scope)) else {
@@ -182,8 +186,8 @@ fn mark(storage: &Storage, node: &Arc<Node>, sequence: u64) -> Result<Vec<LedPar
                 partition: replica.index,
                 leader_epoch: mark.leader_epoch(),
                 end: mark.end(),
-                // A mirrored partition is never consistent, because the source cluster writes its transaction
-                // markers and cannot be paused.
+                // A mirrored partition's end offset is never consistent with other partitions, because its
+                // transaction markers come from the source cluster, whose commits cannot be paused.
                 is_consistent: mark.is_complete() && !replica.is_mirrored(),
             });
         }
@@ -210,7 +214,8 @@ fn bounds(replica: &Partition, scope: Scope) -> Option<Bounds> {
     if scope == Scope::Nothing {
         return Some(Bounds::default());
     }
-    // A new leader's high watermark may still be below transaction markers that are committed (rule 4).
+    // Give up if a new leader has not established its high watermark yet, because the old value may be below
+    // transaction markers that are already committed (rule 4).
     replica.latest_offset(Reach::HighWatermark).ok().filter(|_| !replica.is_held())?;
     let start = replica.earliest_offset().ok()?.offset;
     replica.with_log(|log| Bounds::of(log, start..replica.high_watermark()))
@@ -222,7 +227,7 @@ fn take_marks(storage: &Storage, sequence: u64) -> Option<Vec<(String, Mark)>> {
 }
 
 async fn save(storage: &Storage, sequence: u64) -> Result<(), CutError> {
-    let interrupted = || CutError::Failed("the marked partitions were not saved in time".to_owned());
+    let interrupted = || CutError::Failed("the restore point's records were not uploaded in time".to_owned());
     let marks = take_marks(storage, sequence).ok_or_else(interrupted)?;
     let (sender, outcome) = oneshot::channel();
     threads::spawn(async move {

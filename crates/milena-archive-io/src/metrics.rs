@@ -38,12 +38,12 @@ pub fn metrics_text(node: &Node) -> String {
     show("written_bytes_total", "Bytes written to the bucket", &one(counters.bytes_written()));
     show(
         "failing",
-        "Whether the condition ObjectStorage is false for this broker",
+        "Whether the ObjectStorage condition is false for this broker",
         &one(outlook.condition.is_some().into()),
     );
     show(
         "fenced",
-        "Whether another copy of this cluster owns the prefix",
+        "Whether a clone or restored backup of this cluster owns the bucket prefix",
         &one(storage.ownership.fenced().is_some().into()),
     );
     if let Some(time_ms) = outlook.until_full_ms {

@@ -24,7 +24,7 @@ use crate::Services;
 
 /// Timeout for a request to another broker.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// API versions that every release supports.
+/// Versions of the requests sent to other brokers. Every Milena release supports these versions.
 const LIST_GROUPS_VERSION: i16 = 4;
 const OFFSET_FETCH_VERSION: i16 = 8;
 const OFFSET_COMMIT_VERSION: i16 = 8;
@@ -60,8 +60,8 @@ pub(super) async fn gather(broker: &Services) -> Result<BTreeMap<String, GroupOf
             // them.
             fetch(broker, id, &samples).await?;
             let groups = list(broker, id).await?;
-            // Check again, because ListGroups also omits partitions that the broker has handed over
-            // meanwhile.
+            // Fetch the sample groups again, because ListGroups also silently omits `__consumer_offsets`
+            // partitions that moved to another broker meanwhile.
             fetch(broker, id, &samples).await?;
             fetch(broker, id, &groups).await
         };
@@ -74,7 +74,7 @@ pub(super) async fn gather(broker: &Services) -> Result<BTreeMap<String, GroupOf
     Ok(all)
 }
 
-/// Returns a sample group ID for each partition of `__consumer_offsets`.
+/// Returns, for each partition of `__consumer_offsets`, a made-up group ID that hashes to that partition.
 fn group_of_each_partition(partitions: i32) -> BTreeMap<i32, String> {
     let (mut found, wanted) = (BTreeMap::new(), usize::try_from(partitions).unwrap_or_default());
     for group in (0..u32::MAX).map(|number| number.to_string()) {
@@ -150,9 +150,9 @@ async fn fetch(
 pub(super) async fn commit(broker: &Services, group: &str, offsets: &GroupOffsets) -> Result<(), String> {
     let image = broker.node.view().image.clone();
     let leader = coordinator_of(&image, OFFSETS_TOPIC, group);
-    let leader = leader.ok_or("it has no coordinator yet")?;
-    // The cluster that the offsets are restored from may have allowed larger metadata. Drop the metadata
-    // then, and keep the offset.
+    let leader = leader.ok_or("the group has no coordinator yet")?;
+    // The original cluster may have had a larger `offset.metadata.max.bytes`. If an offset's metadata is too
+    // long for this cluster, commit the offset without it.
     let most = broker.node.config().offset_metadata_max_bytes;
     let metadata = |one: &Committed| Some(one.metadata.clone()).filter(|metadata| metadata.len() <= most);
     if leader != broker.node.id {
@@ -208,6 +208,6 @@ pub(super) async fn commit(broker: &Services, group: &str, offsets: &GroupOffset
             errors.try_for_each(|error| check(error.code()))
         }
         Ok(Response::Commit(Err(error))) | Err(error) => check(error.code()),
-        Ok(_) => Err("its coordinator sent an unexpected response".to_owned()),
+        Ok(_) => Err("the group coordinator sent an unexpected response".to_owned()),
     }
 }

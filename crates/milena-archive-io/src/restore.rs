@@ -1,7 +1,8 @@
 //! Restores a cluster from a restore point in another cluster's bucket.
 //!
 //! One broker creates the topics, ACLs and offsets, as a client would. Every step is idempotent, so any
-//! broker can resume after a crash. The other brokers wait until the claim marks the restore as done.
+//! broker can resume after a crash. The other brokers wait until `cluster.json` in the bucket marks the
+//! restore as done.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -69,8 +70,8 @@ pub(super) async fn run(storage: &Storage, broker: &Services) {
 
 async fn restore(storage: &Storage, broker: &Services) -> Result<(), String> {
     let (node, said) = (&broker.node, |error: BucketError| error.to_string());
-    // Read the claim from the bucket, because the cached one may not show that the restore is done. Running
-    // it again would reset offsets after clients have connected.
+    // Read `cluster.json` from the bucket, because the cached copy may not show that the restore is done.
+    // Repeating the restore would reset group offsets after clients have connected.
     let Some((mut claim, version)) = Claim::read(&storage.ungated).await.map_err(said)? else {
         return Ok(());
     };
@@ -128,14 +129,14 @@ pub(super) fn incomplete_topics(storage: &Storage) -> Option<String> {
     let names: Vec<&str> = claimed.claim.beginning.as_ref()?.incomplete.iter().map(String::as_str).collect();
     (!names.is_empty()).then(|| {
         format!(
-            "the origin's bucket no longer had all records of these topics: {}. Restore again from another restore point, \
-             or remove restoreFrom (--restore-from) to accept the result",
+            "the original cluster's bucket no longer had all records of these topics: {}. Restore again \
+            from another restore point, or remove restoreFrom (--restore-from) to accept the result",
             names.join(", ")
         )
     })
 }
 
-/// Returns the configs in `wanted` whose keys are missing from `there`.
+/// Returns the changes that add each config in `wanted` whose key is not yet set in `there`.
 fn lacking(wanted: &Config, there: &Config) -> ConfigChanges {
     let lacking = wanted.iter().filter(|(name, _)| !there.contains_key(*name));
     lacking.map(|(name, value)| (name.clone(), Some(value.as_str().to_owned()))).collect()
@@ -239,14 +240,14 @@ async fn restore_acls_and_quotas(node: &Node, catalog: &Catalog) -> Result<(), S
     };
     if catalog.checks_rights && here.authorization.is_none() {
         warn!(
-            "the origin cluster enforced ACLs, but authorization is disabled in this cluster: set spec.authorization"
+            "the original cluster enforced ACLs, but authorization is disabled in this cluster: set spec.authorization"
         );
     }
     match grant.await {
-        // In a cluster without authentication, brokers may lack permission to write KafkaUsers. Skip the ACLs
-        // and quotas instead of failing the restore.
+        // If this cluster has authorization disabled, its brokers may lack the RBAC permission to write
+        // KafkaUsers. Skip the ACLs and quotas instead of failing the restore.
         Err(refusal) if here.authorization.is_none() && !refusal.code.is_retriable() => {
-            warn!(%refusal, "skipped restoring ACLs and quotas");
+            warn!(%refusal, "cannot restore ACLs and quotas; skipping them because authorization is disabled");
             Ok(())
         }
         granted => granted.map_err(|refusal| format!("failed to restore ACLs and quotas: {refusal}")),
@@ -306,9 +307,9 @@ async fn commit_offsets(
     commits.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await
 }
 
-/// Returns the offset of the first record that will be appended to a restored partition, or 0 if `folder` is
-/// `None`. It reads the partition's own first manifest, because the original cluster's manifest may have
-/// grown since the leader read it.
+/// Returns the offset at which a restored partition's new records start, or 0 if `folder` is `None`. The
+/// offset comes from the first manifest that the partition's leader writes in this cluster. The original
+/// cluster's manifest is not used, because it may have grown since the leader read it.
 async fn restored_end(bucket: &Bucket, folder: Option<PartitionFolder>) -> Result<i64, String> {
     let Some(folder) = folder else { return Ok(0) };
     let deadline = Instant::now() + LEADERS_TIMEOUT;
@@ -319,7 +320,8 @@ async fn restored_end(bucket: &Bucket, folder: Option<PartitionFolder>) -> Resul
         }
         sleep(POLL_INTERVAL).await;
     }
-    Err("its leader has not written a manifest yet: see that broker's log".to_owned())
+    Err("the partition's leader has not written a manifest to the bucket yet: see that broker's log"
+        .to_owned())
 }
 
 async fn restore_configs(node: &Node, catalog: &Catalog, target: Target<'_>) -> Result<(), Refusal> {

@@ -31,7 +31,8 @@ const COPY_BYTES: usize = 3 * CHUNK_BYTES;
 /// Number of additional blocking threads, for retention and compaction.
 const EXTRA_BLOCKING_THREADS: usize = 4;
 
-/// Returns the tiered storage state that this broker's partitions share, if it has a bucket.
+/// Returns the tiered storage state that all partitions on this broker share, or `None` if the broker has no
+/// bucket.
 fn archive(node: &Node) -> Option<&Arc<Archive>> {
     let storage = Storage::of(node)?;
     Some(storage.archive.get_or_init(|| {
@@ -63,7 +64,8 @@ pub fn attach_bucket(node: &Node, topic: &Topic, replica: Partition, is_new: boo
         return replica;
     }
     let recorded = topic.remote.get(&replica.index).copied();
-    // A compacted partition can have older values in the bucket even if its local log starts at offset 0.
+    // The bucket may hold records of this partition if the local log starts after offset 0. For a compacted
+    // partition, it may hold older values even if the local log starts at 0.
     let is_ambiguous = replica.reader().log_start_offset() > 0 || replica.config().log.cleanup_compact;
     let may_be_legacy = recorded.is_none() && is_ambiguous && claim::has_had_bucket(node);
     let replica = replica.with_remote_state(recorded, may_be_legacy);

@@ -1,5 +1,6 @@
-//! Where a cluster keeps the tokens that prove its ownership of the prefix (rule 22): in the data directories and, in Kubernetes,
-//! in the brokers' Leases, so that a broker with a new or outdated volume learns the current token from its own cluster.
+//! Stores the tokens with which a cluster proves that it owns its bucket prefix (rule 22). They are kept in
+//! the data directories. In Kubernetes they are also kept in the brokers' Leases, so that a broker with a new
+//! or outdated volume learns the current token from the other brokers.
 
 use std::{
     fs::File,
@@ -20,13 +21,13 @@ use super::Claimant;
 
 /// Name of the file in each data directory that stores the bucket ownership tokens.
 const FILE: &str = "object-storage-owner";
-/// Maximum size of the file, in bytes.
+/// Maximum size of the ownership token file, in bytes.
 const MAX_FILE: u64 = 64 << 10;
 /// Interval at which a running cluster replaces the token that proves its ownership of the prefix.
 pub(super) const RENEW_INTERVAL: Duration = Duration::from_secs(10);
-/// Time that a broker started from a copy of a running broker's files waits before it takes the prefix. If
-/// the original still runs, it replaces the ownership token meanwhile. This only chooses which of the two is
-/// fenced: safety does not depend on it.
+/// Time that a broker waits before it takes the bucket prefix, if its data directory was copied from a
+/// running broker. If the original broker still runs, it replaces the ownership token during the wait, which
+/// fences the copy. The wait only favors the original: without it, one of the two would still be fenced.
 pub(super) const COPY_DELAY: Duration = Duration::from_secs(15);
 
 fn read_file(dir: &Path) -> Option<TokenFile> {
@@ -59,8 +60,8 @@ pub fn is_copy_of_bucket_owner(dirs: &LogDirs) -> bool {
 pub(super) struct ClusterTokens {
     url: Location,
     dirs: Vec<PathBuf>,
-    /// The earliest time at which this broker may take the bucket prefix, if it has to wait for
-    /// [`COPY_DELAY`].
+    /// The earliest time at which this broker may take the bucket prefix. Set only if its data directory was
+    /// copied from a running broker (see [`COPY_DELAY`]).
     not_before: Option<Instant>,
     control: Arc<dyn ControlPlane>,
     /// The cluster's Kubernetes identity, through which tokens are shared in Leases. `None` in standalone

@@ -35,7 +35,7 @@ pub struct Authority {
 pub struct Issued {
     /// The certificate.
     pub certificate: String,
-    /// Its private key (PKCS #8).
+    /// The certificate's private key (PKCS #8).
     pub key: String,
     /// The validity period.
     pub validity: Validity,

@@ -32,7 +32,7 @@ pub struct CertificateInfo {
     pub(crate) der: CertificateDer<'static>,
     pub(crate) public_key: Vec<u8>,
     pub(crate) key_id: Option<Vec<u8>>,
-    /// The authority key identifier.
+    /// ID of the CA key that signed this certificate (the `AuthorityKeyIdentifier` extension).
     pub(crate) signed_by: Option<Vec<u8>>,
     /// The subject, if `rcgen` can reproduce it as an issuer name.
     pub(crate) distinguished_name: Option<DistinguishedName>,
@@ -207,7 +207,8 @@ fn distinguished_name(certificate: &X509Certificate<'_>) -> Option<Distinguished
             _ => return None,
         };
         let kind = DnType::from_oid(&kind);
-        // `DistinguishedName` holds only one attribute of each type.
+        // `rcgen` cannot reproduce a subject that repeats an attribute type, because its `DistinguishedName`
+        // holds only one of each.
         if name.get(&kind).is_some() {
             return None;
         }

@@ -177,7 +177,7 @@ impl Access {
             host,
             "kubernetes.default" | "kubernetes.default.svc" | "kubernetes.default.svc.cluster.local"
         );
-        // Behind a proxy, the same address can belong to another cluster.
+        // Through a proxy, the same address can lead to another Kubernetes cluster's API server.
         self.proxy.is_none() && (is_own_address || is_own_service)
     }
 }

@@ -66,8 +66,8 @@ impl<S> ApiService for S where
 {
 }
 
-/// Replaces the current credentials and their connections (a session) when the credentials stop working. kube
-/// itself renews only tokens that have an expiry time.
+/// Holds the current session (API server credentials and the connections that use them), and replaces it when
+/// the credentials stop working. kube itself renews only tokens that have an expiry time.
 struct Sessions {
     access: Access,
     agent: &'static str,
@@ -121,7 +121,8 @@ impl Sessions {
     fn handle_error(&self, session: &Arc<Session>, error: BoxError) -> BoxError {
         let auth_error =
             error.downcast_ref::<AuthError>().map(|error| describe_auth_error(error, &self.access));
-        // A server may reject an expired certificate from a credential plugin during the TLS handshake.
+        // Without an `Authorization` header, any error may mean expired credentials, because a server can
+        // reject a credential plugin's expired client certificate in the TLS handshake instead of with a 401.
         if auth_error.is_some() || !session.sends_authorization {
             self.discard(session);
         }

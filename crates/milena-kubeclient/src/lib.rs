@@ -25,7 +25,7 @@ pub use write_timeout::{LONGEST_WRITE, WriteTimeout};
 /// Why a client cannot be created.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Neither a kubeconfig nor a pod's environment.
+    /// There is no kubeconfig, and the process does not run in a pod.
     #[error(
         "no Kubernetes API server is configured: set KUBECONFIG to a kubeconfig file, or run in a pod, where {} is set",
         access::SERVICE_HOST
@@ -47,7 +47,7 @@ pub enum Error {
         /// The position and cause, without the offending value, which may be a secret.
         error: String,
     },
-    /// A kubeconfig lacks something, or asks for what is not supported.
+    /// A kubeconfig is incomplete or uses an unsupported option.
     #[error("kubeconfig: {0}")]
     Kubeconfig(String),
     /// A credential plugin failed.
@@ -67,7 +67,7 @@ pub enum Error {
     /// Certificates or a key cannot be read.
     #[error("{of}: {error}")]
     Pem {
-        /// The source of the PEM data.
+        /// Name of the certificate or key that cannot be parsed.
         of: String,
         /// The parse error.
         error: milena_certificates::NotPem,
@@ -76,10 +76,10 @@ pub enum Error {
     #[error("cannot configure the Kubernetes client: {0}")]
     Config(String),
     /// TLS cannot be set up.
-    #[error("TLS to the API server: {0}")]
+    #[error("cannot set up TLS to the API server: {0}")]
     Tls(#[from] rustls::Error),
     /// The CA certificates cannot be used to verify a server.
-    #[error("TLS to the API server: {0}")]
+    #[error("cannot use the CA certificates for the API server: {0}")]
     Verifier(#[from] rustls::client::VerifierBuilderError),
 }
 

@@ -36,7 +36,8 @@ pub fn from_environment(server: &Uri, variable: impl Fn(&str) -> Option<String>)
     if is_loopback || no_proxy.split(',').any(|entry| entry.trim() == "*") {
         return None;
     }
-    // The matcher understands neither `host:port` nor `*.domain`.
+    // Rewrite `NO_PROXY` entries such as `host:port` and `*.domain`, which hyper-util's matcher does not
+    // support.
     let port = format!(":{}", server.port_u16().unwrap_or(default_port));
     let entries =
         no_proxy.split(',').map(|entry| entry.trim().trim_start_matches('*').trim_end_matches(&port));

@@ -59,7 +59,8 @@ impl Session {
         let headers = config.extra_headers_layer().map_err(|error| describe(error, access))?;
         let sends_authorization = auth.is_some();
         if sends_authorization {
-            // Otherwise kube would run the plugin again to look for a client certificate.
+            // Clear the credentials, or kube would run the credential plugin again to look for a client
+            // certificate.
             config.auth_info = AuthInfo::default();
         }
         let tls = tls_config(access, &mut config)?;
@@ -140,8 +141,8 @@ pub fn effective_user(access: &Access) -> AuthInfo {
 
 /// Adjusts the credentials in the cases that kube handles differently from kubectl.
 fn prepare_credentials(user: &mut AuthInfo) -> Result<(), Error> {
-    // kube does not trim a token file. A token with surrounding whitespace is passed inline, and is read
-    // again when the API server rejects it.
+    // kube does not trim the contents of a token file. If they have surrounding whitespace, give kube the
+    // trimmed token directly. The file is then read again only when the API server rejects the token.
     if let Some(path) = &user.token_file {
         let token = fs::read_to_string(path).map_err(|error| Error::File { path: path.into(), error })?;
         user.token = (token.trim() != token).then(|| token.into());
@@ -151,8 +152,8 @@ fn prepare_credentials(user: &mut AuthInfo) -> Result<(), Error> {
         // kube panics on a token that is not a valid header value.
         HeaderValue::from_str(token.expose_secret()).map_err(|_| Error::Token)?;
     }
-    // A credential plugin that does not come from a kubeconfig has no cluster information, which kube treats
-    // as an error.
+    // kube fails if a credential plugin asks for cluster information and there is none, which is the case if
+    // the plugin was not configured through a kubeconfig.
     if let Some(exec) = &mut user.exec {
         exec.provide_cluster_info &= exec.cluster.is_some();
     }

@@ -15,7 +15,7 @@ pub const LONGEST_WRITE: Duration = Duration::from_secs(35);
 /// Time after a slow write during which the long timeout applies.
 const SLOW_PERIOD: Duration = Duration::from_secs(60);
 
-/// The time limit of one kind of write.
+/// The adaptive timeout for one kind of write to the API server. It is extended while those writes are slow.
 #[derive(Debug)]
 pub struct WriteTimeout {
     usual: Duration,

@@ -26,7 +26,8 @@ const INITIAL_CAPACITY: usize = 512;
 #[derive(Debug)]
 pub struct FrameWriter {
     pieces: VecDeque<FramePiece>,
-    /// Total size of `head` and `pieces`, in bytes.
+    /// Size in bytes of the frame's finished parts, `head` and `pieces`. It excludes `tail`, which is still
+    /// being written.
     sealed: usize,
     /// The frame's first piece, which stays mutable until the length prefix is filled in.
     head: Option<BytesMut>,

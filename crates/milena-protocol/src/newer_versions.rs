@@ -73,7 +73,8 @@ impl ApiRequest for WriteTxnMarkersRequest {
 impl ApiRequest for AddRaftVoterRequest {
     const LATER_VERSIONS: i16 = 1;
 
-    /// Version 1 says when to acknowledge the change (KIP-1186). Milena rejects every change, so it is ignored.
+    /// Version 1 adds `AckWhenCommitted` (KIP-1186). The field is ignored, because Milena rejects every
+    /// AddRaftVoter request.
     fn decode_later(version: i16, body: &mut Reader) -> Result<Self, WireError> {
         let listener = |input: &mut Input| {
             Ok(Listener::default()

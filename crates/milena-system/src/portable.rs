@@ -113,8 +113,8 @@ pub fn subvolume_id(_: &File) -> u64 {
 /// Returns `WOULDBLOCK` or `ACCESS` if the file is already locked, or the file system's error.
 pub fn lock_file(file: &File) -> Result<(), Errno> {
     flock(file, FlockOperation::NonBlockingLockExclusive)?;
-    // Java uses `fcntl` locks. Only Linux treats them as independent of `flock`; elsewhere the second lock
-    // would conflict with the first.
+    // Also take an `fcntl` lock, because Java uses those. Only Linux needs this: on other systems `flock` and
+    // `fcntl` locks conflict with each other, so the `flock` above is enough.
     if cfg!(target_os = "linux") {
         fcntl_lock(file, FlockOperation::NonBlockingLockExclusive)
     } else {

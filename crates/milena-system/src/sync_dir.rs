@@ -11,8 +11,8 @@ pub fn sync_recursively(path: &Path) -> io::Result<()> {
     for found in fs::read_dir(path)? {
         let found = found?;
         let (kind, name) = (found.file_type()?, found.file_name());
-        // Closing any descriptor of the lock file would release its `fcntl` lock. The other names belong to
-        // the file system or the storage server.
+        // Skip `.lock`, because closing any descriptor of that file would release this process's `fcntl` lock
+        // on it. Skip the other entries because they belong to the file system or the storage server.
         if [".lock", "lost+found", ".snapshot", ".zfs"].iter().any(|other| name == *other) {
             continue;
         }

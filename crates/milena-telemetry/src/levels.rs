@@ -38,8 +38,8 @@ impl Filter {
     }
 }
 
-/// Returns the log levels in `given`. For each entry that names an alias, also sets that level for the module
-/// behind the alias.
+/// Returns the log levels in `given` with logger aliases resolved: a level that is set for an alias is also
+/// set for the Rust module that the alias stands for.
 pub fn expand(given: &Levels, aliases: Aliases) -> Levels {
     let mut levels = Levels::new();
     for (module, level) in given.iter().filter(|(module, _)| !module.is_empty()) {

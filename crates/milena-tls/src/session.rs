@@ -133,8 +133,8 @@ impl Session {
                     return Received { used, state: Ok(state) };
                 }
                 Err(error) => {
-                    // Take one more step to emit the alert for the peer, if there is one. Pass the same
-                    // bytes, because rustls remembers the positions of messages in them.
+                    // Step rustls once more, so that it emits its TLS alert for the peer, if it has one. Pass
+                    // the same unconsumed input, because rustls remembers the positions of messages in it.
                     let left = incoming.get_mut(used..).unwrap_or_default();
                     let _ = self.step(left, &mut |_| {}, outgoing, None);
                     self.is_broken = true;
@@ -170,7 +170,7 @@ impl Session {
         outgoing: &mut Buffer,
     ) -> Result<(), Error> {
         if self.is_broken {
-            return Err(Error::General("the session has ended".to_owned()));
+            return Err(Error::General("the TLS session has already failed".to_owned()));
         }
         loop {
             match self.step(held, &mut |_| {}, outgoing, Some(what)).1? {

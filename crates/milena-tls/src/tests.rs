@@ -161,7 +161,7 @@ fn untrusted_server_receives_an_alert() {
     let [mut hello, mut flight, mut alert] = [(); 3].map(|()| Buffer::default());
     client.receive(&mut [], |_| {}, &mut hello);
     server.receive(hello.filled_mut(), |_| {}, &mut flight);
-    // More handshake messages follow the certificate.
+    // The client fails at the certificate, while the input still has further handshake messages.
     let refused = client.receive(flight.filled_mut(), |_| {}, &mut alert);
     assert!(matches!(refused.state, Err(rustls::Error::InvalidCertificate(_))), "{refused:?}");
     let received = server.receive(alert.filled_mut(), |_| {}, &mut Buffer::default());
@@ -175,7 +175,7 @@ fn send_works_while_a_handshake_message_is_partially_received() {
     server.arrives.extend_from_slice(client.take(0).filled());
     client.arrives.extend_from_slice(server.take(usize::MAX / 2).filled());
     server.arrives.extend_from_slice(client.take(usize::MAX / 2).filled());
-    // A session ticket that spans several records.
+    // The server's next message is a session ticket that spans several TLS records. Deliver only the first.
     let ticket = server.take(usize::MAX / 2);
     client.arrives.extend_from_slice(ticket.filled());
     client.take(record_length(ticket.filled()).unwrap());

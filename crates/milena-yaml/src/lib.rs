@@ -44,11 +44,11 @@ pub fn check(text: &str) -> Result<(), Error> {
 /// The memory that the documents of one file may take.
 #[derive(Debug)]
 pub struct Budget {
-    /// The memory limit in bytes. It applies to each document's parsed tree, and also to the total keys and
-    /// values of all documents that have aliases.
+    /// The memory limit in bytes. It applies separately to each document's parsed tree, and to `content`, the
+    /// total size of keys and values in the documents that use YAML aliases.
     limit: usize,
-    /// Total bytes of the keys and values checked so far. They add up across documents, because the
-    /// deserialized objects keep them after each document's tree is dropped.
+    /// Total bytes of the YAML keys and values checked so far. The total spans all documents of the file,
+    /// because the deserialized objects keep these strings after each document's parsed tree is dropped.
     content: usize,
 }
 
@@ -85,7 +85,8 @@ impl Budget {
     }
 
     fn fits_without_aliases(&self, text: &str) -> bool {
-        // Budget for tags, because the parser can copy the prefix of a `%TAG` directive into every tag.
+        // Set memory aside for YAML tags (`!name`), because the parser can copy the prefix of a `%TAG`
+        // directive into every tag.
         let prefix = text.split("%TAG").skip(1).filter_map(|rest| rest.lines().next()).map(str::len).max();
         let tags = prefix.map_or(0, |length| length.saturating_mul(text.matches('!').count()));
         let max_nodes = self.limit.saturating_sub(tags).saturating_sub(text.len()) / BYTES_PER_NODE;

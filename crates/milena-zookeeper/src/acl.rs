@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn digest_matches_zookeeper() {
-        // org.apache.zookeeper.server.auth.DigestAuthenticationProvider super:test
+        // The expected digest is the output of ZooKeeper's `DigestAuthenticationProvider` for `super:test`.
         let id = identify("digest", b"super:test").unwrap();
         assert_eq!(id.id, "super:D/InIHSb7yEEbrWz8b9l71RjZJU=");
         assert_eq!(identify("sasl", b""), Err(Code::AuthFailed));

@@ -25,8 +25,8 @@ use crate::{
 };
 use requests::{Outcome, Requester, written};
 
-/// Unix time of 2020-01-01. The first zxid is derived from the start time in seconds since this epoch, so
-/// that it fits into an `i64`.
+/// Unix time of 2020-01-01, in seconds. The upper 32 bits of the first zxid are the server's start time in
+/// seconds since this date. Counting from 1970 would overflow an `i64` in 2038.
 const EPOCH: i64 = 1_577_836_800;
 
 /// The current wall-clock and monotonic time.
@@ -59,7 +59,7 @@ pub struct PendingRequest {
     since: Duration,
 }
 
-/// The content of the response to a write.
+/// Which fields the response to a znode write has: the path, the `Stat`, or both.
 #[derive(Clone, Copy, Debug)]
 enum ResponseKind {
     Path,

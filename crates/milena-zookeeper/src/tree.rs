@@ -50,7 +50,7 @@ pub struct Change<'a> {
     pub ms: i64,
 }
 
-/// A node's state, apart from its children.
+/// A znode's data, ACL and metadata, without its list of children.
 #[derive(Clone, Debug)]
 pub struct Content {
     /// The data, or `None` if it is null.
@@ -351,7 +351,8 @@ impl Node {
         Stat {
             data_length: count(length(self.content.data.as_ref())),
             children,
-            // The version counts all child creations plus all child deletions.
+            // ZooKeeper's `cversion` is creations plus deletions of children, and deletions equal creations
+            // minus the current children.
             children_version: self.content.children_created.wrapping_mul(2).wrapping_sub(children),
             ..self.content.stat
         }

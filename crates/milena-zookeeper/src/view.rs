@@ -125,11 +125,11 @@ fn number(text: &str) -> Option<i32> {
 pub struct GeneratedNode {
     /// The data, if any.
     pub data: Option<Vec<u8>>,
-    /// The version, if the cluster tracks one.
+    /// The znode's data version, if the Kafka metadata has one for it, as for a partition's state.
     pub version: Option<i32>,
     /// Number of children.
     pub children: usize,
-    /// Whether the node is ephemeral in Kafka.
+    /// Whether Kafka would create this znode as ephemeral.
     pub is_ephemeral: bool,
 }
 

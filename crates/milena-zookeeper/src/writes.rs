@@ -16,7 +16,8 @@ const MAX_PENDING_CONFIGS: usize = 100;
 /// The effect of a write to one of Kafka's znodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// The cluster must apply a change.
+    /// The write asks for a change to the Kafka cluster, such as creating a topic, which the caller must
+    /// apply.
     ClusterChange(ClusterChange),
     /// No further action is needed.
     Done,

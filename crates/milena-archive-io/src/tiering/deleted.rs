@@ -1,5 +1,6 @@
-//! Deletes the objects of topics whose deletion is recorded (rule 12). One broker records the deletion in the
-//! bucket, and deletes the objects once no restore point contains the topic (rule 23).
+//! Removes the objects of deleted topics from the bucket. A topic counts as deleted only if the control plane
+//! has a record of its deletion (rule 12). One broker copies that record to the bucket, and removes the
+//! objects once no restore point contains the topic (rule 23).
 
 use std::{collections::HashMap, sync::atomic::Ordering, time::Duration};
 
@@ -28,15 +29,15 @@ enum Progress {
     Done,
 }
 
-/// Runs the deletion loop forever.
+/// Periodically removes the objects of deleted topics from the bucket. Never returns.
 pub(super) async fn run(node: &Node, storage: &Storage, archive: &Archive) {
     let mut topics: HashMap<Uuid, Progress> = HashMap::new();
     let mut delays = RETRY_DELAYS.build();
     loop {
         sleep(INTERVAL).await;
         let image = node.view().image.clone();
-        // Keep topics whose objects are not deleted yet, because the control plane may drop a deletion record
-        // while the bucket is unavailable.
+        // Keep tracking a deleted topic until its deletion is recorded in the bucket, because the control
+        // plane may forget the deletion while the bucket is unavailable.
         topics.retain(|id, progress| image.deleted.contains(id) || !matches!(progress, Progress::Done));
         if !runs_cluster_tasks(node) {
             continue;

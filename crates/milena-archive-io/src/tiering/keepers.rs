@@ -23,7 +23,7 @@ use tracing::{debug, info, warn};
 
 use super::{COPY_BYTES, Storage, find_origin, fit_to_memory};
 
-/// Interval between checks of the replicas.
+/// Interval between checks of whether this broker's replicas have a segment to roll or upload.
 const TICK: Duration = Duration::from_millis(500);
 /// Minimum interval between iterations, so that a burst of metadata changes is handled at once.
 const VIEW_PAUSE: Duration = Duration::from_millis(20);
@@ -49,7 +49,8 @@ impl Drop for Task {
     }
 }
 
-/// The state of a replica that is kept between checks.
+/// A replica's tiering task, and the values last seen for the replica, so that the periodic check can detect
+/// changes.
 struct Watched {
     replica: Arc<Partition>,
     archived: Arc<ArchivedLog>,
@@ -59,10 +60,11 @@ struct Watched {
     config: Arc<TopicConfig>,
     /// Base offset of the active segment, and whether all earlier records are below the last stable offset.
     sealed: (i64, bool),
-    /// Base offset of the active segment, and since when it is known to have records.
+    /// Base offset of the active segment, and the time at which that segment was first seen to be non-empty.
     filled: Option<(i64, Instant)>,
-    /// The log's truncation count, and the task that loads the producer state from before the log start. A
-    /// truncation discards that state.
+    /// The task that loads the state of earlier producers from the bucket, if one is needed, and the log's
+    /// truncation count when it started. A truncation discards the loaded state, so the task then starts
+    /// again.
     producers: Option<(u64, Option<Task>)>,
 }
 
@@ -100,7 +102,8 @@ pub(super) async fn run(node: &Arc<Node>, storage: &Storage, archive: &Arc<Archi
     }
 }
 
-/// Returns the shorter of Kafka's two retention check intervals, for the bucket and for local logs.
+/// Returns the interval between retention checks: the shorter of the configured intervals for tiered and for
+/// local segments.
 fn round_interval(config: &BrokerConfig) -> Duration {
     config.remote_task_interval.min(config.retention_check)
 }
@@ -114,11 +117,12 @@ fn follow_view(node: &Arc<Node>, storage: &Storage, all: &mut HashMap<PartitionK
     for replica in view.hosted.replicas() {
         let Some(archived) = replica.archived() else { continue };
         if find_origin(storage, replica) {
-            // Restart the partition's tiering task, because it started before it was known which cluster the
-            // partition is restored from.
+            // The replica has just learned which cluster it is restored from. Restart its tiering task, which
+            // started without knowing that.
             all.remove(&replica.key());
         }
-        // A topic that is no longer tiered may still have objects that wait for deletion, or that an earlier release wrote.
+        // A topic that is no longer tiered may still have objects in the bucket: they may be waiting for
+        // deletion, or an earlier Milena release may have uploaded them without recording it.
         let may_have_objects = replica.remote().recorded().is_some()
             || (replica.remote().is_unverified() && replica.config().log.cleanup_compact)
             || replica.reader().log_start_offset() > 0
@@ -158,7 +162,8 @@ impl Watched {
         }
     }
 
-    /// Maintains the local log, and wakes the partition's tiering task if it has work.
+    /// Rolls the active segment if it is due, deletes segments below the log start offset, and wakes the
+    /// partition's tiering task if there is something to upload or the config changed.
     fn maintain(&mut self, broker: &BrokerConfig, checks_retention: bool) {
         let (replica, config) = (self.replica.clone(), self.replica.config());
         if !Arc::ptr_eq(&std::mem::replace(&mut self.config, config.clone()), &config) {
@@ -211,8 +216,8 @@ impl Watched {
         let is_due = self.replica.is_leader()
             && tier.copies()
             && (is_idle || (checks_retention && is_beyond_retention()));
-        // A follower's segment boundaries differ from its leader's, so the log start can be inside its active
-        // segment.
+        // Also roll if the log start offset is inside the active segment. That can happen on a follower,
+        // because its segment boundaries differ from its leader's.
         if is_due || reader.log_start_offset() > active.base_offset {
             self.replica.seal_segment(active.base_offset);
         }
@@ -249,7 +254,7 @@ async fn keep(node: Arc<Node>, replica: Arc<Partition>, archived: Arc<ArchivedLo
                         debug!(partition, %error, "tiering failed; retrying")
                     }
                     (TierError::Fenced(_), _) => {
-                        info!(partition, %error, "tiering is fenced by a newer leader")
+                        info!(partition, %error, "cannot tier this partition, because a newer leader has taken it over")
                     }
                     _ => {
                         warn!(partition, %error, "tiering failed; segments stay on disk until a retry succeeds")
@@ -263,7 +268,8 @@ async fn keep(node: Arc<Node>, replica: Arc<Partition>, archived: Arc<ArchivedLo
 
 fn policy(node: &Node, replica: &Partition) -> Policy {
     let (broker, topic) = (node.config(), replica.config());
-    // When disk space is low, upload and delete local segments at once instead of rejecting new records.
+    // When disk space is low, upload segments and delete their local copies without delay, so that the broker
+    // does not have to reject new records.
     let is_short_of_room = node.dirs.in_service().any(|dir| dir.is_low_on_space() && replica.lies_in(dir));
     let in_a_hurry = TierConfig { local_retention_bytes: 0, copy_lag_ms: 0, ..topic.tier };
     // Suspend retention and compaction during a restore, because the topic may not have its config yet. Also
@@ -285,8 +291,8 @@ fn policy(node: &Node, replica: &Partition) -> Policy {
     }
 }
 
-/// Loads the state of the producers that wrote before `offset` into the log. Appends do not wait for this,
-/// and treat those producers as new meanwhile.
+/// Reads from the bucket the state of the producers that wrote before `offset`, and adds it to the log's
+/// producer state. Appends do not wait for this, and treat those producers as new meanwhile.
 async fn load_earlier_producers(replica: Arc<Partition>, archived: Arc<ArchivedLog>, offset: i64) {
     for wait in RETRY_WAITS.build() {
         match archived.read_producers_before(offset).await {

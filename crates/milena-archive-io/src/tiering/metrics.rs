@@ -35,9 +35,11 @@ pub struct Status {
     pub trouble: Option<String>,
     /// Number of partitions whose records in the bucket are unavailable.
     pub unavailable: u64,
-    /// Message about one partition whose manifest is missing or outdated.
+    /// Error message for one of the partitions whose manifest in the bucket is missing or outdated, if there
+    /// are any.
     pub bad_manifest: Option<String>,
-    /// Name of one compacted topic that keeps its records in the bucket although its config asks to delete them.
+    /// Name of a compacted topic whose records stay in the bucket although it has tiering disabled and sets
+    /// `remote.log.delete.on.disable`, if there is any.
     pub kept_compacted: Option<String>,
 }
 
@@ -87,7 +89,7 @@ pub fn metrics_text(node: &Node) -> String {
         );
     };
     if archive(node).is_some() || status.unavailable > 0 {
-        let help = "Partitions led here whose records in the bucket are unavailable";
+        let help = "Partitions led by this broker whose records in the bucket are unavailable";
         show("remote_unavailable_partitions", help, ("gauge", ""), status.unavailable);
     }
     let Some(archive) = archive(node) else { return text };
@@ -100,7 +102,7 @@ pub fn metrics_text(node: &Node) -> String {
         ("remote_copy_lag_segments", "Sealed segments that are not in the bucket yet", status.lag_segments),
         (
             "remote_copy_lag_seconds",
-            "Time for which the oldest segment has been due for upload",
+            "Time for which the oldest segment not yet in the bucket has been due for upload",
             status.lag_seconds,
         ),
         (
@@ -108,13 +110,17 @@ pub fn metrics_text(node: &Node) -> String {
             "Objects in the bucket that are scheduled for deletion",
             status.retired,
         ),
-        ("remote_log_size_bytes", "Bytes in the bucket of partitions led here", status.bytes),
+        ("remote_log_size_bytes", "Bytes in the bucket for partitions that this broker leads", status.bytes),
         (
             "remote_origin_bytes",
-            "Bytes that are still read from the prefix in restoreFrom or copyOf",
+            "Bytes of records that are still read from the original cluster's bucket (restoreFrom or copyOf)",
             status.origin_bytes,
         ),
-        ("remote_log_metadata_count", "Segments in the bucket of partitions led here", status.segments),
+        (
+            "remote_log_metadata_count",
+            "Segments in the bucket for partitions that this broker leads",
+            status.segments,
+        ),
         (
             "remote_failing_partitions",
             "Tiered partitions whose last upload, deletion or compaction attempt failed",
@@ -131,7 +137,7 @@ pub fn metrics_text(node: &Node) -> String {
         ("remote_copy_errors", "Failed copies of segments to the bucket", get(&counters.copy.errors)),
         (
             "remote_copy_throttle_ms",
-            "Time that copies waited for their quota",
+            "Time for which segment uploads to the bucket were throttled",
             get(&counters.copy.throttled_ms),
         ),
         ("remote_fetch_bytes", "Bytes of segments read from the bucket", get(&counters.fetch.bytes)),
@@ -139,7 +145,7 @@ pub fn metrics_text(node: &Node) -> String {
         ("remote_fetch_errors", "Failed reads of segments in the bucket", get(&counters.fetch.errors)),
         (
             "remote_fetch_throttle_ms",
-            "Time that reads waited for their quota",
+            "Time for which segment reads from the bucket were throttled",
             get(&counters.fetch.throttled_ms),
         ),
         ("remote_delete_requests", "Deletions of objects in the bucket", get(&counters.delete.requests)),

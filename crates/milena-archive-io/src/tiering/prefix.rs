@@ -1,5 +1,5 @@
-//! Detects a bucket URL that points to a different prefix than the one with this cluster's records. If the
-//! cluster claimed the wrong prefix, other partitions would be tiered there, and their records would be
+//! Detects a misconfigured bucket URL, which points to a prefix that lacks this cluster's tiered records.
+//! Without this check, brokers would upload new segments to the wrong prefix, and those records would be
 //! unreachable once the URL is corrected.
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -23,10 +23,11 @@ use crate::claim;
 /// Maximum number of partition manifests that are looked for to verify the prefix.
 const MAX_PROBES: usize = 16;
 
-/// Checks that the prefix holds the manifest of at least one partition that has records in the bucket, if there is any.
+/// Checks that the bucket URL is the right one: if any partitions have tiered records, the prefix must hold
+/// the manifest of at least one of them.
 ///
 /// # Errors
-/// [`BucketError::Denied`] if it holds none of them, or the error of a failed request.
+/// [`BucketError::Denied`] if the prefix holds none of those manifests, or the error of a failed request.
 pub async fn check_prefix(bucket: &Bucket, node: &Node) -> Result<(), BucketError> {
     check_previous_prefix(bucket, node).await?;
     let expected = expected_manifests(node);
@@ -47,14 +48,14 @@ pub async fn check_prefix(bucket: &Bucket, node: &Node) -> Result<(), BucketErro
         }
     }
     Err(BucketError::Denied(format!(
-        "{url} has no manifest of the topics that have tiered records, such as {example}, so nothing is written there. Check \
-         the URL, and that its volume is mounted"
+        "{url} has no manifest for any topic that has tiered records, such as {example}, so nothing is \
+        written there. Check the bucket URL and, for a file:// URL, that its volume is mounted"
     )))
 }
 
-/// Rejects a changed bucket URL if the previous prefix has records that the new prefix lacks. The previous
-/// prefix has to be searched, because the control plane may not know yet about partitions that an earlier
-/// release tiered on other brokers.
+/// Rejects a changed bucket URL if the previous prefix has records that the new prefix lacks. It searches the
+/// previous prefix instead of asking the control plane, because earlier Milena releases did not record there
+/// which partitions they had tiered.
 async fn check_previous_prefix(bucket: &Bucket, node: &Node) -> Result<(), BucketError> {
     let url = bucket.location();
     let Some(previous_url) = block_in_place(|| claim::previous_url(node, url)) else { return Ok(()) };
@@ -67,13 +68,13 @@ async fn check_previous_prefix(bucket: &Bucket, node: &Node) -> Result<(), Bucke
         Ok(None) => Ok(()),
         Ok(Some((name, folder))) => match bucket.get(&folder.manifest()).await {
             Err(BucketError::NotFound) => Err(BucketError::Denied(format!(
-                "{url} has no manifest of {name}-{}, whose tiered records are in {previous_url}, so nothing is written \
-                 there. Check the URL, and that its volume is mounted",
+                "{url} has no manifest of {name}-{}, whose tiered records are in {previous_url}, so nothing is \
+                written to {url}. Check the bucket URL and, for a file:// URL, that its volume is mounted",
                 folder.partition
             ))),
             found => found.map(drop),
         },
-        // The objects were moved to the new prefix, including `cluster.json`.
+        // The previous prefix is unreadable, but the new one has `cluster.json`, so the objects were moved.
         Err(_) if Claim::read(bucket).await?.is_some() => Ok(()),
         Err(error) => {
             let (config, view) = (node.config(), node.view());
@@ -96,8 +97,8 @@ async fn check_previous_prefix(bucket: &Bucket, node: &Node) -> Result<(), Bucke
     }
 }
 
-/// Returns a partition that has segments in `bucket` although the control plane does not record that, with
-/// the name of its topic.
+/// Searches `bucket` for a partition that has segments there but no tiered storage state in the control
+/// plane. Returns its topic name and its folder.
 async fn find_unrecorded_partition(
     bucket: &Bucket,
     image: &ClusterImage,

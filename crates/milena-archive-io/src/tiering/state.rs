@@ -1,6 +1,5 @@
-//! Writes the remote state of each partition that this broker leads to the control plane (rule 18). The
-//! remote state says whether a partition has records in the bucket. Also reports partitions whose records in
-//! the bucket are unavailable.
+//! Records in the control plane, for each partition that this broker leads, whether it has records in the
+//! bucket (its *remote state*, rule 18). Also reports partitions whose records in the bucket are unavailable.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,7 +14,7 @@ use tracing::{error, info, warn};
 use super::archive;
 use crate::{RETRY_DELAYS, Storage, claim};
 
-/// Interval between checks of the replicas.
+/// Interval between checks for partitions whose tiered storage state has to be written to the control plane.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Delay for batching control plane writes that record whether partitions have records in the bucket.
 const BATCH_DELAY: Duration = Duration::from_millis(20);
@@ -72,8 +71,9 @@ async fn until_any_remote_state(node: &Node) {
 fn pending_changes(view: &View) -> Vec<RemoteChange> {
     let change = |replica: &Arc<Partition>| {
         let topic = view.image.topic_by_id(replica.topic_id).filter(|topic| !topic.is_internal())?;
-        // Skip a replica whose config lags behind the metadata image, because an outdated
-        // `remote.storage.enable=false` must not delete its records in the bucket.
+        // The cluster default enables tiering, but the replica has not applied that config yet. Skip it,
+        // because acting on its outdated `remote.storage.enable=false` could delete its records in the
+        // bucket.
         if is_tiered_by_default(&view.image, topic) && !replica.config().tier.enabled {
             return None;
         }
@@ -88,7 +88,8 @@ fn is_tiered_by_default(image: &ClusterImage, topic: &Topic) -> bool {
         && default.is_some_and(|value| value.as_str().trim().eq_ignore_ascii_case("true"))
 }
 
-/// Reports to the log and the operator when a broker without a bucket starts or stops leading partitions that need one.
+/// Logs an error and sets the `ObjectStorage` condition if this broker has no bucket but leads a partition
+/// with tiered records. Clears the condition when it no longer leads any.
 fn report_missing_bucket(node: &Node, is_reported: &mut bool) {
     let failure = node.view().hosted.replicas().find_map(|replica| describe_failure(replica));
     match (failure, *is_reported) {
@@ -97,7 +98,7 @@ fn report_missing_bucket(node: &Node, is_reported: &mut bool) {
             node.control.report_object_storage(format!("NotConfigured: {message}"));
         }
         (None, true) => {
-            info!("no partition led by this broker needs a bucket any more");
+            info!("this broker, which has no bucket, no longer leads partitions with tiered records");
             node.control.report_object_storage("Ready".to_owned());
         }
         _ => return,
@@ -110,13 +111,14 @@ fn report_missing_bucket(node: &Node, is_reported: &mut bool) {
 pub(super) fn describe_failure(replica: &Partition) -> Option<String> {
     let cause = replica.remote_failure()?;
     Some(format!(
-        "tiered records of {} are unavailable: {cause}. If the bucket is permanently gone, give them up with the topic configs \
-         remote.storage.enable=false,remote.log.delete.on.disable=true",
+        "tiered records of {} are unavailable: {cause}. If the bucket is permanently gone, discard those \
+        records with the topic configs remote.storage.enable=false,remote.log.delete.on.disable=true",
         replica.name()
     ))
 }
 
-/// Returns why a leader cannot use its partition's records in the bucket, including failures that affect the whole bucket.
+/// Returns the error that keeps a partition's leader from using its tiered records, if any. The error may be
+/// specific to the partition or affect the whole bucket.
 pub fn remote_failure(node: &Node, replica: &Partition) -> Option<String> {
     let of_bucket = || {
         let storage =

@@ -13,7 +13,7 @@ pub const WILDCARD: &str = "*";
 #[derive(Clone, Debug, Default)]
 struct ByHost {
     any: Rights,
-    /// Additional permissions for specific addresses.
+    /// Permissions for specific client addresses, in addition to those in `any`.
     some: Vec<(IpAddr, Rights)>,
 }
 
@@ -132,8 +132,8 @@ impl Names {
     }
 }
 
-/// Sorts the prefix entries. Links each entry to the longest other entry that is a prefix of it, and adds the
-/// permissions of that shorter entry.
+/// Builds the sorted list of prefix ACL entries. Each entry links to, and inherits the permissions of, the
+/// longest other entry that is a prefix of it: `orders-eu` inherits from `orders`.
 fn chained(prefixes: HashMap<&str, ByHost>, every: &ByHost) -> Vec<Prefix> {
     let mut sorted: Vec<(&str, ByHost)> = prefixes.into_iter().collect();
     sorted.sort_unstable_by_key(|(text, _)| *text);

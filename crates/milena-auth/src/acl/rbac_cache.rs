@@ -45,7 +45,8 @@ pub struct RbacCache {
 struct Decisions {
     all: Option<Decision>,
     some: HashMap<Arc<str>, Decision>,
-    /// When any of these cached RBAC decisions was last used. Idle decisions are evicted.
+    /// The last time that an RBAC decision for this operation and resource type was used. Idle decisions are
+    /// evicted.
     needed: Duration,
 }
 
@@ -77,8 +78,8 @@ impl RbacCache {
         open.map(|operation| AccessReview { operation: *operation, kind, name: None }).collect()
     }
 
-    /// Returns the access reviews still needed for one resource, after the reviews from [`Self::open_of_all`]
-    /// have run.
+    /// Returns the uncached Kubernetes access reviews that are needed to decide on the named resource. Call
+    /// this after the reviews for all resources of the type ([`Self::open_of_all`]) have run.
     #[must_use]
     pub fn open_of_one(
         &self,
@@ -204,7 +205,8 @@ mod tests {
         assert_eq!(answers.may(Read, Topic, "b"), None);
         assert_eq!(ask(&mut answers, Read, "b", &allowed), 1);
         assert_eq!(answers.may(Read, Topic, "b"), Some(false));
-        // Four more operations imply `Describe`. Each is reviewed for all topics and for this topic.
+        // 8 reviews: `Describe` and the 3 operations other than `Read` that imply it, each for all topics and
+        // for this topic.
         assert_eq!(ask(&mut answers, Describe, "b", &allowed), 8);
         assert_eq!(answers.may(Describe, Topic, "b"), Some(false));
     }

@@ -52,7 +52,7 @@ impl SavedGrants {
         true
     }
 
-    /// Evicts expired grants and returns the rest for saving.
+    /// Evicts expired Kubernetes RBAC grants, and returns the remaining grants in their on-disk form.
     pub fn kept(&mut self) -> Vec<SavedGrant> {
         let newest = self.newest;
         self.of.retain(|_, known| {

@@ -10,7 +10,7 @@ use thiserror::Error;
 /// Kafka's regex for one rule. The last alternative captures invalid input.
 const RULE: &str = r"(DEFAULT)|RULE:((\\.|[^\\/])*)/((\\.|[^\\/])*)/([LU]?).*?|(.*?)";
 
-/// The regex that splits a list into rules, and the regex that parses one rule.
+/// The regex that splits `ssl.principal.mapping.rules` into rules, and the regex that parses one rule.
 static PARSERS: LazyLock<Option<(Regex, Regex)>> = LazyLock::new(|| {
     let splitter = Regex::new(&format!(r"\s*({RULE})\s*(,\s*|$)")).ok()?;
     Some((splitter, Regex::new(&format!("^(?:{RULE})")).ok()?))
@@ -217,8 +217,8 @@ fn pieces(replacement: &str, groups: usize) -> Option<Vec<Piece>> {
                     |character: &char| character.to_digit(10).and_then(|digit| usize::try_from(digit).ok());
                 let mut number = characters.peek().and_then(digit)?;
                 if number > groups {
-                    // Keep a reference to a nonexistent group as literal text. Kafka rejects it if the
-                    // pattern has no groups at all.
+                    // Like Kafka, keep `$n` as literal text if the pattern has no group `n`, but reject the
+                    // replacement if the pattern has no groups at all.
                     text.push(Some('$').filter(|_| groups > 0)?);
                     continue;
                 }

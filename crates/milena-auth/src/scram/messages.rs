@@ -26,7 +26,7 @@ pub struct ClientFirst<'a> {
 /// The `client-final-message`, which carries the proof.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ClientFinal<'a> {
-    /// The message up to the proof.
+    /// The text of the message before the proof attribute (`,p=`).
     pub without_proof: &'a str,
     /// The GS2 header of the first message.
     pub channel_binding: Vec<u8>,

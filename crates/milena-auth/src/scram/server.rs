@@ -107,7 +107,7 @@ impl Challenged {
     /// Fails if the message is invalid, the password is wrong, or the user does not exist.
     pub fn finish(self, message: &[u8]) -> Result<(String, Vec<u8>), Denied> {
         let last = ClientFinal::parse(message)?;
-        // librdkafka before 2.6.1 sends the client nonce twice.
+        // Accept an extra client nonce before the combined nonce, because librdkafka before 2.6.1 sends it.
         let is_ours = last
             .nonce
             .strip_suffix(&self.nonce)

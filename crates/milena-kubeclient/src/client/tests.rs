@@ -233,7 +233,7 @@ async fn response_timeout_covers_headers_but_not_body() {
     let client = connect(&Access { answer: Some(SLOW / 2), ..server.access.clone() });
     let refused = timeout(TEST_TIMEOUT, ask(&client, "/silent")).await.unwrap().unwrap_err();
     assert!(format!("{refused:?}").contains("did not respond within"), "{refused:?}");
-    // Like a watch, which sends nothing at first.
+    // The headers arrive at once but the body is delayed, as for a watch without events.
     assert_eq!(ask_until_answered(&client, "/slow").await, "/below/slow , test/1");
 }
 

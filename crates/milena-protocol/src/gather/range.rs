@@ -17,8 +17,9 @@ pub struct FileRange {
 impl FileRange {
     /// Creates a range of `len` bytes at `position`.
     ///
-    /// The log increments `changes` before and after it modifies existing bytes of the file. `seen` is the
-    /// value of that counter from before the range was looked up.
+    /// `changes` is a counter that the partition log increments before and after it modifies existing bytes
+    /// of the file. `seen` is the counter's value from before the range was looked up. If the two differ
+    /// later, the range may no longer hold the same records.
     pub fn new(file: Arc<File>, position: u64, len: usize, changes: &Arc<AtomicU64>, seen: u64) -> Self {
         Self { file, position, len, changes: changes.clone(), seen }
     }

@@ -47,7 +47,7 @@ impl ApiRequest for FetchRequest {
                 out.int32(partition.partition_index);
                 out.int16(partition.error_code);
                 out.int64(partition.high_watermark);
-                // These clients accept an empty message set, but not a null one.
+                // Clients that use Fetch v0 to v3 accept an empty message set, but not a null one.
                 out.bytes(partition.records.as_deref().unwrap_or_default())
             })
         })

@@ -28,7 +28,7 @@ pub(crate) struct Output {
     frame: FrameWriter,
     pub version: i16,
     encoding: Encoding,
-    /// The first encoding error.
+    /// The first error that occurred while encoding the message, if any.
     error: Option<EncodeError>,
 }
 
@@ -238,7 +238,7 @@ impl Wire for StrBytes {
     #[inline(never)]
     fn read(&mut self, input: &mut Input) -> Result<(), WireError> {
         let length = input.length(&Self::KIND)?;
-        // Kafka has the same limit, and the coordinators' record formats rely on it.
+        // Limit strings to 32,767 bytes, as Kafka does. The coordinators' record formats rely on this limit.
         if i16::try_from(length).is_err() {
             return Err(WireError::TooLong(length));
         }

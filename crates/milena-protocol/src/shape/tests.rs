@@ -103,7 +103,8 @@ const ALLOWED_PER_ERROR: usize = 64 * 1024;
 /// Checks valid bodies that have a few bytes overwritten.
 struct Mutations;
 
-/// Generates positions and replacement bytes. The fixed replacements are extreme lengths.
+/// Generates corruptions of a request body, as positions and the bytes to write there. The bytes are either
+/// random or encode an extreme length.
 fn mutations() -> impl Strategy<Value = Vec<(prop::sample::Index, Vec<u8>)>> {
     let value = prop_oneof![
         Just(vec![0x7f, 0xff, 0xff, 0xff]),
@@ -144,7 +145,8 @@ fn costs_no_more_than_allowed<R: ApiRequest>(version: i16, body: &[u8]) {
     match outcome {
         Ok(_) => assert!(has_shape, "{}", context()),
         Err(error) if has_shape => {
-            // Only the decoder rejects invalid UTF-8 and tags that belong to another version.
+            // A body that passes the layout check may fail to decode only because of invalid UTF-8 or a
+            // tagged field of another version.
             let error = error.to_string().to_lowercase();
             assert!(error.contains("utf-8") || error.contains("tag "), "{error} for {}", context());
         }
@@ -220,7 +222,7 @@ fn the_number_of_elements_is_limited_over_all_arrays() {
 
 #[test]
 fn a_known_tagged_field_fills_its_size() {
-    // Fetch v12 has the cluster ID as tag 0. The value "ab" takes 3 bytes.
+    // In Fetch v12, tagged field 0 is the cluster ID. The value "ab" takes 3 bytes with its length prefix.
     let fetch = |cluster_id: &[u8]| {
         let mut body = vec![0; 4 + 4 + 4 + 4 + 1 + 4 + 4];
         body.extend_from_slice(&[1, 1, 1, 1, 0, u8::try_from(cluster_id.len()).unwrap()]);

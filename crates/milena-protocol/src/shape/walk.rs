@@ -17,8 +17,9 @@ pub(super) struct Walk<'a> {
     version: i16,
     flexible: bool,
     elements_left: usize,
-    /// Total bytes of the strings in the enclosing structures, such as a topic name. They count toward the
-    /// memory estimate, because each element's error message may repeat them.
+    /// Total bytes of the strings in the structures around the current field, such as the topic name around a
+    /// partition list. They count toward the memory estimate once per element, because each element's error
+    /// message may repeat them.
     enclosing_text: usize,
     /// Estimated memory for the fields visited so far, in bytes.
     memory: usize,

@@ -11,7 +11,8 @@ use std::{
     ptr,
 };
 
-/// Size in bytes from which a block is mapped with `MAP_NORESERVE`. Any machine has more memory than this.
+/// Minimum size in bytes of an allocation that is mapped with `MAP_NORESERVE`. Linux does not reject a
+/// smaller allocation as too large, because any machine has more memory than this.
 const HUGE_BYTES: usize = 256 << 20;
 /// The smallest page size in bytes. Every mapping is aligned to it.
 const SMALLEST_PAGE: usize = 4096;

@@ -85,8 +85,8 @@ impl<C: Cluster> Server<C> {
     /// Returns the watch events for a generated znode between the metadata snapshot `before` and the current
     /// snapshot.
     pub(super) fn differences(&self, before: &C, path: &str) -> Vec<Event> {
-        // Advertised addresses depend on the client, so compare both snapshots for the same placeholder
-        // client.
+        // A broker's znode holds advertised addresses, which depend on the client. Generate the old and the
+        // new znode for the same placeholder client, so that they are comparable.
         let unspecified = ([0, 0, 0, 0], 0).into();
         let client = Client { remote: unspecified, local: unspecified };
         let place = NodeKind::of(path);

@@ -60,7 +60,8 @@ impl Sample<'_> {
     fn value(&mut self, kind: &WireType) {
         match kind {
             WireType::Fixed(1) => {
-                // This may be a boolean, which `kafka-protocol` encodes as 0 or 1.
+                // Generate only 0 or 1, because a 1-byte field may be a boolean, which `kafka-protocol`
+                // re-encodes as 0 or 1.
                 let byte = self.choose(2);
                 self.out.push(byte);
             }
@@ -100,7 +101,8 @@ impl Sample<'_> {
 
     fn tagged_fields(&mut self, fields: &[Field], known: &[&Field]) {
         let known: Vec<&Field> = known.iter().filter(|_| self.choose(2) == 1).copied().collect();
-        // Include low tag numbers, to detect a tag that the decoder knows and the shape does not.
+        // Use low numbers for unknown tags, to detect a tagged field that the decoder knows but this crate's
+        // wire layout lacks.
         let is_unknown = |tag: &u32| fields.iter().all(|field| field.tag != Some(*tag));
         let unknown: Vec<u32> =
             [0, 1, 2, 3, 1000].into_iter().filter(is_unknown).filter(|_| self.choose(4) == 3).collect();

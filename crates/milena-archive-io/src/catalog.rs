@@ -38,10 +38,10 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 const SAVE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// The lowest level of the [`OBJECT_STORAGE`] feature at which a broker supports consistent restore points,
 /// which capture all partitions and offsets at the same instant.
-const CUTS_LEVEL: i16 = 2;
+const CONSISTENT_FEATURE_LEVEL: i16 = 2;
 
 /// Takes and expires restore points while this broker has the lowest ID among the live brokers.
-pub(super) async fn keep(storage: &Storage, broker: &Services) {
+pub(super) async fn maintain_restore_points(storage: &Storage, broker: &Services) {
     let node = &broker.node;
     let (mut last, mut failing_since) = (None::<(Instant, Catalog)>, None::<Instant>);
     let (mut looked_at, mut expiry_failed) = (Arc::<ClusterImage>::default(), false);
@@ -91,27 +91,31 @@ pub(super) async fn keep(storage: &Storage, broker: &Services) {
 /// Writes one restore point. It is a consistent cut of the cluster, unless a broker still runs a release that
 /// does not support such cuts.
 pub(super) async fn write(storage: &Storage, broker: &Services) -> Result<(), String> {
-    if !takes_cuts(broker) {
+    if !supports_consistent_restore_points(broker) {
         return write_without_cut(storage, broker).await;
     }
     let mut points = storage.restore_points.lock().await;
     points.take(&Brokers(broker)).await.map(drop).map_err(|error| error.to_string())
 }
 
-fn takes_cuts(broker: &Services) -> bool {
-    broker.node.view().image.features().level(OBJECT_STORAGE) >= CUTS_LEVEL
+fn supports_consistent_restore_points(broker: &Services) -> bool {
+    broker.node.view().image.features().level(OBJECT_STORAGE) >= CONSISTENT_FEATURE_LEVEL
 }
 
 async fn write_without_cut(storage: &Storage, broker: &Services) -> Result<(), String> {
     let mut catalog = describe(&broker.node.view().image, &broker.node.config());
-    catalog.groups = offsets::gather(broker).await?;
+    catalog.groups = offsets::fetch_all(broker).await?;
     catalog.write(&storage.bucket, now_ms()).await.map_err(|error| error.to_string())
 }
 
 /// Deletes expired restore points, and finds the deleted topics that no remaining restore point contains.
 async fn expire(storage: &Storage, broker: &Services) -> Result<(), String> {
     let (node, mut points) = (&broker.node, storage.restore_points.lock().await);
-    let brokers = if takes_cuts(broker) { live_brokers(&node.view().image) } else { Vec::new() };
+    let brokers = if supports_consistent_restore_points(broker) {
+        live_brokers(&node.view().image)
+    } else {
+        Vec::new()
+    };
     let (now_ms, retention_ms) = (trusted_now_ms(now_ms()), node.config().backup_retention_ms);
     points
         .expire(&Brokers(broker), &brokers, now_ms, retention_ms)
@@ -175,7 +179,7 @@ impl Cluster for Brokers<'_> {
     }
 
     async fn group_offsets(&self) -> Result<BTreeMap<String, GroupOffsets>, String> {
-        offsets::gather(self.0).await
+        offsets::fetch_all(self.0).await
     }
 
     fn now_ms(&self) -> i64 {

@@ -133,7 +133,7 @@ pub(super) async fn acquire_claim(storage: &Storage, node: &Node) -> Result<Clai
                 if may_wait || own.uids.iter().all(|uid| claim.uids.contains(uid)) {
                     break claim;
                 }
-                let is_takeover = claimant.is_some_and(|claimant| !claimant.has_objects_of(&claim));
+                let is_takeover = claimant.is_some_and(|claimant| !claimant.shares_uid_with(&claim));
                 let incarnation = if is_takeover { own.incarnation } else { claim.incarnation };
                 (Claim { uids: own.uids.clone(), incarnation, ..claim }, Some(version))
             }
@@ -168,7 +168,7 @@ pub(super) async fn acquire_claim(storage: &Storage, node: &Node) -> Result<Clai
         }
     };
     if let Some(claimant) = claimant {
-        claimant.note_held(&claim);
+        claimant.remember_verified_uids(&claim);
     }
     if known.as_ref() != Some(&claim) {
         remember(node, url, &claim);
@@ -194,7 +194,7 @@ async fn check_not_empty(bucket: &Bucket) -> Result<(), BucketError> {
 fn check_owner(storage: &Storage, claim: &Claim, own: &Claim) -> Result<(), BucketError> {
     let url = storage.ungated.location();
     if claim.has_same_names(own) {
-        return storage.claimant.as_ref().map_or(Ok(()), |claimant| claimant.check_objects(claim, url));
+        return storage.claimant.as_ref().map_or(Ok(()), |claimant| claimant.check_resource_uids(claim, url));
     }
     Err(BucketError::Denied(format!(
         "{url} belongs to the cluster {} {}: use another prefix for this cluster. To restore that cluster's records, set \
@@ -210,7 +210,7 @@ async fn plan_restore(storage: &Storage, node: &Node) -> Result<Option<RestorePl
     let args = &storage.args;
     let me = Member { broker: node.id, generation: generation(&node.dirs) };
     let offsets = node.control.image().borrow().topic(OFFSETS_TOPIC).cloned();
-    let has_served = has_logs(node) || offsets.is_some_and(|topic| !was_placed_on(&topic, me));
+    let has_served = has_logs(node) || offsets.is_some_and(|topic| !is_in_any_isr(&topic, me));
     let Some(url) = args.origin().filter(|_| !has_served) else { return Ok(None) };
     let origin = storage.ungated.at(url).map_err(BucketError::Denied)?.read_only();
     let catalog_ms = find_restore_point(&origin, args.moment).await?;
@@ -236,7 +236,7 @@ async fn plan_restore(storage: &Storage, node: &Node) -> Result<Option<RestorePl
 /// Returns whether the ISR of any of the topic's partitions lists this broker with its current disk. If that
 /// disk has no logs, the topic has never been used: it was just created from a KafkaTopic that a deleted
 /// cluster of the same name left behind.
-fn was_placed_on(topic: &Topic, me: Member) -> bool {
+fn is_in_any_isr(topic: &Topic, me: Member) -> bool {
     topic.partitions.iter().flatten().any(|state| state.isr.contains(&me))
 }
 
@@ -268,7 +268,7 @@ pub(super) async fn open_gate(storage: &Storage, node: &Node) -> Result<(), Buck
 
 /// Acquires and keeps ownership of the bucket prefix, and allows writes to the bucket only while this cluster
 /// owns it. Never returns.
-pub(super) async fn keep(storage: &Storage, node: &Node) {
+pub(super) async fn maintain_ownership(storage: &Storage, node: &Node) {
     let mut changes = storage.claimant.as_ref().map(|claimant| claimant.changes());
     loop {
         let mut delays = RETRY_DELAYS.build();
@@ -277,14 +277,18 @@ pub(super) async fn keep(storage: &Storage, node: &Node) {
             wait_for_change(&mut changes, Instant::now() + delays.next().unwrap_or_default()).await;
         }
         storage.note_obstacle(None);
-        let refusal = hold(storage, node, &mut changes).await;
+        let refusal = renew_until_denied(storage, node, &mut changes).await;
         storage.gate.set(Err(refusal));
     }
 }
 
 /// Periodically checks that `cluster.json` still names this cluster as the bucket prefix's owner, and renews
 /// the ownership token. Returns only when the check or the renewal is denied.
-async fn hold(storage: &Storage, node: &Node, changes: &mut Option<watch::Receiver<Lineage>>) -> BucketError {
+async fn renew_until_denied(
+    storage: &Storage,
+    node: &Node,
+    changes: &mut Option<watch::Receiver<Lineage>>,
+) -> BucketError {
     let (mut renew_at, mut settle_at) = (Instant::now() + RENEW_INTERVAL, Instant::now() + CHECK_INTERVAL);
     loop {
         wait_for_change(changes, renew_at).await;
@@ -298,7 +302,7 @@ async fn hold(storage: &Storage, node: &Node, changes: &mut Option<watch::Receiv
             // `cluster.json` at once. The other resources may be re-created next, and then no listed UID
             // would identify this cluster.
             if now >= settle_at
-                || storage.claimant.as_ref().is_some_and(|claimant| claimant.has_new_objects())
+                || storage.claimant.as_ref().is_some_and(|claimant| claimant.has_unlisted_uids())
             {
                 acquire_claim(storage, node).await?;
                 settle_at = now + CHECK_INTERVAL;
@@ -347,7 +351,7 @@ mod tests {
             origin: None,
             remote: Default::default(),
         };
-        let placed = [member(0, 7), member(0, 8), member(1, 7)].map(|me| was_placed_on(&topic, me));
+        let placed = [member(0, 7), member(0, 8), member(1, 7)].map(|me| is_in_any_isr(&topic, me));
         assert_eq!(placed, [true, false, false]);
     }
 }

@@ -54,13 +54,13 @@ impl Claimant {
         [self.uids().unwrap_or_default(), self.held.lock().clone()].concat()
     }
 
-    pub(super) fn note_held(&self, claim: &Claim) {
+    pub(super) fn remember_verified_uids(&self, claim: &Claim) {
         self.held.lock().clone_from(&claim.uids);
     }
 
     /// Returns whether any of the cluster's custom resources has a UID that is not yet listed in
     /// `cluster.json`, the object that names the bucket prefix's owner.
-    pub(super) fn has_new_objects(&self) -> bool {
+    pub(super) fn has_unlisted_uids(&self) -> bool {
         self.uids().unwrap_or_default().iter().any(|uid| !self.held.lock().contains(uid))
     }
 
@@ -139,7 +139,7 @@ impl Claimant {
     }
 
     /// Returns whether the prefix's claim lists the UID of one of this cluster's custom resources.
-    pub(super) fn has_objects_of(&self, claim: &Claim) -> bool {
+    pub(super) fn shares_uid_with(&self, claim: &Claim) -> bool {
         self.known_uids().iter().any(|uid| claim.uids.contains(uid))
     }
 
@@ -149,9 +149,9 @@ impl Claimant {
     /// The takeover annotation on the KafkaCluster overrides the check. Its value is the UID of the owner to
     /// replace, so a leftover annotation cannot take the prefix from a later owner, even if it is restored
     /// from a backup.
-    pub(super) fn check_objects(&self, claim: &Claim, url: &Location) -> Result<(), BucketError> {
+    pub(super) fn check_resource_uids(&self, claim: &Claim, url: &Location) -> Result<(), BucketError> {
         let Some(owner) = claim.uids.first() else { return Ok(()) };
-        if self.has_objects_of(claim) || self.lineage.borrow().takes_over.as_ref() == Some(owner) {
+        if self.shares_uid_with(claim) || self.lineage.borrow().takes_over.as_ref() == Some(owner) {
             return Ok(());
         }
         Err(BucketError::Denied(format!(

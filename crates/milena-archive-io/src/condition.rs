@@ -25,12 +25,12 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// because the message is stored in the broker's Lease, and each change of a Lease is sent to all brokers.
 const RENEW_INTERVAL: Duration = Duration::from_secs(30);
 /// Upload lag in seconds at which the `ObjectStorage` condition becomes false, even if the bucket responds.
-const BEHIND_SECONDS: u64 = 15 * 60;
+const MAX_LAG_SECONDS: u64 = 15 * 60;
 /// Time for which restore points must keep failing before the `ObjectStorage` condition reports it. The
 /// failures during a coordinator change end sooner.
-const FAILING_RESTORE_POINTS: Duration = Duration::from_secs(60);
+const RESTORE_POINT_FAILURE_GRACE: Duration = Duration::from_secs(60);
 /// Time for which partitions must keep failing before the condition reports it. A leader change causes brief failures.
-const FAILING_PARTITIONS: Duration = Duration::from_secs(5);
+const PARTITION_FAILURE_GRACE: Duration = Duration::from_secs(5);
 /// The reason in the `ObjectStorage` condition while the bucket is healthy.
 const READY: &str = "Ready";
 const RESTORING: &str = "Restoring";
@@ -54,11 +54,11 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
         let missed = if_persistent(
             storage.restore_point_error.lock().clone(),
             &mut missing_since,
-            FAILING_RESTORE_POINTS,
+            RESTORE_POINT_FAILURE_GRACE,
         );
         let Status { lag_bytes, lag_seconds, trouble, bad_manifest, kept_compacted, .. } =
             block_in_place(|| tiering::status(node));
-        let failing = if_persistent(trouble, &mut failing_since, FAILING_PARTITIONS);
+        let failing = if_persistent(trouble, &mut failing_since, PARTITION_FAILURE_GRACE);
         let failing = failing.filter(|_| bad_manifest.is_none());
         let state = find_problem(storage, lag_seconds, failing, missed)
             .or_else(|| Some(("RemoteDataUnavailable", bad_manifest?)))
@@ -124,7 +124,7 @@ fn find_problem(
         return Some((reason, trouble.error.to_string()));
     }
     let behind = || {
-        (lag_seconds >= BEHIND_SECONDS)
+        (lag_seconds >= MAX_LAG_SECONDS)
             .then(|| "segments roll faster than they are uploaded to the bucket".to_owned())
     };
     let refusal = obstacle.or_else(|| Some(storage.ownership.fenced()?.reason));

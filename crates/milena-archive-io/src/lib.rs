@@ -338,7 +338,10 @@ pub fn start(broker: Services, mut stop: watch::Receiver<bool>) {
         let Some(storage) = Storage::of(&broker.node) else { return };
         let work = async {
             restore::run(storage, &broker).await;
-            join!(claim::keep(storage, &broker.node), catalog::keep(storage, &broker));
+            join!(
+                claim::maintain_ownership(storage, &broker.node),
+                catalog::maintain_restore_points(storage, &broker)
+            );
         };
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => {}

@@ -43,7 +43,7 @@ fn text(text: &str) -> StrBytes {
 ///
 /// # Errors
 /// A message that names the coordinator that failed.
-pub(super) async fn gather(broker: &Services) -> Result<BTreeMap<String, GroupOffsets>, String> {
+pub(super) async fn fetch_all(broker: &Services) -> Result<BTreeMap<String, GroupOffsets>, String> {
     let Some(topic) = broker.node.view().image.topic(OFFSETS_TOPIC).cloned() else {
         return Ok(BTreeMap::new());
     };

@@ -137,7 +137,7 @@ pub(super) fn incomplete_topics(storage: &Storage) -> Option<String> {
 }
 
 /// Returns the changes that add each config in `wanted` whose key is not yet set in `there`.
-fn lacking(wanted: &Config, there: &Config) -> ConfigChanges {
+fn missing_configs(wanted: &Config, there: &Config) -> ConfigChanges {
     let lacking = wanted.iter().filter(|(name, _)| !there.contains_key(*name));
     lacking.map(|(name, value)| (name.clone(), Some(value.as_str().to_owned()))).collect()
 }
@@ -175,7 +175,7 @@ async fn create_topics(
     wait_for_topics(node, &wanted, |view, topic| view.image.topic(&topic.name).is_some()).await?;
     for topic in &wanted {
         let Some(there) = node.view().image.topic(&topic.name).cloned() else { continue };
-        let changes = lacking(&topic.config, &there.config);
+        let changes = missing_configs(&topic.config, &there.config);
         if !changes.is_empty() {
             node.control.alter_topic(&topic.name, changes).await.map_err(|refusal| failed(topic, refusal))?;
         }
@@ -193,7 +193,7 @@ async fn create_topics(
         let has_settings = view
             .image
             .topic(&topic.name)
-            .is_some_and(|there| lacking(&topic.config, &there.config).is_empty());
+            .is_some_and(|there| missing_configs(&topic.config, &there.config).is_empty());
         has_settings && (0..topic.partitions).all(|index| view.image.leader(&topic.name, index).is_some())
     })
     .await
@@ -329,8 +329,8 @@ async fn restore_configs(node: &Node, catalog: &Catalog, target: Target<'_>) -> 
     for (group, config) in
         catalog.group_settings.iter().filter(|(group, _)| !here.groups.contains_key(*group))
     {
-        node.control.alter_group(group, lacking(config, &Config::new())).await?;
+        node.control.alter_group(group, missing_configs(config, &Config::new())).await?;
     }
-    let changes = lacking(&catalog.settings_for(target), &here.all);
+    let changes = missing_configs(&catalog.settings_for(target), &here.all);
     if changes.is_empty() { Ok(()) } else { node.control.alter_brokers(None, changes).await }
 }

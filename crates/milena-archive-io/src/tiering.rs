@@ -24,8 +24,8 @@ pub use state::remote_failure;
 
 use super::{Storage, claim};
 
-/// Uploads and reads may each use `1 / MEMORY_PART` of the memory limit.
-const MEMORY_PART: usize = 16;
+/// Uploads and reads may each use `1 / MEMORY_DIVISOR` of the memory limit.
+const MEMORY_DIVISOR: usize = 16;
 /// Memory per upload in bytes: one part of a multipart upload, and the next chunk read from the log.
 const COPY_BYTES: usize = 3 * CHUNK_BYTES;
 /// Number of additional blocking threads, for retention and compaction.
@@ -53,7 +53,7 @@ fn archive(node: &Node) -> Option<&Arc<Archive>> {
 
 /// Limits the `wanted` number of concurrent transfers, each of which needs `bytes`, to the memory budget.
 fn fit_to_memory(wanted: usize, bytes: usize) -> usize {
-    memory::budgets().limit().map_or(wanted, |limit| wanted.min(limit / MEMORY_PART / bytes)).max(1)
+    memory::budgets().limit().map_or(wanted, |limit| wanted.min(limit / MEMORY_DIVISOR / bytes)).max(1)
 }
 
 /// Attaches tiered storage to a newly opened replica. `is_new` is whether its log was just created.

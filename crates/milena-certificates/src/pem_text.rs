@@ -35,7 +35,7 @@ pub fn read_certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, No
 
 /// Returns all certificates in a PEM text, with `None` for each malformed section.
 pub(crate) fn certificates(text: &[u8]) -> Vec<Option<CertificateDer<'static>>> {
-    let text = letters(text);
+    let text = ascii_only(text);
     let sections = sections(&text).filter(|(label, _)| matches!(*label, "CERTIFICATE" | "X509 CERTIFICATE"));
     sections.map(|(_, body)| body.and_then(bytes).map(Into::into)).collect()
 }
@@ -45,7 +45,7 @@ pub(crate) fn certificates(text: &[u8]) -> Vec<Option<CertificateDer<'static>>> 
 /// # Errors
 /// Fails if the key is missing, malformed or encrypted.
 pub fn read_private_key(text: &[u8]) -> Result<PrivateKeyDer<'static>, NotPem> {
-    let text = letters(text);
+    let text = ascii_only(text);
     let (label, body) = sections(&text)
         .find(|(label, _)| label.ends_with("PRIVATE KEY"))
         .ok_or(NotPem::Missing(PRIVATE_KEY))?;
@@ -64,7 +64,7 @@ pub fn read_private_key(text: &[u8]) -> Result<PrivateKeyDer<'static>, NotPem> {
 
 /// Drops NUL and non-ASCII bytes. Because PEM is ASCII, this also decodes the UTF-16 that Windows shells
 /// write.
-fn letters(text: &[u8]) -> String {
+fn ascii_only(text: &[u8]) -> String {
     text.iter().filter(|byte| (1..128).contains(*byte)).copied().map(char::from).collect()
 }
 

@@ -7,7 +7,7 @@ use crate::{cluster::Cluster, server::Server};
 /// The reported version, which starts with the ZooKeeper release whose requests are supported.
 const VERSION: &str = concat!("3.4.10-milena-", env!("CARGO_PKG_VERSION"));
 /// ZooKeeper commands that are not supported.
-const REFUSED: [&[u8; 4]; 10] =
+const UNSUPPORTED_COMMANDS: [&[u8; 4]; 10] =
     [b"conf", b"cons", b"crst", b"dump", b"gtmk", b"srst", b"stmk", b"wchc", b"wchp", b"dirs"];
 
 impl<C: Cluster> Server<C> {
@@ -26,7 +26,7 @@ impl<C: Cluster> Server<C> {
                 let all = self.watches.len();
                 format!("{connections} connections watching {paths} paths\nTotal watches:{all}\n")
             }
-            word if REFUSED.contains(&word) => {
+            word if UNSUPPORTED_COMMANDS.contains(&word) => {
                 let word = String::from_utf8_lossy(word.as_slice());
                 format!("{word} is not executed because it is not in the whitelist.\n")
             }
@@ -49,7 +49,7 @@ impl<C: Cluster> Server<C> {
         format!(
             "Latency min/avg/max: 0/{}/{}\nReceived: {}\nSent: {}\nConnections: {}\nOutstanding: 0\nZxid: {:#x}\n\
              Mode: standalone\nNode count: {}\n",
-            self.average_wait(),
+            self.average_latency_ms(),
             counts.slowest.as_millis(),
             counts.received,
             counts.sent,
@@ -59,7 +59,7 @@ impl<C: Cluster> Server<C> {
         )
     }
 
-    fn average_wait(&self) -> u128 {
+    fn average_latency_ms(&self) -> u128 {
         self.counts.waited.checked_div(self.counts.answers).unwrap_or_default().as_millis()
     }
 
@@ -67,7 +67,7 @@ impl<C: Cluster> Server<C> {
         let counts = self.counts;
         let rows: [(&str, &dyn std::fmt::Display); 13] = [
             ("version", &VERSION),
-            ("avg_latency", &self.average_wait()),
+            ("avg_latency", &self.average_latency_ms()),
             ("max_latency", &counts.slowest.as_millis()),
             ("min_latency", &0),
             ("packets_received", &counts.received),

@@ -66,7 +66,7 @@ pub const TOP: [&str; 9] = [
 ];
 /// Top-level nodes where Kafka stores ACLs, delegation tokens and producer IDs. Writes are rejected because
 /// they would have no effect.
-const WITHOUT_EFFECT: [&str; 4] =
+const UNSUPPORTED_ROOTS: [&str; 4] =
     ["delegation_token", "kafka-acl", "kafka-acl-changes", "latest_producer_id_block"];
 /// Kafka's entity name for the cluster-wide broker config.
 const ALL_BROKERS: &str = "<default>";
@@ -109,7 +109,7 @@ impl<'a> NodeKind<'a> {
             ["isr_change_notification"] | ["log_dir_event_notification"] => NodeKind::Folder(&[]),
             ["zookeeper"] => NodeKind::Folder(&["quota"]),
             ["zookeeper", "quota"] => NodeKind::Folder(&[]),
-            [top, ..] if TOP.contains(&top) || WITHOUT_EFFECT.contains(&top) => NodeKind::Reserved,
+            [top, ..] if TOP.contains(&top) || UNSUPPORTED_ROOTS.contains(&top) => NodeKind::Reserved,
             _ => NodeKind::ClientNode,
         }
     }

@@ -46,7 +46,7 @@ pub(super) async fn run(node: &Node, storage: &Storage, archive: &Archive) {
             topics.entry(*id).or_insert(Progress::Due);
         }
         drop(image);
-        let recorded = record_due(storage, archive, &mut topics).await;
+        let recorded = record_due_deletions(storage, archive, &mut topics).await;
         if let Err(error) = recorded.and(delete_unreferenced(node, storage, archive).await) {
             debug!(%error, "failed to delete the objects of deleted topics; retrying");
             sleep(delays.next().unwrap_or_default()).await;
@@ -71,7 +71,7 @@ async fn delete_unreferenced(node: &Node, storage: &Storage, archive: &Archive) 
     Ok(())
 }
 
-async fn record_due(
+async fn record_due_deletions(
     storage: &Storage,
     archive: &Archive,
     topics: &mut HashMap<Uuid, Progress>,

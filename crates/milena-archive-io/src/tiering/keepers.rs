@@ -26,7 +26,7 @@ use super::{COPY_BYTES, Storage, find_origin, fit_to_memory};
 /// Interval between checks of whether this broker's replicas have a segment to roll or upload.
 const TICK: Duration = Duration::from_millis(500);
 /// Minimum interval between iterations, so that a burst of metadata changes is handled at once.
-const VIEW_PAUSE: Duration = Duration::from_millis(20);
+const MIN_LOOP_INTERVAL: Duration = Duration::from_millis(20);
 /// Delays before a partition's tiering work (upload, expiry, compaction) is retried after a failure.
 const RETRY_WAITS: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(200))
@@ -35,10 +35,10 @@ const RETRY_WAITS: ExponentialBuilder = ExponentialBuilder::new()
     .without_max_times();
 /// Delays before a partition's tiering work is retried after a change of its leadership, log or manifest
 /// interrupted it.
-const CHANGED_WAITS: ExponentialBuilder =
+const INTERRUPTED_RETRY_WAITS: ExponentialBuilder =
     RETRY_WAITS.with_min_delay(Duration::from_millis(25)).with_max_delay(Duration::from_millis(500));
-/// The cache of reads from the bucket uses at most `1 / CACHE_PART` of a volume.
-const CACHE_PART: u64 = 10;
+/// The cache of reads from the bucket uses at most `1 / CACHE_DIVISOR` of a volume.
+const CACHE_DIVISOR: u64 = 10;
 
 /// A task that is aborted when its handle is dropped.
 struct Task(JoinHandle<()>);
@@ -51,7 +51,7 @@ impl Drop for Task {
 
 /// A replica's tiering task, and the values last seen for the replica, so that the periodic check can detect
 /// changes.
-struct Watched {
+struct WatchedReplica {
     replica: Arc<Partition>,
     archived: Arc<ArchivedLog>,
     /// The leader epoch in which the partition's tiering task (upload, expiry, compaction) was started, and
@@ -70,7 +70,7 @@ struct Watched {
 
 /// Periodically checks this broker's replicas, and starts or stops their tiering tasks. Never returns.
 pub(super) async fn run(node: &Arc<Node>, storage: &Storage, archive: &Arc<Archive>) {
-    let mut all: HashMap<PartitionKey, Watched> = HashMap::new();
+    let mut all: HashMap<PartitionKey, WatchedReplica> = HashMap::new();
     let (mut views, mut ticks) = (node.view_changes(), interval(TICK));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let volume =
@@ -86,8 +86,8 @@ pub(super) async fn run(node: &Arc<Node>, storage: &Storage, archive: &Arc<Archi
         let bytes = |setting: i64| u64::try_from(setting).unwrap_or(u64::MAX);
         archive.set_rates(bytes(config.remote_copy_rate), bytes(config.remote_fetch_rate));
         archive.set_copiers(fit_to_memory(config.remote_copiers, COPY_BYTES));
-        archive.set_cache_bytes(bytes(config.remote_cache_bytes).min(volume / CACHE_PART));
-        let checks_retention = is_tick && checked_at.elapsed() >= round_interval(&config);
+        archive.set_cache_bytes(bytes(config.remote_cache_bytes).min(volume / CACHE_DIVISOR));
+        let checks_retention = is_tick && checked_at.elapsed() >= retention_check_interval(&config);
         block_in_place(|| {
             follow_view(node, storage, &mut all);
             for watched in all.values_mut().filter(|_| is_tick) {
@@ -98,17 +98,17 @@ pub(super) async fn run(node: &Arc<Node>, storage: &Storage, archive: &Arc<Archi
             checked_at = Instant::now();
             archive.close_idle();
         }
-        sleep(VIEW_PAUSE).await;
+        sleep(MIN_LOOP_INTERVAL).await;
     }
 }
 
 /// Returns the interval between retention checks: the shorter of the configured intervals for tiered and for
 /// local segments.
-fn round_interval(config: &BrokerConfig) -> Duration {
+fn retention_check_interval(config: &BrokerConfig) -> Duration {
     config.remote_task_interval.min(config.retention_check)
 }
 
-fn follow_view(node: &Arc<Node>, storage: &Storage, all: &mut HashMap<PartitionKey, Watched>) {
+fn follow_view(node: &Arc<Node>, storage: &Storage, all: &mut HashMap<PartitionKey, WatchedReplica>) {
     let view = node.view();
     all.retain(|key, watched| {
         let hosted = view.hosted.partition(key.topic_id, key.partition);
@@ -128,15 +128,15 @@ fn follow_view(node: &Arc<Node>, storage: &Storage, all: &mut HashMap<PartitionK
             || replica.reader().log_start_offset() > 0
             || replica.config().tier.delete_on_disable;
         if replica.is_tiered() || replica.is_held() || may_have_objects {
-            all.entry(replica.key()).or_insert_with(|| Watched::new(replica, archived));
+            all.entry(replica.key()).or_insert_with(|| WatchedReplica::new(replica, archived));
         }
     }
     all.values_mut().for_each(|watched| watched.follow_leadership(node));
 }
 
-impl Watched {
-    fn new(replica: &Arc<Partition>, archived: &Arc<ArchivedLog>) -> Watched {
-        Watched {
+impl WatchedReplica {
+    fn new(replica: &Arc<Partition>, archived: &Arc<ArchivedLog>) -> WatchedReplica {
+        WatchedReplica {
             replica: replica.clone(),
             archived: archived.clone(),
             keeper: None,
@@ -155,7 +155,7 @@ impl Watched {
         self.keeper = None;
         match epoch {
             Some(epoch) => {
-                let kept = keep(node.clone(), self.replica.clone(), self.archived.clone(), epoch);
+                let kept = tier_partition(node.clone(), self.replica.clone(), self.archived.clone(), epoch);
                 self.keeper = Some((epoch, Task(milena_archive::threads::spawn(kept))));
             }
             None => self.archived.forget(),
@@ -226,23 +226,30 @@ impl Watched {
 
 /// Uploads, expires and compacts one partition's segments in the bucket, for as long as this broker leads it
 /// in `leader_epoch`.
-async fn keep(node: Arc<Node>, replica: Arc<Partition>, archived: Arc<ArchivedLog>, leader_epoch: i32) {
+async fn tier_partition(
+    node: Arc<Node>,
+    replica: Arc<Partition>,
+    archived: Arc<ArchivedLog>,
+    leader_epoch: i32,
+) {
     let mut keeper = Keeper::new(archived.clone(), replica.clone(), leader_epoch);
     let (mut waits, mut has_failed) = (RETRY_WAITS.build(), false);
-    let mut changed_waits = CHANGED_WAITS.build();
+    let mut changed_waits = INTERRUPTED_RETRY_WAITS.build();
     loop {
         // The future is boxed, so that an idle partition uses little memory.
         let round = Box::pin(async { keeper.run_round(&policy(&node, &replica)).await }).await;
         match round {
             Ok(has_more) => {
-                changed_waits = CHANGED_WAITS.build();
+                changed_waits = INTERRUPTED_RETRY_WAITS.build();
                 if std::mem::take(&mut has_failed) {
                     debug!(partition = %replica.name(), "tiering recovered");
                     waits = RETRY_WAITS.build();
                 }
                 match has_more {
                     true => yield_now().await,
-                    false => drop(timeout(round_interval(&node.config()), archived.until_work()).await),
+                    false => {
+                        drop(timeout(retention_check_interval(&node.config()), archived.until_work()).await)
+                    }
                 }
             }
             Err(TierError::Changed) => sleep(changed_waits.next().unwrap_or_default()).await,

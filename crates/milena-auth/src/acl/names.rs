@@ -85,11 +85,11 @@ impl Names {
             };
             entry.add(host, rights);
         }
-        let mut names = Names { exact: HashMap::new(), prefixes: chained(prefixes, &every), every };
+        let mut names = Names { exact: HashMap::new(), prefixes: link_prefixes(prefixes, &every), every };
         names.exact = exact
             .into_iter()
             .map(|(name, mut rights)| {
-                rights.add_all(names.beginning(name));
+                rights.add_all(names.longest_prefix_entry(name));
                 (Box::from(name), rights)
             })
             .collect();
@@ -98,16 +98,16 @@ impl Names {
 
     /// Returns the permissions on the named resource.
     pub fn of(&self, name: &str, host: IpAddr) -> Rights {
-        self.exact.get(name).unwrap_or_else(|| self.beginning(name)).from(host)
+        self.exact.get(name).unwrap_or_else(|| self.longest_prefix_entry(name)).from(host)
     }
 
     /// Returns the permissions that apply to every name with this prefix.
     pub fn of_all(&self, beginning: &str, host: IpAddr) -> Rights {
-        self.beginning(beginning).from(host)
+        self.longest_prefix_entry(beginning).from(host)
     }
 
     /// Returns the entry of the longest matching prefix, or the wildcard entry if no prefix matches.
-    fn beginning(&self, name: &str) -> &ByHost {
+    fn longest_prefix_entry(&self, name: &str) -> &ByHost {
         // Find the last prefix entry that sorts at or before `name`. That entry starts with every entry that
         // matches `name`, so following its `shorter` links finds the longest match.
         let before = self.prefixes.partition_point(|prefix| *prefix.text <= *name);
@@ -134,7 +134,7 @@ impl Names {
 
 /// Builds the sorted list of prefix ACL entries. Each entry links to, and inherits the permissions of, the
 /// longest other entry that is a prefix of it: `orders-eu` inherits from `orders`.
-fn chained(prefixes: HashMap<&str, ByHost>, every: &ByHost) -> Vec<Prefix> {
+fn link_prefixes(prefixes: HashMap<&str, ByHost>, every: &ByHost) -> Vec<Prefix> {
     let mut sorted: Vec<(&str, ByHost)> = prefixes.into_iter().collect();
     sorted.sort_unstable_by_key(|(text, _)| *text);
     let mut chained: Vec<Prefix> = Vec::with_capacity(sorted.len());

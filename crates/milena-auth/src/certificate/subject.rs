@@ -18,7 +18,7 @@ const KEYWORDS: &[(&str, &str)] = &[
 
 /// DER string tags: UTF8String, PrintableString, TeletexString, IA5String, GeneralString and BMPString. Java
 /// decodes BMPString as if it were UTF-8.
-const TEXTS: &[u8] = &[0x0c, 0x13, 0x14, 0x16, 0x1b, 0x1e];
+const STRING_TAGS: &[u8] = &[0x0c, 0x13, 0x14, 0x16, 0x1b, 0x1e];
 
 const INTEGER: u8 = 0x02;
 const OBJECT_IDENTIFIER: u8 = 0x06;
@@ -74,7 +74,7 @@ fn attribute(content: &[u8]) -> Option<String> {
     let value = parts.next()?;
     let keyword = KEYWORDS.iter().find(|(identifier, _)| *identifier == kind);
     let Some((_, keyword)) = keyword else { return Some(format!("{kind}=#{}", hex(value.whole))) };
-    if !TEXTS.contains(&value.tag) {
+    if !STRING_TAGS.contains(&value.tag) {
         return Some(format!("{keyword}=#{}", hex(value.whole)));
     }
     Some(format!("{keyword}={}", escaped(&String::from_utf8_lossy(value.content))))

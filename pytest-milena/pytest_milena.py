@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-# Additional brokers and listeners use the ports after the free one, which may be in use, so the start is retried.
+# Maximum number of start attempts. Additional brokers and listeners use the ports after the first broker's,
+# and those may be in use.
 PORT_ATTEMPTS = 20
 # Ports for retries. Linux gives outgoing connections the ports next to those it picks for port 0, but none of these.
 SPARE_PORTS = range(61_000, 65_000)

@@ -106,7 +106,7 @@ def mirror_maker_jars():
 
 
 def by_mirror_maker(source, records, codec, folder):
-    """Returns the same values for MirrorMaker, plus the CPU seconds of the target broker."""
+    """Returns MirrorMaker's record count, elapsed seconds and CPU seconds, and the target broker's CPU seconds."""
     with contextlib.closing(Broker()) as target, (folder / "log").open("w+") as log:
         target.start()
         lines = [MIRROR_MAKER.format(source=source.bootstrap, target=target.bootstrap, topic=TOPIC, codec=codec)]

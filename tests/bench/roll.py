@@ -116,9 +116,9 @@ def write_evenly(bootstrap, topic, stop):
 
 
 def count_late(readings, since, until):
-    """For records written in the interval, returns late ones per second, the longest delay, and the number reread.
+    """Returns the late records per second, the longest delay, and the number of records that were read twice.
 
-    Fails if the group skipped any records.
+    Counts only records written between `since` and `until`. Fails if the group skipped any records.
     """
     late, longest, again, read_to = collections.Counter(), 0, 0, {}
     for one in sorted(readings):
@@ -136,7 +136,7 @@ def count_late(readings, since, until):
 
 
 def roll(bootstrap, topic, protocol, kind, formed, go):
-    """Returns the values listed in FIGURES."""
+    """Runs a rolling restart of one consumer group and returns the results, in the order of `FIGURES`."""
     deployment = Deployment(bootstrap, topic, f"{protocol} {kind}", protocol)
     old, new = [deployment.start() for _ in range(PODS)], []
     try:

@@ -29,9 +29,9 @@ def pytest_configure(config):
 
 
 def pytest_sessionstart(session):
-    # Building the JVM class archive takes a minute, once per machine. During a test, tokens and transactions would
-    # expire. Skipped for authentication tests against an external server, which run with the cluster tests and rarely
-    # use Java.
+    # Build the JVM class archive now. It takes a minute, once per machine, so tokens and transactions would
+    # expire if it were built during a test. Authentication tests against an external server skip it: they run
+    # with the cluster tests and rarely use Java.
     is_needed = os.environ.get("MILENA_KAFKA_TOOLS") and not os.environ.get("MILENA_TEST_LOGINS")
     if is_needed and not session.config.option.collectonly:
         tools.options()
@@ -124,7 +124,8 @@ class Admin:
 
     def __init__(self, bootstrap):
         self.client = clients.BY_NAME["confluent-kafka 2.16.1"]
-        # librdkafka may read past the end of a commit's metadata.
+        # Read committed offsets with kafka-python, because librdkafka may read past the end of their
+        # metadata.
         self.reader = clients.BY_NAME["kafka-python 3.0.12"]
         self.bootstrap = bootstrap
 

@@ -326,7 +326,10 @@ def test_operator_trusts_only_the_front_proxy_and_authorizes_requests(scene):
             return connection.getresponse().status
 
     def admins_status(port):
-        """Returns the status code once a replica is active and the brokers have the topic."""
+        """Returns the HTTP status of an administrator's request, or False while it is 503.
+
+        It is 503 until an operator replica is the leader and the brokers have the topic.
+        """
         code = status(port, "front-proxy", "admin", "system:masters")
         return code != 503 and code
 

@@ -97,7 +97,7 @@ def test_lost_cluster_is_restored_from_its_bucket_alone(start_broker, admin_of, 
     lost.kill()
     shutil.rmtree(lost.data_dir)
 
-    # Restore with fewer brokers and none of the configs.
+    # Restore into a cluster that has fewer brokers and none of the lost cluster's configs.
     arguments = ["--brokers", "2", "--object-storage", urls("new"), "--restore-from", urls("lost")]
     new = start_broker(arguments=[*arguments, "--apply", str(tmp_path / "new.yaml")])
     admin = admin_of(new)
@@ -113,7 +113,7 @@ def test_lost_cluster_is_restored_from_its_bucket_alone(start_broker, admin_of, 
     settings = json.loads(milena("-b", new.bootstrap, "settings", "brokers", "-o", "json"))
     assert "log.cleaner.threads" in json.dumps(settings)
 
-    # The new cluster continues on its own and is not restored a second time.
+    # The new cluster accepts writes, and a restart does not restore the backup a second time.
     second = numbered(5, "new")
     admin.produce("orders", second)
     admin.commit("group-0", "orders", 0, 23)
@@ -149,7 +149,7 @@ def test_copy_from_an_earlier_restore_point_leaves_production_intact(start_broke
     wait_in_bucket(copy, "orders", 25)
     assert values(admin, "orders") == expected(early, late, own)
     assert not any(b"early" in content for content in files(tmp_path / "copy").values()), "records are read in place"
-    # The most destructive thing that a test environment could do.
+    # Deleting a topic in the copy must not delete the production cluster's objects.
     admin.call("delete_topic", topic="orders")
     wait.until(lambda: topics(copy) == ["orders.late"], "the deletion")
     admin.produce(admin.create("orders"), own)

@@ -42,7 +42,7 @@ PASSING = {
     "lost answer": buckets.lost_answer,
     "cut short": buckets.cut_short,
 }
-# Faults that persist until an operator acts, with the text that the broker logs.
+# Faults that persist until an administrator fixes them, with the text that the broker logs.
 LASTING = {
     "denied": (refusal(403, "AccessDenied"), "AccessDenied"),
     "writes denied": (refusal(403, "AccessDenied", lambda request: request.method != "GET"), "AccessDenied"),
@@ -270,7 +270,7 @@ def test_a_server_that_ignores_conditions_gets_no_records(proxy, tiered, admin_o
 
 
 def test_a_server_that_rejects_quoted_etags_gets_each_segment_once(proxy, tiered, admin_of):
-    """Ceph RGW does that."""
+    """Ceph RGW rejects a quoted ETag in `If-Match`."""
     proxy.fault = refusal(412, "PreconditionFailed", lambda request: '"' in request.headers.get("if-match", ""))
     broker, records = tiered(), numbered(3)
     admin = admin_of(broker)
@@ -385,7 +385,7 @@ def test_https_mistakes_are_reported(proxy, name, endpoint, authority, says):
     ("kind", "way"), [(Minio, "IRSA"), (Minio, "Pod Identity"), (FakeGcs, "Google"), (Azurite, "Azure")]
 )
 def test_workload_identity_provides_credentials(request, name, tmp_path, kind, way):
-    """The proxy acts as the cloud's token exchange, and checks that the next request has the credentials."""
+    """The proxy acts as the cloud's token service, and checks that the broker uses the issued credentials."""
     proxy = Proxy(types.SimpleNamespace(scheme=kind.scheme, path=kind.path, root=tmp_path, forward=None))
     request.addfinalizer(proxy.close)
     (tmp_path / "token").write_text("of-the-pod")

@@ -1,4 +1,7 @@
-"""The commit interval in `milena.offsets.reached`, by which `milena health` judges a group without members."""
+"""The virtual group config `milena.offsets.reached` reports how often a group commits.
+
+`milena health` uses that interval to decide whether a group without members is stalled.
+"""
 
 import json
 import struct

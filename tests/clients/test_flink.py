@@ -69,7 +69,9 @@ def test_a_job_fails_and_is_killed_and_copies_each_record_once(broker, admin, na
 @pytest.mark.own_broker
 @pytest.mark.parametrize("names", ["INCREMENTING", "POOLING"])
 def test_each_record_is_copied_once_when_brokers_are_killed_in_a_transaction(three, admin_of, name, tmp_path, names):
-    """The job survives the first kill of the brokers, fails over after the second, and is killed with the third."""
+    """Kills the brokers 3 times. The job continues after the first kill, fails over after the second, and is itself
+    killed at the third.
+    """
 
     def send(*values):
         records = [Record(value.encode(), partition=at % PARTITIONS) for at, value in enumerate(values)]
@@ -84,7 +86,7 @@ def test_each_record_is_copied_once_when_brokers_are_killed_in_a_transaction(thr
         assert copied() == sorted(sent)
 
     def pause_in_transaction(step):
-        """Returns once the output topic has an uncommitted record. The job continues when the file is deleted."""
+        """Pauses the job with an uncommitted record in the output topic. Delete the returned file to resume the job."""
 
         def is_written():
             logs = [log for at in range(PARTITIONS) for log in three.segments(f"{name}-out", at)]
@@ -123,7 +125,7 @@ def test_each_record_is_copied_once_when_brokers_are_killed_in_a_transaction(thr
         pause.unlink()
         job = copy(newest_checkpoint(checkpoints), log="second")
         wait_for_copy()
-        # Duplicates from the restore would be committed no later than these records.
+        # If the restore had produced duplicates, they would be visible by the time these records are.
         send("last-0", "last-1")
         wait_for_copy()
     finally:

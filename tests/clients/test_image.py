@@ -80,7 +80,7 @@ def test_a_compose_file_with_health_checks_a_container_that_makes_topics_and_a_v
     inner, outer, controller = ports(3)
     server = f"--bootstrap-server kafka:{inner}"
     create = f"kafka-topics {server} --create --if-not-exists --topic greetings --replication-factor 1 --partitions 2"
-    # The tool waits for the broker, as Kafka's does.
+    # Start this container first: `kafka-topics` waits for the broker, as Apache Kafka's tool does.
     init = container().start("/bin/sh", "-c", f"{create} && {create} && cub kafka-ready -b kafka:{inner} 1 60")
     more = {
         "CLUSTER_ID": CLUSTER_ID,
@@ -128,7 +128,8 @@ client.start(timeout=120)
 print(*client.get_children("/brokers/ids"))
 """
 RUNNING = "Transitioning from RECOVERY to RUNNING"
-# For each module: its script before and after it exports the addresses, and the log line that it waits for.
+# For each Testcontainers module: the parts of its start script before and after it exports the advertised
+# listeners, and the log line that it waits for.
 MODULES = {
     "Apache's image": ("", "/etc/kafka/docker/run", RUNNING),
     "Confluent's, with ZooKeeper": (
@@ -161,7 +162,8 @@ def test_the_start_script_of_testcontainers(container, module):
     if "zookeeper" in before:
         assert kafka.must(f"cub zk-ready localhost:{zookeeper} 60 && echo ruok | nc localhost {zookeeper}") == "imok"
         assert subprocess.check_output([venvs.python("kazoo-2.11.0"), "-c", BROKER_IDS, str(zookeeper)]) == b"1\n"
-        # The Rust module sets the mapped port after the start.
+        # Testcontainers for Rust adds the published port to `advertised.listeners` after the broker has
+        # started.
         told = f"advertised.listeners=[PLAINTEXT://127.0.0.1:{outer},BROKER://localhost:{inner}]"
         entity = "--entity-type brokers --entity-name 1"
         kafka.must(f"kafka-configs --alter --bootstrap-server 0.0.0.0:{inner} {entity} --add-config {told}")
@@ -227,7 +229,7 @@ def test_authentication_and_acls(container):
     writes_and_reads(port, **as_alice)
     assert kafka.stop() == 0 and "se=cret" not in kafka.log()
 
-    # After this start, alice is no longer configured.
+    # This start lacks the argument that configured alice, so she can no longer authenticate.
     kafka.start().wait_for(STARTED)
     kafka.put("/tmp/alice", f'{settings}{PLAIN_MODULE} username="alice" password="a";')
     refused = kafka.exec(f"kafka-topics --bootstrap-server localhost:{port} --command-config /tmp/alice --list")
@@ -277,7 +279,8 @@ def test_three_containers_are_one_cluster(container):
 def with_zookeeper(port, connect, node=None, **more):
     return {
         "KAFKA_ZOOKEEPER_CONNECT": connect,
-        # Very generous, because a broker starts as a single broker after this timeout.
+        # Use a long timeout, because a broker that has not reached ZooKeeper by then starts as a one-broker
+        # cluster.
         "KAFKA_ZOOKEEPER_CONNECTION_TIMEOUT_MS": wait.PATIENCE * 1000,
         "KAFKA_ADVERTISED_LISTENERS": f"PLAINTEXT://127.0.0.1:{port}",
         "KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS": 1,
@@ -315,7 +318,7 @@ def test_brokers_join_through_a_controller_and_keep_their_data_in_any_start_orde
     for topic, value in [("greetings", "hello\n"), ("copied", "on both\n")]:
         assert kcat(own[3], "-C", "-t", topic, "-c", "1").stdout == value
 
-    # Re-create the host container without its volume.
+    # Re-create the container that stores both brokers' data, this time without that data.
     assert host.stop() == 0
     broker(5, *own[:2]).start()
     assert guest.process.wait(wait.PATIENCE) != 0 and "does not have this broker's previous data" in guest.log()

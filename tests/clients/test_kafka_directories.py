@@ -29,7 +29,7 @@ def kafka(request):
 
 
 def stop(kafka):
-    """Stops Kafka and its clients, because it restarts on another port."""
+    """Stops Kafka. Also stops its clients, because Kafka will restart on another port."""
     kafka.stop()
     close_orphans()
 

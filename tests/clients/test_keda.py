@@ -10,7 +10,8 @@ from harness.driver import DRIVERS
 from harness.records import Record
 from test_groups import shares
 
-# Sarama with KEDA's default version, Sarama with a version from the trigger, and the kafka-go scaler.
+# KEDA's scalers as (library, Kafka version): Sarama with KEDA's default version, Sarama with a version set in
+# the ScaledObject's trigger, and kafka-go.
 SCALERS = [("sarama", "1.0.0"), ("sarama", "3.6.0"), ("kafka-go", "")]
 NO_OFFSET = -1
 
@@ -40,8 +41,8 @@ def test_both_scalers_see_offsets_and_ends(three, admin_of, name):
     for scaler in SCALERS:
         assert ask(scaler, three, group, topic) == {topic: expected}
 
-    # Without a topic, the kafka-go scaler describes the members, and can only parse subscriptions up to Sarama's
-    # version 1.
+    # If no topic is given, the kafka-go scaler finds the topics in the members' subscriptions. It can only
+    # parse subscription versions up to 1, so use a Sarama member, which sends version 1.
     member = clients.BY_NAME["Sarama 1.50.3"].member(three.bootstrap, "m", group, topic, auto_commit=False)
     try:
         shares(admin, group, [3])

@@ -135,7 +135,7 @@ def test_failed_disk_affects_only_its_partitions(three_disks, admin_of, name):
     assert {part for part, (code, _) in codes.items() if code} == lost, codes
     assert describe(broker)[paths[1]][0], "the offline directory is reported"
 
-    # With the disk back, its partitions have all acknowledged records.
+    # After the disk is mounted again, its partitions still have every acknowledged record.
     assert broker.stop() == 0
     paths[1].unlink()
     disks[1].mount_again()
@@ -238,7 +238,7 @@ def test_move_is_throttled_and_the_rate_can_change(start_broker, admin_of, tmp_p
     broker = start_broker(data_dir=f"{paths[0]},{paths[1]}")
     admin, count = admin_of(broker), 100
     admin.create(name)
-    # Batches are copied whole, so write many small ones.
+    # The throttled move copies whole batches, so write many small batches.
     values = [b"%d" % index + os.urandom(40_000) for index in range(count)]
     with wire.Connection(broker.bootstrap) as connection:
         assert all(connection.produce(name, 0, wire.batch([value]))[0] == 0 for value in values)
@@ -341,7 +341,7 @@ def test_unreadable_disk_moves_leadership(three_brokers, admin_of, name):
     broker, disk = three_brokers
     admin, partitions, records = admin_of(broker), 6, 240
     admin.call("create_topic", topic=name, partitions=partitions, replicas=3)
-    # More data than is served from memory.
+    # Write more data than the broker keeps in memory, so that fetches must read the disk.
     values = [Record(b"%d" % index + b"x" * 20000, partition=index % partitions) for index in range(records)]
     admin.produce(name, values, acks="all", idempotent=True)
     logs = list(disk.path.glob(f"{name}-*/*.log"))

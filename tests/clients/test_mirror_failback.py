@@ -43,12 +43,13 @@ def there_and_back(source, here, admin_of, meanwhile=lambda: None):
     here.serves("Source")
     ends = [offset(source, "orders", index) for index in range(3)]
     assert ends == [offset(here, "orders", index) for index in range(3)]
-    # A coordinator that was killed may write its last markers again.
+    # Allow one extra offset, because a killed transaction coordinator may write its last markers again.
     assert ends[0] in (24, 25) and ends[1:] in ([11, 1], [12, 1])
     assert committed(there, "orders", range(3)) == committed(ours, "orders", range(3))
     assert committed(there, "new") == committed(ours, "new") != []
     assert there.call("describe_config", topic="new")["segment.ms"][0] == "700000"
-    # The producer keeps its sequence numbers, and the source serves both topics.
+    # After the failback, the idempotent producer's sequence numbers stay valid, and the source serves both
+    # topics.
     assert ours.produce("orders", numbered(1), idempotent=True) == [[0, ends[0]]]
     assert there.produce("new", numbered(1)) == [[0, 4]]
     here.has(source, "new")
@@ -97,7 +98,7 @@ def test_failback_is_refused_after_a_direct_write_to_the_source(own_broker, admi
 def test_first_cluster_mirrors_the_cluster_that_took_over(admin_of):
     second_port = wait.free_ports()
     first = Mirroring(f"127.0.0.1:{second_port}")
-    # The same cluster, before it has a KafkaMirror.
+    # `before` is the first cluster (same data directory and port), but without its KafkaMirror.
     before = Broker(data_dir=first.data_dir, port=first.port)
     second = Mirroring(before)
     second.port = second_port

@@ -72,7 +72,7 @@ def fetch_offset(server, group, topic):
 
 
 def has_copied(here, group, topic, lag):
-    """Waits until the locally stored offset gives the group this lag. None means that no offset is stored."""
+    """Waits until the offset that the mirror copied gives the group this lag. None means that it copied no offset."""
     wait.until(lambda: here.metric("milena_consumer_group_lag", group=group, topic=topic) == lag, f"a lag of {lag}")
 
 
@@ -303,7 +303,8 @@ def test_producer_fenced_on_the_source_stays_fenced(source, name):
         transact(zombie, name, b"first", True)
         transact(BY_NAME[LIBRDKAFKA].driver(source.bootstrap), name, b"second", True)
         here.cut()
-        # If the source cannot report the epoch, the transactional ID gets a new producer ID.
+        # The old producer is fenced. If the source cannot report the producer epoch, the transactional ID
+        # gets a new producer ID instead, which gives the second error.
         with pytest.raises(ClientError, match="(?i)fenced|INVALID_PRODUCER_ID_MAPPING"):
             transact(zombie, name, b"never", True)
         with contextlib.closing(BY_NAME[LIBRDKAFKA].open(here.bootstrap)) as successor:
@@ -381,7 +382,7 @@ def test_idle_groups_follow_a_source_that_does_not_list_them(start_broker, name)
     member.sync()
 
     def hide_idle(response):
-        # The active group commits and becomes idle between two of the mirror's comparisons.
+        # The active group commits and loses its last member between two of the mirror's offset syncs.
         if is_leaving.is_set() and not has_left.is_set():
             member.leave()
             there.commit(seen, name, 0, 5)

@@ -1,4 +1,4 @@
-"""Checks that block a mirror's cutover, and what the cutover's last comparison copies."""
+"""Preflight checks that block a mirror's cutover, and the changes that the final sync of a cutover copies."""
 
 import json
 
@@ -28,7 +28,7 @@ def conditions(here):
 
 
 def is_blocked(here, reason):
-    """Requests the cutover and waits until the mirror refuses it without having started a round."""
+    """Requests the cutover and waits until the mirror rejects it with `reason`, without having attempted it."""
     here.set_serving("Here")
     wait.until(lambda: conditions(here)["Ready"]["reason"] == reason, f"Ready to say {reason}")
     assert here.status()["phase"] == "Following" and "CutGivenUp" not in here.output()
@@ -205,7 +205,7 @@ def test_missed_tombstones_block_the_cutover_across_restarts(start_broker):
         here.restart()
         is_blocked(here, "TombstonesMissed")
         assert b"deleted" in keys(Admin(here.bootstrap))
-        # While the topic is excluded, a client deletes only the copy.
+        # While the mirror excludes the topic, deleting it here leaves the source's topic intact.
         here.apply(topics=["!state"], serving="Source")
         here.is_ready()
         Admin(here.bootstrap).call("delete_topic", topic="state")

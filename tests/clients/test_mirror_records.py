@@ -23,7 +23,8 @@ DELETE_RECORDS, NOT_ENOUGH_REPLICAS = 21, 19
 SMALL = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
 TIERED_SOON = {"remote.log.manager.task.interval.ms": 200, "milena.remote.segment.ms": 300, "log.segment.delete.delay.ms": 0}
 SOURCES = ["Milena", *(pytest.param(release, marks=pytest.mark.long) for release in mirror.RELEASES)]
-# Adds a listener with TLS and SASL to the Apache Kafka sources that can read PEM.
+# Broker config that adds a SASL_SSL listener to an Apache Kafka source. The release must support PEM
+# keystores.
 SECURED = """
 listeners=PLAINTEXT://127.0.0.1:{{port}},CONTROLLER://127.0.0.1:{{controller}},SASL_SSL://127.0.0.1:{{spare}}
 advertised.listeners=PLAINTEXT://127.0.0.1:{{port}},SASL_SSL://localhost:{{spare}}
@@ -230,7 +231,7 @@ def test_markers_of_the_source_do_not_fence_the_coordinator_here(start_broker, n
         admin.call("transaction", id=name, topic=name, records=[Record(value).wire()], offsets=[], commit=True)
 
     transact(there, b"first")
-    # An election gives the source's coordinator a higher epoch.
+    # Restart each source broker, so that its transaction coordinator gets a higher epoch.
     for broker in range(3):
         order(source, "stop", broker)
         order(source, "start", broker)
@@ -271,7 +272,7 @@ def test_a_writer_at_the_source_is_noticed(source, name):
 
 @pytest.mark.long
 def test_cutover_waits_for_a_writer_at_the_source(own_broker, name):
-    """Marked long, because the cutover proceeds if the machine stalls the writer for half a second."""
+    """Marked `long` because it depends on timing: if the writer stalls for half a second, the cutover proceeds."""
     Admin(own_broker.bootstrap).create(name)
     with mirroring(own_broker, name) as here:
         writer = Writer(own_broker, name)
@@ -415,12 +416,14 @@ def test_mirroring_is_throttled_and_lag_is_reported(own_broker, name):
     there.create(name)
     for _ in range(3):
         there.produce(name, [Record(bytes(100_000), timestamp=int(time.time() - 3_600) * 1000)])
-    # At this rate, the first batch uses up the quota for a day.
+    # At 1 byte per second, the first 100 KB batch uses up the quota for a day, so the other two stay
+    # unmirrored.
     with mirroring(own_broker, name, bytesPerSecond=1) as here:
         wait.until(lambda: here.metric("milena_mirror_lag_records", topic=name) == 2, "lag")
         assert here.metric("milena_mirror_lag_seconds", topic=name) >= 3_600
         wait.until(lambda: here.status().get("recordsBehind") == 2, "lag in the status")
-        # A group's committed offset may be one that is not mirrored yet.
+        # Fetching at an offset that is not mirrored yet must not fail, because a group may have committed
+        # that offset.
         head, body = struct.pack(">iiiib", -1, 0, 0, 1 << 20, 0), struct.pack(">iqi", 0, 3, 1 << 20)
         assert mirror.ask_leader(here, mirror.FETCH, 4, head, name, body)
         here.apply(bytesPerSecond=None)

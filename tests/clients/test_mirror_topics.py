@@ -282,14 +282,15 @@ def test_several_vanished_topics_stop_the_mirror_until_confirmed(own_broker, adm
 
 
 def test_source_that_lost_its_logs_moves_no_offset_and_empties_no_log(start_broker, admin_of):
-    """The source keeps its topic ids, so only the records show what happened."""
+    """The source keeps its topic IDs, so the mirror can detect the loss only from the records."""
     source = start_broker(config=SMALL)
     admin_of(source).produce(admin_of(source).create("orders"), numbered(3))
     commit(source, "orders", 2)
     with Mirroring(source, config=SMALL) as here:
         here.has(source, "orders")
         copies = here.data_dir / "__consumer_offsets-0"
-        # Offset and leader epoch. The first copy may be lower, because it is capped at the log end here.
+        # Wait for committed offset 2 with leader epoch -1. The mirror may first store a lower offset, because
+        # it caps offsets at the local log end.
         copied = re.compile(b"readers.*" + re.escape(struct.pack(">qi", 2, -1)), re.DOTALL)
         wait.until(lambda: any(copied.search(path.read_bytes()) for path in copies.glob("*.log")), "the offset")
         source.stop()
@@ -326,7 +327,8 @@ def test_records_written_during_a_claim_are_kept(own_broker, admin_of, brokers):
         records = here.data_dir / "__cluster_metadata-1/mirrors/all.yaml"
         claiming = re.compile(r'round"?: ?[1-9]')
         here.apply(topics=["*"])
-        # One topic is written before the claim, most of them during it, and the last one after it.
+        # The mirror takes over (claims) the existing local topics. Write to one topic before that, to most of
+        # them during it, and to the last one after it.
         for name in names:
             if name == names[1]:
                 wait.until(lambda: claiming.search(records.read_text()), "the claim", every=0.001)

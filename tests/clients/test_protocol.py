@@ -169,7 +169,7 @@ WRONG_SETTINGS = {
     "streams.task.offset.interval.ms": "1",
     "errors.deadletterqueue.topic.name": "__dead",
 }
-# The sorted error codes of each response.
+# The expected error codes of each response, sorted, by the name of the step.
 CODES = {
     "any broker": [0],
     "this broker": [0],

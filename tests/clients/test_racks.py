@@ -16,7 +16,7 @@ RECORDS, SIZE = 500, 4000
 
 @pytest.fixture
 def brokers(start_broker):
-    """3 brokers in the racks a, b and c. `figures` is the metrics port of the first."""
+    """3 brokers in the racks a, b and c. The attribute `figures` is the first broker's metrics port."""
     figures = wait.free_ports(1)
     broker = start_broker(
         config={"broker.rack": "a,b,c", "replica.selector.class": RACK_AWARE},

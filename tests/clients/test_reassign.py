@@ -43,9 +43,9 @@ def plan(topic, assignment):
 
 
 def wait_at_every_broker(three, topic, holds):
-    """Waits until every broker shows a replica change.
+    """Waits until the replica assignment in every broker's metadata satisfies `holds`.
 
-    Each first opens or closes its logs, and the tool may ask any.
+    A broker reports a change only after it has opened or closed the logs, and Kafka's tool may ask any broker.
     """
     for address in three.addresses:
         with messages.Client(address) as client:

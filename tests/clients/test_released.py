@@ -13,7 +13,10 @@ ARCHIVES = sorted(released.ARCHIVES.glob("*.tar.xz"))
 
 
 def unpack(archive, folder):
-    """Unpacks an archive and removes the recorded inodes, so that it is not detected as a restored backup."""
+    """Unpacks an archived data directory.
+
+    Removes the inode numbers that the broker recorded in it, or the broker would treat it as a restored backup.
+    """
     with tarfile.open(archive) as packed:
         packed.extractall(folder, filter="data")
     for noted in folder.rglob("log-generation"):

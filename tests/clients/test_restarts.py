@@ -56,7 +56,7 @@ def test_new_members_take_the_places_of_old_ones(client, own_broker, admin_of, n
         shares(admin, group, [2, 2])
         before = read_by(members, admin, topic, "before")
         set_grace(own_broker, group, 1_800_000)
-        # The log is written in order, so all earlier rebalances are logged before this line.
+        # Wait for the broker to log the config change. All earlier rebalances have been logged by then.
         own_broker.says(f"group/{group}", "milena.restart.grace.ms")
         so_far = rebalances(own_broker)
 

@@ -60,7 +60,7 @@ def play(port, steps):
 
 
 def later(client):
-    """Reauthenticates again, first within 1 second of the last time, which is rejected, and then after it."""
+    """Sends two more SaslHandshakes: one within 1 second of the last, which must fail, and one after that second."""
     before, answer = client.chosen_at, client.choose("PLAIN")
     if time.monotonic() - before >= 1:
         raise TooSlow
@@ -69,7 +69,7 @@ def later(client):
     return client.choose("PLAIN")
 
 
-# Each step with Kafka's response. The connection may be closed at the last step.
+# Scenarios, each a list of (step, Kafka's response). The broker may close the connection at the last step.
 PLAIN_STEPS = {
     "a login": [
         (lambda one: one.choose("PLAIN"), (0, 1)),
@@ -108,7 +108,7 @@ PLAIN_STEPS = {
     ],
     "another mechanism": [(lambda one: one.choose("SCRAM-SHA-256"), (33, 1)), (Client.is_served, False)],
     "a request first": [(Client.is_served, False)],
-    # Kafka returns the error in the response format of that request.
+    # Kafka rejects an ordinary request during authentication with an error in that request's response format.
     "a request in between": [
         (lambda one: one.choose("PLAIN"), (0, 1)),
         (lambda one: (one.is_served(), one.is_served())[1], False),

@@ -96,7 +96,7 @@ def test_kafkaschemas_of_a_file_are_registered_or_refused(tmp_path):
         file.write_text("\n---\n".join(map(json.dumps, objects)))
 
     def start_and_stop():
-        """Runs the broker once, and returns its output about KafkaSchemas and the registered versions."""
+        """Starts and stops the broker. Returns its output lines about KafkaSchemas, and the subject's versions."""
         broker.log.write_text("")
         broker.start()
         said = [line for line in broker.says("Stop with Ctrl-C").splitlines() if line.startswith("kafkaschema/")]

@@ -137,7 +137,7 @@ def test_schemas_produced_directly_to_the_topic_are_loaded(shared, name):
 
 @pytest.mark.long
 def test_no_id_is_assigned_twice_while_leaders_change(start_broker, admin_of):
-    """The first running broker serves requests. It sometimes leads the topic, and otherwise forwards writes."""
+    """The first running broker serves the registry. It forwards writes whenever it does not lead `_schemas`."""
     registry = Registry()
     broker = start_broker(arguments=["--brokers", "3", *registry.arguments])
     settings = {"cleanup.policy": "compact"}
@@ -207,7 +207,7 @@ def test_mirrored_registry_is_read_only_until_the_cutover(start_broker):
 
 
 def test_validation_requires_a_schema_of_the_topics_subject(start_broker, admin_of):
-    """Schemas are registered on a broker other than the topic's leader, so the leader has to refresh its copy."""
+    """Schemas are registered on a broker other than the topic's leader, so the leader must refresh its schemas."""
     registry = Registry()
     broker = start_broker(arguments=["--brokers", "2", *registry.arguments])
     settings = {"confluent.value.schema.validation": "true"}
@@ -321,7 +321,7 @@ def test_wrong_credentials_are_rejected_and_missing_ones_are_anonymous(guarded, 
     stranger = issuer.certificate(tmp_path, "alice", issuer.authority(tmp_path), "/O=Shop/CN=alice")
     with pytest.raises(OSError):
         guarded.client(certificate=stranger).ask("GET", "/subjects")
-    # Without TLS, only the unauthenticated listener applies, so credentials are ignored.
+    # Without TLS, the registry ignores credentials and treats the client as anonymous.
     for anonymous in (guarded.client(), Registry(guarded.registry, Authorization=basic("admin", PASSWORD))):
         assert anonymous.refusal("POST", "/subjects/orders-value/versions", avro("Order")) == 40301
 

@@ -62,7 +62,7 @@ def start_worker():
 
 
 def share_partitions(queue):
-    """Returns Milena's report of the group's in-flight records."""
+    """Returns the group's in-flight records, from the virtual config `milena.share.partitions`."""
     group = {"ResourceType": shares.GROUP, "ResourceName": queue.name, "ConfigurationKeys": ["milena.share.partitions"]}
     answer = shares.call(queue.bootstrap, "DescribeConfigs", 4, Resources=[group])
     return json.loads(answer["Results"][0]["Configs"][0]["Value"])
@@ -198,7 +198,7 @@ def test_partitions_with_a_backlog_take_turns(milena, name):
         answer = member.send("ShareFetch", Topics=both, MaxWaitMs=100, MaxRecords=1, **RECORD_LIMIT)
         found = [partition for topic in answer["Responses"] for partition in topic["Partitions"]]
         served.extend(partition["PartitionIndex"] for partition in found if partition["AcquiredRecords"])
-        # Each round advances the session epoch by 2.
+        # Send an empty acknowledgement, so that the session epoch advances by 2 between fetches.
         member.acknowledge()
         return served[-4:] == [0, 1, 0, 1]
 
@@ -279,7 +279,7 @@ def test_aborted_records_are_left_out(server, name):
         wait.until(is_written, "the records")
         producer = passed("EndTxn", 5, Committed=is_committed, **producer)
     member, offsets = Member(queue), []
-    # Only Kafka lets consumers acquire markers.
+    # Kafka lets share consumers acquire the offsets of transaction markers. Milena skips them.
     markers = [2, 5, 8, 11] if isinstance(server, Kafka) else []
     expected = sorted([3, 4, 9, 10, *markers])
     while expected[-1] not in offsets:
@@ -502,7 +502,7 @@ def test_records_stay_in_flight_while_their_dead_letter_topic_is_unavailable(sta
     wait.until(lambda: queue.start_offset() == 1, "the record to be archived")
     assert metric(http, "milena_share_lost_dead_letters_total") == 0
 
-    # A dead letter is only dropped if the group's config changes.
+    # A record that waits for the dead-letter topic is dropped only if the group's config changes.
     reject_while_unavailable(1)
     config = {"Name": "errors.deadletterqueue.topic.name", "Value": ""}
     group = {"ResourceType": shares.GROUP, "ResourceName": name, "Configs": [config]}

@@ -13,7 +13,8 @@ from harness.shares import ACCEPT, Member, Queue
 
 pytestmark = pytest.mark.own_broker
 
-# Kafka 4.4's recorded responses to `converse`. The long test checks them against a real Kafka.
+# Kafka 4.4's recorded responses to the requests in `converse`. A test marked `long` checks them against a
+# real Kafka.
 KAFKA_ANSWERS = Path(__file__).with_name("share_group_answers.json")
 # Sessions and locks must not expire on a slow machine.
 SETTINGS = {
@@ -43,7 +44,7 @@ def without_epochs(answer):
 
 
 def converse(queue):
-    """Runs all steps and returns their responses by name."""
+    """Sends a fixed sequence of share group requests and returns the responses by step name."""
     said = {}
     group, nobody = ShareGroup(queue), ShareGroup(queue, "nobody")
     queue.create("mail", 2)

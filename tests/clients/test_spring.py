@@ -14,7 +14,7 @@ def squares(partition):
 
 
 def is_through(admin, name):
-    """Returns whether the group has committed all numbers. Their squares are in the same transactions."""
+    """Returns whether the group has committed the whole input, which implies that the output is committed too."""
     numbers = admin.read_all(f"{name}-numbers", range(PARTITIONS))
     last = {record.partition: record.offset for record in numbers}
     return len(numbers) >= COUNT and all(

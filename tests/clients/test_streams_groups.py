@@ -15,8 +15,8 @@ from test_streams import INPUTS, await_outputs, nothing_missing_nothing_twice, s
 
 pytestmark = pytest.mark.own_broker
 
-# Kafka 4.4's recorded responses to `converse`. The long test checks them against a real Kafka, and writes the file if
-# it is missing.
+# Kafka 4.4's recorded responses to the requests in `converse`. A test marked `long` checks them against a
+# real Kafka, and writes the file if it is missing.
 KAFKA_ANSWERS = Path(__file__).with_name("streams_group_answers.json")
 PLUGIN = "org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin"
 # Assignments are not delayed, and sessions do not expire on a slow machine.
@@ -253,7 +253,7 @@ def conversions(server):
 
 
 def converse(server):
-    """Runs all steps and returns their responses by name."""
+    """Sends a fixed sequence of Streams group requests and returns the responses by step name."""
     # Kafka's coordinators learn of topics later than clients do, so create these before any coordinator exists.
     StreamsGroup(server.bootstrap, "").create_topics(two=2, three=3, four=4, counts=4)
     talks = (bad_requests, bad_topologies, members, internal_topics, static_members, conversions)

@@ -31,7 +31,7 @@ QUICK = {
     "remote.log.manager.task.interval.ms": 200,
     "milena.remote.segment.ms": 300,
     "milena.remote.delete.delay.ms": 1000,
-    # Restore points would keep deleted objects for a week.
+    # Expire restore points immediately. By default they keep deleted objects in the bucket for a week.
     "milena.backup.interval.ms": 500,
     "milena.backup.retention.ms": 0,
     "log.segment.delete.delay.ms": 0,
@@ -148,7 +148,7 @@ class Cluster:
         return struct.unpack_from(">h", response, response.index(self.topic.encode()) + len(self.topic) + 8)[0]
 
     def restart_with(self, mistake):
-        """Restarts the brokers with a mistake that hides the bucket, and returns a function that undoes it."""
+        """Restarts the brokers with a misconfigured or incomplete bucket, and returns a function that fixes it."""
         brokers, away = self.brokers, self.bucket.with_name("away")
         right, at = list(brokers.arguments), brokers.arguments.index("--object-storage")
         if brokers.process:
@@ -214,7 +214,7 @@ def test_old_records_are_read_and_searched_in_the_bucket(cluster):
     one.brokers.restart(kill=True)
     assert [one.offset(at) for at in (EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, PENDING_UPLOAD)] == [0, 300, 299, 300]
     assert [one.offset(at) for at in (0, times[50], times[200], MAX_TIMESTAMP, now + 1)] == [0, 50, 70, 70, -1]
-    # Fetch v0 needs down-conversion, and this request has no wait time.
+    # The hardest case for a read from the bucket: Fetch v0 needs down-conversion, and the maximum wait is 0.
     place = wire.string(one.topic) + struct.pack(">iiqi", 1, 0, 0, 1 << 20)
     with one.leader() as leader:
         assert written[0] in leader.ask(FETCH, 0, struct.pack(">iiii", -1, 0, 0, 1) + place)
@@ -301,7 +301,7 @@ def test_a_compacted_topic_is_compacted_in_the_bucket(cluster):
     one.tier([Record(b"new", b"0"), Record(None, b"1")])
 
     def keys():
-        # A tombstone is only removed by a later cleaning.
+        # Write another record to trigger another compaction, because the first one keeps the tombstone.
         one.tier([Record(b"again", b"3")])
         return [(record.key, record.value) for record in one.admin.read_all(one.topic)]
 
@@ -427,7 +427,7 @@ def test_a_compacted_topic_keeps_its_keys_and_tombstones_when_tiering_is_switche
         except FileNotFoundError:
             return False
 
-    # A tombstone survives the first cleaning in any case.
+    # Compact several times, because the first compaction always keeps a tombstone.
     for value in (b"first", b"second", b"third"):
         two.admin.produce(two.topic, [Record(value, b"other")])
         wait.until(lambda value=value: is_cleaned(value), "both replicas to be compacted")
@@ -477,7 +477,7 @@ def test_partitions_that_the_previous_release_tiered_are_recognized(released_clu
     """Offsets 0 to 4 of `orders` are only in the bucket, and tiering was then switched off. `plain` was never
     tiered, and retention has deleted its 5 records."""
     one = released_cluster("without-remote-state")
-    # The first start of this release already has the mistake.
+    # The bucket is already misconfigured when the upgraded broker starts for the first time.
     undo = one.restart_with(mistake)
     check_consumers_wait(one, MISTAKES[mistake])
     undo()
@@ -503,7 +503,7 @@ def test_a_broker_without_tiered_replicas_does_not_claim_a_wrong_prefix_after_an
 
 @pytest.mark.long
 def test_nearly_full_disk_deletes_uploaded_segments(cluster, tmp_path):
-    # The free space above the reserve is smaller than the reserve itself.
+    # Reserve two thirds of the free space, so that the broker considers the disk nearly full.
     one = cluster(log_dir_reserved_bytes=shutil.disk_usage(tmp_path).free * 2 // 3)
     one.create(local_retention_bytes=-1)
     assert one.tier(numbered(5)) == one.values()
@@ -579,7 +579,8 @@ def test_every_record_is_accounted_for_while_leaders_are_killed(cluster, faults)
         flood.call("flood", name="flood", topic=three.topic, partitions=3, pause=0.002)
         updates.start()
         for number in range(faults):
-            # Strike right after an object is added or deleted, when the manifest may not reflect it yet.
+            # Inject the fault right after an object is added or deleted, when the manifest may not reflect it
+            # yet.
             for _ in range(chance.randint(1, 4)):
                 before = three.objects()
                 wait.until(lambda before=before: three.objects() != before, "a change in the bucket", every=0.001)

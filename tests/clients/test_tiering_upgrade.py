@@ -52,7 +52,10 @@ spec:
 
 
 class Cluster:
-    """The brokers take a folder as their bucket from the environment, and never use the URL in the KafkaCluster."""
+    """An operator and 3 brokers, run as local processes.
+
+    The brokers use a directory from their environment as the bucket, and ignore the URL in the KafkaCluster.
+    """
 
     def __init__(self, plane):
         self.plane, self.port, self.internal_port = plane, wait.free_ports(), wait.free_ports()

@@ -64,7 +64,7 @@ def test_configs_of_brokers(own_broker):
     brokers = ["--entity-type", "brokers"]
     tool("--alter", *brokers, "--entity-default", "--add-config", "log.cleaner.threads=2")
     tool("--alter", *brokers, "--entity-name", 0, "--add-config", "log.cleaner.threads=3,log.retention.ms=60000")
-    # The same output as from Apache Kafka.
+    # Apache Kafka prints the same output.
     shown = """Dynamic configs for broker 0 are:
   log.cleaner.threads=3 sensitive=false synonyms={DYNAMIC_BROKER_CONFIG:log.cleaner.threads=3, \
 DYNAMIC_DEFAULT_BROKER_CONFIG:log.cleaner.threads=2, DEFAULT_CONFIG:log.cleaner.threads=1}
@@ -151,7 +151,7 @@ def test_features(broker):
 
 def test_groups(tool, admin, name):
     def groups(*arguments):
-        # The default timeout is 5 seconds.
+        # The tool's default timeout of 5 seconds is too short for a slow machine.
         return tool("groups", "--timeout", PATIENCE * 1000, *arguments)
 
     admin.create(name, partitions=1)

@@ -64,7 +64,7 @@ def test_kafka_topics(room: Room, admin_of, name: str) -> None:
     assert f"Topic '{name}' already exists" in topics(room, "--create", "--partitions", "1", *one).stdout
     grown = topics(room, "--alter", "--partitions", "3", "--topic", name)
     assert "Adding partitions succeeded!" in grown.stdout
-    # The result is an ordinary topic.
+    # A topic created through ZooKeeper works with Kafka clients like any other.
     admin = admin_of(room)
     assert len(admin.partitions(name)) == 3
     admin.produce(name, numbered(3))

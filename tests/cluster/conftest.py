@@ -69,6 +69,6 @@ def position(item):
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(items):
-    """Sorts the tests by `ORDER`. As a wrapper, it runs before pytest and the lanes regroup them."""
+    """Sorts the tests by `ORDER`. As a hook wrapper, it runs before pytest and harness/lanes.py regroup them."""
     items.sort(key=position)
     return (yield)

@@ -68,7 +68,7 @@ def logins(operator, tmp_path_factory):
 @pytest.mark.parametrize("clients", ["confluent-kafka-2.16.1", pytest.param("", marks=pytest.mark.long, id="all")])
 def test_each_mechanism(logins, clients):
     environment = {**os.environ, "MILENA_TEST_LOGINS": logins, "MILENA_TEST_VIA": f"{machine.TOOL} exec"}
-    # Those tests share one fixture, so additional workers would be idle.
+    # The selected client tests share one fixture, so additional xdist workers would be idle.
     environment["MILENA_TEST_WORKERS"] = "0"
     chosen = " and ".join(filter(None, ["test_a_client_logs_in", clients]))
     done = subprocess.run([CLIENTS, "test_authentication.py", "-k", chosen], text=True, capture_output=True, env=environment, check=False)

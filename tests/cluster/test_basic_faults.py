@@ -15,7 +15,7 @@ pytestmark = pytest.mark.long
 
 @pytest.fixture
 def writes(demo):
-    """A checker that writes to a topic of its own on all brokers."""
+    """Produces in the background to a topic that spans all brokers, and checks for lost records afterward."""
     demo.apply(topic("checked", partitions=6))
     demo.wait_ready("kafkatopic", "checked")
     with Checker("checked") as checker:
@@ -91,7 +91,7 @@ def test_api_server_down_for_a_minute(demo, writes):
     try:
         for _ in range(6):
             time.sleep(10)
-            # Brokers go on serving meanwhile.
+            # Brokers keep accepting writes while the API server is paused.
             writes.more(200)
     finally:
         machine.control_plane("kube-apiserver", signal.SIGCONT)

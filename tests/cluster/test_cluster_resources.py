@@ -84,7 +84,7 @@ def test_deleted_stateful_set_is_recreated(demo):
     def owners():
         return [pod["metadata"]["ownerReferences"][0]["uid"] for pod in demo.list("pods", "milena.dev/cluster=demo")]
 
-    # Kubernetes deletes the old one's pods a moment later.
+    # Kubernetes deletes the old StatefulSet's pods a moment later.
     until("the new StatefulSet owns all pods", lambda: len(owners()) == 3 and before not in owners())
     demo.wait_ready("kafkacluster", "demo")
 
@@ -154,7 +154,7 @@ def test_scale(operator, space):
     space.run("scale", "kafkacluster/small", "--replicas=1")
     space.wait_ready("kafkacluster", "small")
     until("one pod is left", lambda: len(pods(space)) == 1)
-    # It is blocked while a topic needs the broker, and the status says how to proceed.
+    # Scaling down is blocked while a topic needs the broker, and the status says how to proceed.
     space.run("scale", "kafkacluster/small", "--replicas=2")
     until("two brokers serve", lambda: space.get("kc", "small")["status"]["readyBrokers"] == 2)
     space.apply({**topic("spread", "small", 4), "spec": {"cluster": "small", "partitions": 4, "replicas": 2}})
@@ -162,7 +162,7 @@ def test_scale(operator, space):
     space.run("scale", "kafkacluster/small", "--replicas=1")
     condition = space.wait_reason("kafkacluster", "small", "ScaleDownBlocked")
     assert "set spec.brokers back to 2" in condition["message"]
-    # It stays blocked after an operator restart.
+    # Scaling down stays blocked after an operator restart.
     machine.kill_pod_process(operators.working(operator)["metadata"]["name"], operator.name)
     operators.await_decisions(space, "small")
     assert space.get("statefulset", "small")["spec"]["replicas"] == 2 == len(pods(space))
@@ -190,7 +190,7 @@ def test_volumes_that_cannot_grow_are_reported(space):
     space.patch("kafkacluster", "grows", {"spec": {"storage": {"size": "2Gi"}}})
     condition = space.wait_reason("kafkacluster", "grows", "StorageNotResized")
     assert "spec.storage.size" in condition["message"]
-    # Other changes are still applied.
+    # The failed resize does not block other changes to the spec.
     space.patch("kafkacluster", "grows", {"spec": {"config": {"log.retention.ms": 1000}}})
     until("the ConfigMap follows",
           lambda: "retention" in space.get("configmap", "grows")["data"]["broker.properties"])

@@ -239,7 +239,7 @@ def test_each_line_arrives_once_although_workers_are_killed(space, work):
             )
             == written
         )
-    # A file cannot take part in a transaction.
+    # Compare sets, because the file sink is not transactional and may write a line twice.
     until(
         "the sink has each line",
         lambda: set(lines(space, "out")) == set(written),
@@ -275,7 +275,7 @@ def test_connector_pause_stop_and_offset_changes(space, work):
     until("the sink resumes from its offset", lambda: lines(space, "again") == written, every=1)
     carry_out(space, "again", "reset-offsets", "true")
     until("the sink restarts from the beginning", lambda: lines(space, "again") == written * 2, every=1)
-    # The last of those hundred lines.
+    # Rewind the source connector to the last line of its input file.
     offsets = [
         {
             "partition": {"filename": "/files/in"},
@@ -336,7 +336,7 @@ def test_secrets_failures_and_deletions_leave_others_alone(space, work):
     )
     shell(space, "busybox mkdir /files/later")
     space.wait_ready("kafkaconnector", "hidden")
-    # Count only now, because adding a connector can rebalance the tasks.
+    # Count the source task's starts only now, because adding a connector can rebalance the tasks.
     starts = starts_of_source()
     assert starts > 0
     secret("/files/elsewhere")

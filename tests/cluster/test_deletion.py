@@ -1,6 +1,7 @@
-"""Deletion through kubectl or the Kafka API never hangs, and removes data only once it is recorded (rule 12).
+"""Deleting a topic through kubectl or the Kafka API never hangs.
 
-Topics deleted through Kubernetes are soft-deleted and can be restored.
+Brokers remove a topic's data only after its deletion is recorded in a KafkaPartitions resource (rule 12). Topics
+deleted through Kubernetes are soft-deleted and can be restored.
 """
 import json
 
@@ -121,7 +122,7 @@ def test_with_the_operator_gone(demo, operator):
     until("the topics are reported as missing", lambda: {kept, dropped} <= set(missing()))
     assert missing()[kept]["keepUntil"]
     until("a TopicMissing Event is recorded", lambda: "TopicMissing" in {event["reason"] for event in demo.events("demo")})
-    # One is adopted, with its records; the other is dropped.
+    # A new KafkaTopic adopts one missing topic with its records. An annotation drops the other.
     demo.apply(topic("kept", annotations={"milena.dev/topic-id": kept}))
     demo.wait_ready("kafkatopic", "kept")
     assert demo.get("kafkatopic", "kept")["status"]["topicId"] == kept

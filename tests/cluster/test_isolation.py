@@ -30,7 +30,10 @@ def members(demo):
 
 
 def members_after_a_false_lease(demo):
-    """Forges the brokers' Lease annotations, checks that replication still works, and returns the membership."""
+    """Forges the brokers' Lease annotations and checks that replication still works.
+
+    Returns the annotations in which the operator publishes the cluster's members.
+    """
     text = f"epoch=1 port=9091 key={FALSE_KEY}"
     for broker in range(3):
         demo.run("annotate", "--overwrite", "--as=tried-editor", "lease", f"demo-{broker}", f"milena.dev/internal-endpoint={text}")
@@ -50,7 +53,8 @@ def test_editor_cannot_forge_broker_membership(demo):
         until("the RoleBinding takes effect", lambda: may("tried-editor", "patch", "milena.dev/kafkatopics"))
         for resource in ("kafkapartitions", "kafkaclusters/status"):
             assert not may("tried-editor", "patch", f"milena.dev/{resource}"), resource
-        # Retry if the operator fails over meanwhile, because the new leader writes its own key.
+        # Retry if the operator fails over meanwhile, because its new leader changes the operator's key in the
+        # list of members.
         for _ in range(3):
             before, after = members(demo), members_after_a_false_lease(demo)
             assert after == {**known, OPERATOR: after[OPERATOR]} and FALSE_KEY not in after[OPERATOR]

@@ -60,7 +60,7 @@ def test_a_moved_cluster_has_its_records(space, disks, operator):
 
     with operators.away(operator):
         space.delete("kafkacluster", NAME)
-        # This Secret also owns the brokers. A running operator would delete it.
+        # The backup Secret is the second owner of the brokers' objects. A running operator would delete it.
         space.delete("secret", f"{NAME}-copies")
         until("the brokers are gone", lambda: not space.list("pods"))
         space.run("delete", KINDS, "--all")
@@ -69,7 +69,7 @@ def test_a_moved_cluster_has_its_records(space, disks, operator):
         if disk is not late:
             free(space, disk)
     space.apply(*manifests())
-    # One volume comes later than the others.
+    # Broker 2's volume is not available yet, so the topics must wait for it.
     for name in ("wide", "narrow"):
         until(f"{name} says which broker it waits for", lambda: "broker 2" in (space.ready("kafkatopic", name) or {}).get(
             "message", "") and space.ready("kafkatopic", name)["reason"] == "WaitingForRecords")

@@ -31,7 +31,10 @@ def load_example(bucket_folder: Path) -> list[dict]:
 
 
 def connect_as(space: Namespace, user: str, folder: Path) -> dict:
-    """Returns the options of `ask` for a user, once every broker accepts the user and shows it the topic `orders`."""
+    """Returns the keyword arguments with which `ask` connects as `user`.
+
+    First waits until every broker accepts the user and lists the topic `orders` for it.
+    """
     def save(name: str, text: str) -> str:
         path = folder / f"{user}-{name}"
         path.write_text(text)

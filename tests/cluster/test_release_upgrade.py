@@ -35,14 +35,14 @@ def images(space):
 
 
 def await_all(space, tag):
-    """Waits until every broker runs that version and is in sync."""
+    """Waits until every broker runs the image `tag` and all replicas are in sync."""
     until(f"every broker runs {tag}", lambda: images(space) == {tag})
     space.wait_ready("kafkacluster", "old")
     replicas.await_whole(space, "old")
 
 
 def test_upgrade_and_rollback_lose_nothing(release, space):
-    # The release ignores this config key. Later versions use it and restart brokers when it changes.
+    # The released version ignores this config key. Later versions use it and restart brokers when it changes.
     config = {"transaction.state.log.num.partitions": 5}
     space.apply(cluster("old", 3, config=config), topic("kept", "old", partitions=6, replicas=3, config={"min.insync.replicas": 2}))
     space.wait_ready("kafkatopic", "kept")

@@ -43,11 +43,12 @@ def test_scaling_moves_partitions(space):
     assert load(space, "grow") == {0: 12, 1: 12}
     bootstrap, values = f"grow-bootstrap.{space.name}.svc:9092", [f"value-{number}" for number in range(50)]
     write_and_read("many", values, bootstrap=bootstrap)
-    # A third broker takes its share, of the partitions of __consumer_offsets too.
+    # A third broker receives an even share of the replicas, including those of `__consumer_offsets`.
     total = sum(load(space, "grow").values())
     space.run("scale", "kafkacluster/grow", "--replicas=3")
     until("the new broker has its share", lambda: is_even(space, "grow", 3) and is_still(space, "grow"))
-    # The distribution can look even between moves, and a broker counts as settled once its last moves start.
+    # Check both conditions. Replicas can look evenly spread between two reassignments, and a broker is added
+    # to `settledBrokers` as soon as its last reassignments start.
     until("all brokers are settled", lambda: space.get("kafkacluster", "grow")["status"]["settledBrokers"] == [0, 1, 2]
           and is_still(space, "grow"))
     assert sum(load(space, "grow").values()) == total >= 24
@@ -104,7 +105,7 @@ def claim(space, name):
 
 
 def in_sync(space, name, broker):
-    """Returns, for each of a broker's partitions, the generation in its ISR entry, or None if it is out of sync."""
+    """Returns the ID of the broker's disk as recorded in the ISR of each of its partitions, or None if out of sync."""
     hosted = [text for text in states(space, name) if str(broker) in STATE.search(text)["replicas"].split(",")]
     return [(re.search(rf"isr=(?:\S*,)?{broker}\.([0-9a-f]+)-", text) or [None, None])[1] for text in hosted]
 
@@ -127,7 +128,7 @@ def test_the_disks_of_a_broker_are_replaced(space):
     operators.await_decisions(space, "fresh")
     assert claim(space, "data-fresh-1") == old
     assert space.get("pod", "fresh-1")["metadata"]["uid"] == pod
-    # With a second replica, the replacement completes automatically.
+    # Once the topic has a second replica, the broker's disks are replaced automatically.
     space.patch("kafkatopic", "single", {"spec": {"replicas": 2}})
     until("the broker is replaced",
           lambda: "milena.dev/replace-brokers" not in space.get("kafkacluster", "fresh")["metadata"]["annotations"])

@@ -92,7 +92,7 @@ def test_an_application_has_its_own_identity(shop, volume):
 def test_api_server_outage(shop, volume, tmp_path, minutes):
     """Existing and new clients keep working, and a restarted broker still authenticates and authorizes them."""
     write_and_read(shop, volume, f"before {minutes}")
-    # A token that no broker has seen before the outage.
+    # Prepare a token that brokers will first see during the API server outage.
     (tmp_path / "ca.crt").write_text((volume / "ca.crt").read_text())
     (tmp_path / "token").write_text(shop.run("create", "token", "orders", "--audience", "milena"))
     security = {"security_protocol": "SASL_SSL", "sasl_mechanism": "OAUTHBEARER", "ssl_cafile": str(volume / "ca.crt"),

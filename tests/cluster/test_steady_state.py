@@ -39,7 +39,10 @@ def work(operator):
 
 
 def await_renewals(demo, is_in_vain):
-    """Waits for `RENEWALS` renewals per broker, or until `is_in_vain` is true. Returns whether they all happened."""
+    """Waits until each broker has renewed its Lease `RENEWALS` times, and returns True.
+
+    Returns False early if `is_in_vain()` becomes true.
+    """
     seen = {f"leases demo-{broker}": set() for broker in range(3)}
 
     def are_renewed():
@@ -65,7 +68,8 @@ def test_no_writes_and_no_reconciles(demo, operator):
 
     def is_quiet():
         before = counts()
-        # Require a complete wait: the metrics can return to their old values if another replica led briefly.
+        # An aborted wait counts as not quiet, even if the counts match afterward. The operator's metrics can
+        # return to their old values if another operator replica led briefly.
         are_renewed = await_renewals(demo, lambda: not work(operator).items() <= before.items())
         after = counts()
         print("not quiet:", {name: (before.get(name), value) for name, value in after.items() if before.get(name) != value})

@@ -14,7 +14,7 @@ def test_spread_over_brokers(demo):
         leaders = list(ask("partitions", "spread").values())
         if sorted(leaders.count(broker) for broker in (0, 1, 2)) == [2, 2, 2]:
             return True
-        # A broker that was considered down at that moment gets no partitions, so try again.
+        # A broker that was considered down when the topic was created gets no partitions, so try again.
         demo.delete("kafkatopic", "spread")
         return False
 

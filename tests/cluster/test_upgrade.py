@@ -53,7 +53,7 @@ def test_upgrades_take_turns_and_pause_outside_window(space):
     space.apply(cluster("first", 2, upgrade={}), cluster("second", 2, upgrade={}), topic("kept", "second", 2, replicas=2))
     for name in ("first", "second"):
         space.wait_ready("kafkacluster", name)
-    # The first cluster blocks the second while it waits for its first upgraded broker.
+    # While cluster `first` waits for its first upgraded broker to be ready, cluster `second` cannot upgrade.
     change(space, "first", image=BROKEN)
     await_reason(space, "first", "Upgraded", "FirstBroker")
     change(space, "second", image=new)

@@ -13,7 +13,7 @@ from harness.secrets import entries
 from harness.wait import Refused, until
 
 NAME = "demo"
-# In Velero's order: those that it puts first, then all others by name.
+# Resource kinds in Velero's restore order: its high-priority kinds first, then all others by name.
 KINDS = ("persistentvolumeclaims", "roles", "serviceaccounts", "rolebindings", "secrets", "configmaps", "pods", "services",
          "controllerrevisions", "endpointslices", "kafkaclusters", "kafkapartitions", "kafkatopics", "kafkausers", "leases",
          "poddisruptionbudgets", "statefulsets")

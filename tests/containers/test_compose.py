@@ -195,7 +195,8 @@ def test_brokers_and_tools_use_zookeeper(project: Open, engine: docker.DockerCli
     files.run("up", "--detach", "--pull", "never")
     assert files.exit_code("topics") == 0
     assert "ReplicationFactor: 3" in files.exec("kafka-2", "kafka-topics --zookeeper zookeeper:2181 --describe")
-    # A container that has a broker's variables but runs no broker can change the running cluster.
+    # The `tools` container has a broker's environment variables but runs no broker. Its tools must still be
+    # able to change the running cluster.
     tool = "kafka-configs --zookeeper zookeeper:2181 --entity-type users --entity-name bob"
     files.exec("tools", f"{tool} --alter --add-config SCRAM-SHA-256=[password=builder]")
     assert "SCRAM-SHA-256" in files.exec("kafka-1", f"{tool} --describe")

@@ -50,7 +50,9 @@ def browser() -> Iterator[Browser]:
 
 @pytest.fixture
 def broker_ends() -> threading.Event:
-    """Set once a test is over and its broker ends, while the window still refreshes."""
+    """An event that is set when the test's broker stops. The browser may still poll it, so network errors are ignored
+    from then on.
+    """
     return threading.Event()
 
 
@@ -89,7 +91,7 @@ def page(context: BrowserContext) -> Page:
 
 @pytest.fixture(params=["1400-mouse", "1400-keyboard", "390-mouse", "390-keyboard"])
 def person(request: pytest.FixtureRequest, page: Page) -> Iterator[Person]:
-    """A test that takes a person runs at desktop and phone widths, with the mouse and with the keyboard."""
+    """A simulated user. Each test runs at desktop and phone widths, with the mouse and with the keyboard."""
     width, device = request.param.split("-")
     page.set_viewport_size({"width": int(width), "height": 800})
     person = Person(page, by_keyboard=device == "keyboard")
@@ -127,7 +129,7 @@ def standalone(broker_ends: threading.Event) -> Iterator[Site]:
         "offsets.topic.num.partitions": "1",
         "transaction.state.log.num.partitions": "1",
         "share.coordinator.state.topic.num.partitions": "1",
-        # No lock ends while a test looks at it.
+        # Share group record locks must not expire during a test.
         "group.share.max.record.lock.duration.ms": "1800000",
         "group.share.record.lock.duration.ms": "1800000",
     }

@@ -6,7 +6,8 @@ from dataclasses import dataclass
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-# The key that leads towards an element; none once it has the focus.
+# JavaScript that returns the key that moves the focus toward an element, or null if the element has the
+# focus.
 KEY_TOWARDS = """(target) => target === document.activeElement ? null
     : document.activeElement.compareDocumentPosition(target) & Node.DOCUMENT_POSITION_FOLLOWING ? "Tab" : "Shift+Tab"
 """
@@ -25,7 +26,7 @@ class Person:
         self.page.goto(url)
 
     def use(self, role: str, name: str) -> None:
-        """Follows the first link, or presses the first button, of that name."""
+        """Activates the first element with this ARIA role (link or button) and name."""
         self.activate(self.page.get_by_role(role, name=name, exact=True).first)
 
     def activate(self, target: Locator) -> None:

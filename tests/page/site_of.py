@@ -41,7 +41,7 @@ class Site:
         return AdminClient({"bootstrap.servers": self.broker.bootstrap})
 
     def create(self, topics: Iterable[str], partitions: int = 1) -> None:
-        # Retention would delete records of long ago in the middle of a test.
+        # Disable retention, which would delete records with old timestamps in the middle of a test.
         kept = [NewTopic(name, partitions, config={"retention.ms": "-1"}) for name in topics]
         for made in self.admin.create_topics(kept).values():
             made.result()
@@ -54,7 +54,7 @@ class Site:
         assert producer.flush() == 0
 
     def commit(self, group: str, topic: str, offset: int) -> None:
-        """Commits for a group without members; retries while its coordinator is not ready."""
+        """Commits an offset for a group without members. Retries while the coordinator is not ready."""
         place = ConsumerGroupTopicPartitions(group, [TopicPartition(topic, 0, offset)])
 
         def attempt() -> bool:
@@ -77,7 +77,7 @@ class Site:
         return [json.loads(line) for line in self.milena("consume", topic, "-o", "json").splitlines()]
 
     def order(self, *command: str) -> None:
-        """`milena-broker stop 1`, for example."""
+        """Sends a command such as `stop 1` to the running broker process."""
         subprocess.run([BINARY, *command, "--data-dir", self.broker.data_dir], check=True, capture_output=True)
 
 
@@ -94,10 +94,10 @@ def fill(site: Site, groups: int) -> None:
     admin = site.admin
     commits = []
     for number in range(groups):
-        # Each is one further behind than the one before.
+        # Each group lags one record more than the previous group.
         place = ConsumerGroupTopicPartitions(f"group-{number:04}", [TopicPartition("orders", 0, 300 - number % 300)])
         commits += admin.alter_consumer_group_offsets([place]).values()
     for number, commit in enumerate(commits):
-        # Its coordinator was still being loaded.
+        # Retry commits that failed because the group's coordinator was still loading.
         if any(partition.error for partition in commit.result().topic_partitions):
             site.commit(f"group-{number:04}", "orders", 300 - number % 300)

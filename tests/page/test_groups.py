@@ -37,7 +37,7 @@ def stuck(standalone: Site) -> Site:
 
 @pytest.fixture
 def member(stuck: Site) -> Iterator[None]:
-    """A member of `billing` that commits nothing."""
+    """A consumer in the group `billing` that commits no offsets."""
     settings = {"group.id": "billing", "client.id": "biller", "enable.auto.commit": False}
     consumer = Consumer({"bootstrap.servers": stuck.broker.bootstrap, **settings})
     consumer.subscribe(["orders"])

@@ -17,7 +17,7 @@ def row(page: Page, text: str) -> Locator:
 
 
 def opened(page: Page, site: Site, key: str) -> Locator:
-    """The record of that key, in full."""
+    """Opens the record with this key in the console and returns its expanded table row."""
     offset = list(VALUES).index(key)
     page.goto(site.url("#/topics/everything"))
     page.get_by_role("link", name=str(offset), exact=True).click()
@@ -68,7 +68,7 @@ def test_groups_come_by_lag(page: Page, site: Site) -> None:
     expect(rows).to_have_count(50)
     expect(rows.first).to_contain_text("group-0299")
     expect(rows.first.locator("td").last).to_have_text("299")
-    # It stays up to date by itself.
+    # The list of groups refreshes without a page reload.
     site.commit("group-0299", "orders", 300)
     expect(rows.first).to_contain_text("group-0599")
     site.commit("group-0299", "orders", 1)

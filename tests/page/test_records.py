@@ -1,4 +1,4 @@
-"""Following, finding, copying, sending again and exporting records."""
+"""Tailing, searching, copying, resending and exporting records in the web console."""
 
 import csv
 import json
@@ -21,7 +21,7 @@ def test_follow_pauses_on_hover_or_focus(person: Person, page: Page, standalone:
     place = first.bounding_box()
     person.sees("paused")
     standalone.produce("orders", [("k", "newer")])
-    # A whole refresh after the new record.
+    # Force a complete refresh after the new record was produced. The paused list must not move.
     page.evaluate("dispatchEvent(new Event('milena-changed'))")
     expect(page.locator("body.busy")).to_have_count(0)
     assert first.bounding_box() == place

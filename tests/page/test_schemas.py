@@ -28,7 +28,7 @@ def registry_port(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def shop(standalone: Site) -> Site:
-    """Two versions, a record of each, and a group."""
+    """A broker with two schema versions for the topic `orders`, one record per version, and a consumer group."""
     standalone.create(["orders"])
     for fields, value in [([TOTAL], '{"total": 9007199254740993}'), ([TOTAL, NOTE], '{"total": 2, "note": "Köln"}')]:
         assert "registered" in standalone.milena("schemas", "register", "orders-value", stdin=order(*fields))

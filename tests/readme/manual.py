@@ -22,7 +22,8 @@ class Block:
     # The file and line, for error messages.
     location: str
     language: str
-    # The walk that runs the block, or an empty string.
+    # Name of the walk (a sequence of code blocks that a test runs) that includes this block, or an empty
+    # string.
     walk: str
     # Whether the command keeps running in the background.
     stays: bool

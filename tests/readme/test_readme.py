@@ -18,11 +18,11 @@ import manual
 from manual import REPOSITORY
 from walk import Walk
 
-# The ports that each walk in standalone mode needs.
+# The ports needed by each walk (a named sequence of the manual's code blocks) that runs without Kubernetes.
 STANDALONE_WALKS = {"standalone": (9092,), "basics": (9092,), "zookeeper": (9092, 2181)}
 WALKS = (*STANDALONE_WALKS, "migrating", "kubernetes", "operations")
-# Prefixes of commands that are in no walk, and the test that covers each instead. A Python block is identified by its
-# first line.
+# Prefixes of documented commands that these tests do not run, and the test that covers each instead. A Python
+# block is identified by its first line.
 ELSEWHERE = {
     "cargo run -- --data-dir /var/lib/kafka/data": "tests/clients/test_kafka_directories.py",
     "cargo run ": "test_cargo_run_starts_the_broker",
@@ -239,7 +239,7 @@ def uninstall():
 
 @pytest.fixture
 def walk(cluster, tmp_path):
-    """Returns a walk against the test cluster, in a directory with the chart and the examples."""
+    """Returns a `Walk` that runs code blocks against the test cluster, in a directory with the chart and examples."""
     images = Path(os.environ["MILENA_IMAGES"])
     for name in ("operator.tar", "broker.tar"):
         assert (images / name).is_file(), f"no {images / name}: run .ci/images {images}"

@@ -1,4 +1,4 @@
-"""Runs the code blocks of a walk as a reader would: one after another, in one directory."""
+"""Runs a walk (a named sequence of the manual's code blocks) as a reader would: in order, in one directory."""
 
 import os
 import re
@@ -49,7 +49,7 @@ class Output:
 
 
 class Walk:
-    """Runs one walk in `folder`.
+    """Runs a sequence of the manual's code blocks in `folder`.
 
     `python_prefix` is a command that runs Python blocks elsewhere, such as in a pod's network. A consumer is ready when it
     fetches from `brokers` brokers.

@@ -9,7 +9,8 @@ from harness.wait import until
 
 from harness import machine, operators, replicas
 
-# Maximum stall in seconds. Silent faults have no bound, because clients wait for their own request timeout.
+# Maximum client stall in seconds, by fault. Faults that leave connections open but unresponsive have no
+# bound, because clients wait for their own request timeout.
 LONGEST = {
     "killed (kill -9)": 5,
     "pod deleted": 5,

@@ -14,11 +14,12 @@ import sys
 import threading
 import time
 
-# Topics per request and connection.
+# Number of topics in a group. Each group has its own connections and Produce requests.
 GROUP = 125
-# Topics per group to probe in each attempt. The selection rotates.
+# Number of a group's topics that each attempt writes to before it sends the rest. The selection rotates.
 SCOUTS = 8
-# Seconds between attempts: half of Kafka's `retry.backoff.ms`, because the full request follows a probe.
+# Seconds between attempts. It is half of Kafka's `retry.backoff.ms`, because recovery takes two requests: one
+# for a few topics, and one for the rest.
 PAUSE = 0.05
 # Produce timeout in seconds.
 PATIENCE = 2
@@ -84,7 +85,7 @@ def taken(answer):
 
 
 def ask(stream, pending, topics):
-    """Produces to `topics`, removes those that succeed from `pending`, and returns their number."""
+    """Produces to `topics`, removes those that succeed from `pending`, and returns how many succeeded."""
     stream.sendall(produce([entry for topic in topics if (entry := pending.get(topic))]))
     (length,) = struct.unpack(">i", read(stream, 4))
     done = [topic for topic in taken(read(stream, length)) if pending.pop(topic, None)]

@@ -96,7 +96,10 @@ def consume(bootstrap, topic, size, total, security=None):
 
 
 def at_rate(bootstrap, topic, rate, seconds, **options):
-    """Runs flow and returns its results. Options: size, warm, acks, consumers, linger, partitions, interval."""
+    """Runs the fixed-rate load generator (flow.c) and returns its results.
+
+    Options: size, warm, acks, consumers, linger, partitions, interval.
+    """
     command = [str(flow()), "-b", bootstrap, "-t", topic, "-r", str(rate), "-d", str(seconds)]
     for name, value in options.items():
         command += [f"-{name[0]}", str(value)]

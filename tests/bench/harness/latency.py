@@ -1,7 +1,7 @@
-"""End-to-end latency at a fixed rate, measured with flow.
+"""End-to-end latency at a fixed rate, measured with the load generator in flow.c.
 
-At low load it counts from when the client library got the record, which is the part a server can influence. Under
-sustained load it counts from when the record was due.
+At low load, latency counts from when the client library got the record, which is the part a server can influence. Under
+sustained load, it counts from when the record was scheduled to be sent.
 """
 
 from . import client

@@ -1,4 +1,4 @@
-"""What the machine says: processor time and memory of processes, and what machine it is."""
+"""Reads CPU time, memory usage, and a description of the machine from /proc."""
 
 import os
 import platform
@@ -10,7 +10,7 @@ TICKS = os.sysconf("SC_CLK_TCK")
 
 
 def cpu_seconds(pids):
-    """Processor time of the processes so far, user and system, of all their threads."""
+    """Returns the total user and system CPU time of the processes, in seconds."""
     total = 0
     for pid in pids:
         fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
@@ -19,7 +19,7 @@ def cpu_seconds(pids):
 
 
 def ticks():
-    """What a virtual machine's host has taken of its processors so far, and all their time."""
+    """Returns the machine's CPU steal time and total CPU time since boot, in clock ticks."""
     found = [int(field) for field in Path("/proc/stat").read_text().splitlines()[0].split()[1:9]]
     return found[7], sum(found)
 
@@ -31,10 +31,10 @@ def resident(pids, field="VmRSS"):
 
 
 def touch_memory(folder, total):
-    """Has `total` bytes of memory used and freed again, so that what the page cache takes next is in use already.
+    """Allocates and frees `total` bytes of page cache, so that the next measurement reuses that memory.
 
-    A virtual machine may have given memory that was free for a while back to its host; to touch it again costs several
-    times what the copy into it costs, and is nothing that a broker does or could leave out.
+    A hypervisor may reclaim memory that has been free for a while. Faulting it back in costs several times as much as
+    copying data into it, and that cost would be counted as the broker's.
     """
     path = Path(folder) / "memory"
     chunk = bytes(4 << 20)
@@ -45,7 +45,7 @@ def touch_memory(folder, total):
 
 
 def describe(data_dir):
-    """One line on this machine, for the head of a report."""
+    """Returns a one-line description of this machine, for the report's header."""
     cpuinfo = Path("/proc/cpuinfo").read_text()
     model = re.search(r"model name\s*:\s*(.+)", cpuinfo)
     memory = int(re.search(r"MemTotal:\s+(\d+)", Path("/proc/meminfo").read_text()).group(1)) / 1024 / 1024
@@ -56,7 +56,7 @@ def describe(data_dir):
 
 
 def file_system(path):
-    """The type of the file system that holds a folder."""
+    """Returns the type of the file system that contains `path`, such as ext4."""
     path = os.path.realpath(path)
     best = ("", "?")
     for line in Path("/proc/mounts").read_text().splitlines():
@@ -72,6 +72,6 @@ def free_bytes(path):
 
 
 def tcp_memory():
-    """What the kernel holds for all TCP connections, in bytes: those of the clients on this machine, too."""
+    """Returns the bytes of kernel memory used by all TCP sockets on this machine, including the clients'."""
     pages = re.search(r"^TCP:.* mem (\d+)", Path("/proc/net/sockstat").read_text(), re.MULTILINE).group(1)
     return int(pages) * os.sysconf("SC_PAGE_SIZE")

@@ -9,7 +9,7 @@ LOW, HIGH = 0.3, 5000
 
 
 def latency(series):
-    """series: {server: [[second, p50, p99, max], …]} in milliseconds."""
+    """Returns an SVG plot of `series`, which is {server: [[second, p50, p99, max], …]} with latencies in ms."""
     end = max(points[-1][0] for points in series.values()) + 1
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}" font-family="sans-serif" '

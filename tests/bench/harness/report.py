@@ -8,7 +8,7 @@ import statistics
 from . import machine, plot
 from .rows import HEADLINES, ROWS
 
-# A part of the processors' time that is worth a word.
+# Fraction of CPU steal time at or above which the report flags a result.
 DISTURBED = 0.1
 BEGIN, END = "<!-- measured: begin -->", "<!-- measured: end -->"
 
@@ -27,9 +27,12 @@ def head(plan, home):
 
 
 def page(results, plan, home):
-    """All that was measured, as Markdown."""
+    """Returns the full report as Markdown."""
     lines = head(plan, home)
-    lines[0] += f" {plan.small / 1e9:.1f} GB a round of 100 B records; {plan.steady_seconds} s at 100 MB/s."
+    lines[0] += (
+        f" A round of 100 B records has {plan.small / 1e9:.1f} GB."
+        f" The sustained load at 100 MB/s runs for {plan.steady_seconds} s."
+    )
     group = None
     for row in ROWS:
         found = results.get(f"{row.group}: {row.title}")
@@ -39,7 +42,7 @@ def page(results, plan, home):
             group = row.group
             lines.append(f"| **{group}** | | | |")
         for quantity in row.quantities:
-            # A row's title stands once.
+            # Show the workload's title only on the line of its first quantity.
             title = f"{row.title}: " if quantity is row.quantities[0] else "… "
             lines.append(line(title + quantity.title, quantity, found))
     if series_of(results):
@@ -66,7 +69,7 @@ def ratio_of(found, key):
 
 
 def disturbed(found):
-    """Whether a virtual machine's host took processors away meanwhile: then times tell of that, too."""
+    """Returns a note for the table if CPU steal time may have distorted the results, or an empty string."""
     taken = max((entry.get("taken", 0) for rounds in found.values() for entry in rounds), default=0)
     return f" (up to {taken:.0%} CPU steal)" if taken >= DISTURBED else ""
 
@@ -76,7 +79,7 @@ def values(found, server, key):
 
 
 def shown(found):
-    """The median, and the spread where there is one."""
+    """Formats the median of the values, followed by their range if there are several."""
     if not found:
         return ""
     middle = number(statistics.median(found))
@@ -103,7 +106,7 @@ def chart(results):
 
 
 def write_headlines(results, plan, home, file):
-    """Puts the headlines between the marks of that page."""
+    """Writes the `HEADLINES` results into the Markdown `file`, between the `BEGIN` and `END` comments."""
     quantities = {(f"{row.group}: {row.title}", one.key): one for row in ROWS for one in row.quantities}
     lines = [line(title, quantities[row, key], results.get(row, {})) for row, key, title in HEADLINES]
     block = "\n".join([BEGIN, *head(plan, home), *lines, "", *chart(results), END])
@@ -111,14 +114,14 @@ def write_headlines(results, plan, home, file):
 
 
 def write_plot(results, folder):
-    """Draws latency over time, where that was measured."""
+    """Writes latency.svg into `folder`, if latency over time was measured."""
     series = series_of(results)
     if series:
         (folder / "latency.svg").write_text(plot.latency(series))
 
 
 def series_of(results):
-    """Latency by the second, by server."""
+    """Returns each server's per-second latencies from the last round."""
     series = {}
     for row in ROWS:
         for name, rounds in results.get(f"{row.group}: {row.title}", {}).items():

@@ -10,7 +10,7 @@ KIB, MIB = 1024, 1024 * 1024
 
 @dataclass(frozen=True)
 class Quantity:
-    """One figure of a row, under the key by which the measurement returns it."""
+    """One value that a workload measures. `key` is its key in the result of `Row.measure`."""
 
     key: str
     title: str
@@ -19,17 +19,21 @@ class Quantity:
 
 @dataclass(frozen=True)
 class Row:
-    """A workload. `measure(server, plan)` returns {key: value}; what needs servers of its own gets their class."""
+    """A benchmark workload. `measure(server, plan)` returns its results by `Quantity.key`.
+
+    If `needs` is "own", `measure` gets a function that starts a server instead of a running server.
+    """
 
     group: str
     title: str
     measure: Callable
     quantities: list[Quantity]
-    # "own" servers, which it starts and stops itself, or some of runner.SHARED.
+    # The servers to measure: a key of `runner.SHARED`, or "own" if the workload starts and stops its own.
     needs: str = "running"
     rounds: int | None = None
     options: dict = field(default_factory=dict)
-    # Kafka is left out where it would take too long, or says nothing.
+    # Whether to measure Apache Kafka too. False if that would take too long or the result would be
+    # meaningless.
     kafka: bool = True
 
 
@@ -41,8 +45,9 @@ TIMES = [
     Quantity("p999", "p99.9", "ms"),
     Quantity("max", "max", "ms"),
 ]
-# The load hands records over in steps: what they wait for the next one is no server's doing.
-DUE = [Quantity("due", "p50 from when the record was due, with its wait for the load's next step", "ms")]
+# The load generator sends records at fixed intervals. The wait for the next send does not depend on the
+# server, so only this quantity includes it.
+DUE = [Quantity("due", "p50 including the wait in the load generator", "ms")]
 
 
 def produce(size, acks, codec="none", partitions=1):
@@ -82,14 +87,14 @@ ROWS = [
     ),
     Row(
         "Latency",
-        "end to end at a tenth of full load (30 MB/s of 1 KB records)",
+        "end to end at 30 MB/s of 1 KB records",
         latency.tenth,
         [*TIMES, *DUE],
         rounds=2,
     ),
     Row(
         "Latency",
-        "the same, with records handed over every 0.3 ms instead of every 1 ms",
+        "end to end at 30 MB/s of 1 KB records, sent every 0.3 ms instead of every 1 ms",
         latency.tenth,
         [*TIMES, *DUE],
         rounds=2,
@@ -97,7 +102,7 @@ ROWS = [
     ),
     Row(
         "Latency",
-        "end to end at 100 MB/s of 1 KB records, the disk writing meanwhile",
+        "end to end at 100 MB/s of 1 KB records, sustained, with disk writeback",
         latency.steady,
         [*TIMES, CPU],
         rounds=1,
@@ -111,10 +116,10 @@ ROWS = [
     ),
     Row(
         "TLS 1.3",
-        "new connections, each with a whole handshake",
+        "new connections, each with a full handshake",
         throughput.connections,
         [
-            Quantity("cpu", "broker CPU", "s for 1,000"),
+            Quantity("cpu", "broker CPU", "s per 1,000"),
             Quantity("rate", "connections", "per second"),
         ],
         needs="tls",
@@ -129,7 +134,7 @@ ROWS = [
     ),
     Row(
         "Replication 3",
-        "the same by TLS from the client alone",
+        "1 KB records, acks=all, client TLS only",
         throughput.produce,
         [CPU, RATE],
         needs="three with plain links",
@@ -138,7 +143,7 @@ ROWS = [
     ),
     Row(
         "Replication 3",
-        "the same by TLS, from the client and from broker to broker",
+        "1 KB records, acks=all, client and inter-broker TLS",
         throughput.produce,
         [CPU, RATE],
         needs="three by tls",
@@ -147,10 +152,10 @@ ROWS = [
     *(
         Row(
             "Replication 3",
-            f"transactions of {records:,} record{'s' if records > 1 else ''}, one after the other",
+            f"sequential transactions of {records:,} record{'s' if records > 1 else ''}",
             throughput.transactions,
             [
-                Quantity("cpu", "CPU of all brokers", "s for 1,000"),
+                Quantity("cpu", "CPU of all brokers", "s per 1,000"),
                 Quantity("rate", "committed", "per second"),
             ],
             needs="three",
@@ -160,25 +165,25 @@ ROWS = [
     ),
     Row(
         "Memory",
-        "a fresh broker",
+        "newly started broker",
         memory.fresh,
         [
             Quantity("idle", "idle, anonymous", "MiB"),
-            Quantity("connection", "each of 10,000 idle connections", "KiB"),
-            Quantity("partition", "each of 10,000 idle partitions", "KiB"),
+            Quantity("connection", "per idle connection, with 10,000 open", "KiB"),
+            Quantity("partition", "per idle partition, with 10,000 created", "KiB"),
         ],
         needs="own",
         rounds=1,
     ),
     Row(
         "Memory",
-        "500 connections, each with an answer of 50 MB that its client does not read",
+        "500 connections, each with an unread 50 MB response",
         memory.unread,
         [
-            Quantity("all", "for all of them, in the broker", "MiB"),
-            Quantity("each", "for each, in the broker", "KiB"),
-            Quantity("kernel", "for all of them, in the kernel", "MiB"),
-            Quantity("kernel_each", "for each, in the kernel", "KiB"),
+            Quantity("all", "broker memory in total", "MiB"),
+            Quantity("each", "broker memory per connection", "KiB"),
+            Quantity("kernel", "kernel memory in total", "MiB"),
+            Quantity("kernel_each", "kernel memory per connection", "KiB"),
         ],
         needs="own",
         rounds=1,
@@ -186,14 +191,14 @@ ROWS = [
     ),
     Row(
         "Memory",
-        "after all of the above",
+        "after the produce, consume and latency workloads",
         memory.after_load,
         [Quantity("resident", "RSS", "MiB"), Quantity("anonymous", "anonymous", "MiB")],
         rounds=1,
     ),
     Row(
         "Start",
-        "from exec to the first answer, empty data",
+        "from exec to the first response, empty data directory",
         starts.empty,
         [Quantity("seconds", "time", "ms")],
         needs="own",
@@ -201,37 +206,37 @@ ROWS = [
     ),
     Row(
         "Start",
-        "10,000 partitions, cleanly shut down",
+        "10,000 partitions, after a clean shutdown",
         starts.many_partitions,
-        [Quantity("seconds", "time until all have leaders", "ms")],
+        [Quantity("seconds", "time until all partitions have leaders", "ms")],
         needs="own",
         rounds=1,
         kafka=False,
     ),
     Row(
         "Start",
-        "killed with 10 GB in open segments",
+        "after SIGKILL with 10 GB in active segments",
         starts.killed,
-        [Quantity("seconds", "time until all have leaders", "ms")],
+        [Quantity("seconds", "time until all partitions have leaders", "ms")],
         needs="own",
         rounds=1,
     ),
     Row(
         "Limits",
-        "a compaction at 2 MB/s",
+        "compaction limited to 2 MB/s",
         limits.compaction,
-        [Quantity("part", "of what is allowed", "%")],
+        [Quantity("part", "I/O rate relative to the limit", "%")],
         needs="own",
         rounds=1,
         kafka=False,
     ),
     Row(
         "Limits",
-        "a move between log directories",
+        "replica move between log directories",
         limits.move,
         [
-            Quantity("slow", "off 0.2 MB/s by", "%"),
-            Quantity("fast", "off 1 MB/s, set meanwhile, by", "%"),
+            Quantity("slow", "deviation from a 0.2 MB/s limit", "%"),
+            Quantity("fast", "deviation after raising the limit to 1 MB/s", "%"),
         ],
         needs="own",
         rounds=1,
@@ -251,14 +256,15 @@ ROWS = [
     Row("Kafka's own tools", "consumer-perf, 1 KB records", opinion.consumer, [CPU, RATE], rounds=1),
     Row(
         "Kafka's own tools",
-        "e2e-latency, 1 KB records one by one",
+        "e2e-latency, 1 KB records, one at a time",
         opinion.end_to_end,
         [Quantity("p50", "p50", "ms"), Quantity("p99", "p99", "ms"), Quantity("p999", "p99.9", "ms")],
         rounds=1,
     ),
 ]
 
-# The results that the benchmark page shows: the row, its quantity, and the title on the page.
+# The results shown in docs/reference/benchmarks.md: the workload's name, the quantity's key, and the label to
+# show.
 HEADLINES = [
     ("Produce: 1 KB records, acks=1", "cpu", "Produce: broker CPU"),
     ("Produce: 1 KB records, acks=1, lz4", "cpu", "Produce with lz4: broker CPU"),
@@ -266,17 +272,17 @@ HEADLINES = [
     ("Consume: catch-up, 1 KB records", "cpu", "Consume: broker CPU"),
     ("Replication 3: 1 KB records, acks=all, all brokers", "cpu", "3 replicas: CPU of all brokers"),
     ("Replication 3: 1 KB records, acks=all, all brokers", "rate", "3 replicas: throughput"),
-    ("Replication 3: the same by TLS from the client alone", "cpu", "3 replicas with client TLS: CPU of all brokers"),
+    ("Replication 3: 1 KB records, acks=all, client TLS only", "cpu", "3 replicas with client TLS: CPU of all brokers"),
     (
-        "Replication 3: the same by TLS, from the client and from broker to broker",
+        "Replication 3: 1 KB records, acks=all, client and inter-broker TLS",
         "cpu",
         "3 replicas with TLS everywhere: CPU of all brokers",
     ),
-    ("Replication 3: transactions of 100 records, one after the other", "rate", "Transactions of 100 records"),
+    ("Replication 3: sequential transactions of 100 records", "rate", "Transactions of 100 records"),
     (
-        "Latency: end to end at a tenth of full load (30 MB/s of 1 KB records)",
+        "Latency: end to end at 30 MB/s of 1 KB records",
         "p99",
         "End-to-end latency at 30 MB/s: p99",
     ),
-    ("Start: from exec to the first answer, empty data", "seconds", "Startup until the first response"),
+    ("Start: from exec to the first response, empty data directory", "seconds", "Startup until the first response"),
 ]

@@ -1,4 +1,4 @@
-"""Runs the rows, alternating between servers in each round so that both see the same machine conditions."""
+"""Runs the workloads, alternating between servers in each round so that both see the same machine conditions."""
 
 import contextlib
 import functools
@@ -33,7 +33,7 @@ class Runner:
         self.failures = []
 
     def run(self, rows):
-        # Fresh servers first.
+        # Workloads that start their own servers run first.
         for needs in ("own", *SHARED):
             chosen = [row for row in rows if row.needs == needs]
             if not chosen:

@@ -9,7 +9,8 @@ from confluent_kafka import Producer
 from . import client, machine
 
 GB = 1e9
-# Milliseconds that the last batch waits. A full second would leave a third of a round idle.
+# The producer's `linger.ms`, which the last, partial batch waits in full. With 1 second, a third of a
+# measurement would be idle time.
 LINGER = 50
 
 

@@ -25,7 +25,7 @@ buckets, backups, wait = (importlib.import_module(f"clients.{name}") for name in
 
 GB, SIZE = 10**9, 1000
 BUCKET_THREADS = "milena-bucket"
-# Bytes per range request: one chunk, or four producer batches.
+# Bytes per range request to the bucket. A broker reads this much at a time, which is four producer batches.
 RANGE = 4_000_000
 # Dollars per 1,000 requests to S3 Standard in us-east-1.
 PRICES = {"put": 0.005, "list": 0.005, "get": 0.0004, "delete": 0}

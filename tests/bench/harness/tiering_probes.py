@@ -1,4 +1,4 @@
-"""Probes for the tiering benchmark: per-thread CPU time, and readers that are as cheap as curl."""
+"""Helpers for the tiering benchmark: per-thread CPU time, and minimal consumers that use as little CPU as curl."""
 
 import contextlib
 import itertools

@@ -121,8 +121,9 @@ def patiently(step):
     end = time.monotonic() + PATIENCE
     while True:
         try:
-            # Use a short timeout: a batch that fails during an abort is queued again but never sent, and only the next
-            # call purges it. One long call would wait until the transaction has timed out.
+            # Use a short timeout and call again. If a batch fails during an abort, librdkafka queues it again
+            # but never sends it, and only the next call purges it. One long call would wait until the
+            # transaction has timed out.
             return step(3)
         except KafkaException as error:
             if not error.args[0].retriable() or time.monotonic() > end:
@@ -178,7 +179,9 @@ class Transactions:
         return False
 
     def stop(self):
-        """Returns the per-partition record counts of committed transactions, the aborted ones, and fatal errors."""
+        """Stops the threads and returns three values: the records per partition of each committed transaction, the
+        aborted transactions, and the fatal errors.
+        """
         self._going = False
         for thread in self._threads:
             thread.join()
@@ -257,7 +260,7 @@ def wait_for_ends(topic, partitions):
                     consumer.get_watermark_offsets(TopicPartition(topic, partition), timeout=PATIENCE)
                     break
                 except KafkaException as error:
-                    # The reader reports any other error.
+                    # Stop waiting on any other error. The consumer that reads the records will report it.
                     code = error.args[0].code()
                     if code not in END_UNKNOWN and not is_leaderless(consumer, code, topic, partition):
                         break
@@ -303,7 +306,7 @@ def offsets(topic, partition, at):
 
 
 def join(name, group, topics, session_ms=10000, auto_commit=True, protocol="classic"):
-    # With the consumer protocol, the broker sets these.
+    # With `group.protocol=consumer`, the session timeout and the heartbeat interval are broker configs.
     timeouts = {"session.timeout.ms": session_ms, "heartbeat.interval.ms": 500} if protocol == "classic" else {}
 
     def opened():

@@ -88,7 +88,7 @@ def produce(topic, records, acks=None, codec="none", idempotent=None):
 
 
 def transaction(id, topic, records, offsets, commit):
-    """Runs a transaction without offsets. Needs kafka-python 3.x."""
+    """Produces the records in a transaction. `offsets` is ignored. Needs kafka-python 3.x."""
     if id not in PRODUCERS:
         PRODUCERS[id] = open_producer(transactional_id=id)
         PRODUCERS[id].init_transactions()

@@ -219,7 +219,8 @@ def gatherings():
             barrier = DoubleBarrier(member, "/g/double", 2)
             barrier.enter()
             passed.append("in")
-            # A leaving member deletes nodes that the other member may not have seen yet.
+            # Wait until both members are inside, because leaving deletes nodes that the other may not have
+            # seen yet.
             inside.wait(PATIENCE)
             barrier.leave()
 
@@ -269,7 +270,8 @@ def sessions():
         one._connection._socket.shutdown(2)
         until(lambda: states[-2:] == [KazooState.SUSPENDED, KazooState.CONNECTED])
         told += [one.client_id == before, one.exists("/s").ephemeralOwner == before[0], gone.is_set()]
-        # Otherwise the client would reconnect and reclaim its session before the twin has closed it.
+        # Block the first client's reconnect, or it would reclaim its session before `twin` has closed that
+        # session.
         one.add_listener(lambda _: gone.wait(PATIENCE))
         twin = KazooClient(hosts=HOSTS[0], timeout=PATIENCE, client_id=before)
         twin.start(timeout=PATIENCE)

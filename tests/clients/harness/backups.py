@@ -48,7 +48,7 @@ def next_moment(url, env=None):
 
 
 def wait_in_bucket(broker, topic, end, partition=0):
-    """Waits until no record below `end` is on local disk, which implies that the manifest lists them all."""
+    """Waits until no record below offset `end` is on local disk, which implies that the bucket has them all."""
 
     def have_left():
         files = broker.segments(topic, partition)

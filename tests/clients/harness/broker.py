@@ -66,7 +66,7 @@ class Broker:
         try:
             wait.until(self._serves, f"the broker on {self.bootstrap}", every=0.002)
         except BaseException:
-            # The caller has no handle yet with which to clean up.
+            # Kill the process here, because the caller cannot clean up a broker that failed to start.
             self.kill()
             raise
 

@@ -218,7 +218,8 @@ OLD_KAFKA_PYTHON = ("zstd", "idempotent")
 PYKAFKA = ("headers", "zstd", "idempotent", "metadata", "by-time", "append-time")
 # KafkaJS needs separate packages for these codecs.
 KAFKAJS = ("lz4", "zstd")
-# Features that depend on the group protocol. The client's main row covers all others.
+# Features that depend on the group protocol. Clients with `group.protocol=consumer` are tested only for
+# these.
 GROUPS = {"resume", "rebalance", "metadata"}
 # One release of each client runs on every change. Those marked `long` only run in the full suite.
 CLIENTS = [

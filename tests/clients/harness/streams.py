@@ -60,7 +60,10 @@ def create_topics(server, name):
 
 
 def customers():
-    """Returns each customer's region. The table is joined by key, so the Java client must pick the partitions."""
+    """Returns one record per customer, with the customer's region as the value.
+
+    Kafka Streams joins this table by key, so the partitions are left to the Java client's partitioner.
+    """
     return [
         Record(f"r{number % 3}".encode(), key=f"c{number}".encode(), timestamp=BEGIN - 1000, partition=None)
         for number in range(7)

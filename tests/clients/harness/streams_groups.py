@@ -35,7 +35,7 @@ class StreamsGroup:
     def __init__(self, bootstrap, name, *subtopologies):
         self.bootstrap, self.name = bootstrap, name
         self.topology = {"Epoch": 0, "Subtopologies": list(subtopologies)}
-        # The last state that each member received.
+        # The state that each member last received in heartbeat responses.
         self.told = {}
 
     def call(self, api, version, address=None, **fields):

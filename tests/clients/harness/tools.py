@@ -23,7 +23,8 @@ RELEASE = os.environ.get("KAFKA_RELEASE") or USUAL
 # Tools run for about a second, so the optimizing JIT compiler would only waste CPU.
 SHORT_LIVED = "-XX:TieredStopAtLevel=1 -XX:CompileThresholdScaling=3 -XX:+UseSerialGC -Xmx256m -Xlog:disable"
 REHEARSAL = Path(__file__).with_name("rehearsal.py")
-# Set while rehearsal.py runs: the directory in which each JVM lists its classes.
+# Environment variable that is set while rehearsal.py runs. It names the directory to which each JVM writes
+# the list of classes that it loaded.
 CLASS_LISTS = "MILENA_TEST_CLASS_LISTS"
 
 

@@ -34,7 +34,8 @@ class Transaction:
         def attempt():
             for address in self.server.bootstrap.split(","):
                 with contextlib.suppress(OSError), wire.Connection(address) as connection:
-                    # FindCoordinator creates the internal topics.
+                    # Send FindCoordinator first, because it creates `__transaction_state` or
+                    # `__consumer_offsets`.
                     if api in (wire.INIT_PRODUCER_ID, ADD_OFFSETS_TO_TXN):
                         connection.ask(10, 1, wire.string(self.id) + bytes([api == wire.INIT_PRODUCER_ID]))
                     response = connection.ask(api, version, body)

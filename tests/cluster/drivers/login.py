@@ -27,7 +27,7 @@ class TokenFile(AbstractTokenProvider):
         return Path(TOKEN).read_text()
 
 
-# For kafka-python.
+# The security options for kafka-python.
 SECURITY = {**GIVEN, "sasl_oauth_token_provider": TokenFile()} if TOKEN else GIVEN
 
 

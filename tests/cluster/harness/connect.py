@@ -52,7 +52,7 @@ def copy(source, root, path):
 
 
 def fill_worker(root):
-    """Fills a worker image, using the layout of the Apache Kafka image."""
+    """Writes the files of a Connect worker image under `root`, using the layout of the Apache Kafka image."""
     java = root / "opt/java"
     subprocess.run(
         [

@@ -63,7 +63,8 @@ def lead_evenly(space, topic, count=3):
         states = of_topic(space, topic)
         if all((states[one].leader, states[one].replicas) == (brokers[0], brokers) for one, brokers in wanted.items()):
             return states
-        # Repeat the request: a broker that gave up leadership declines it for a while.
+        # Repeat the election request, because a broker that just gave up leadership declines to lead for a
+        # while.
         space.run("annotate", "--overwrite", "kafkatopic", topic,
                   f"milena.dev/reassign={assigned}", f"milena.dev/elect-leaders={elected}")
         return False

@@ -65,7 +65,7 @@ def compare(scene, settled=False):
 def test_faults_of_every_kind_and_two_at_a_time(scene, load):
     print("MILENA_TEST_SEED =", SEED)
     chance = random.Random(SEED)
-    # Longer faults find more bugs, but keep the default run short.
+    # Shorten the faults in the default run to save time, although longer faults find more bugs.
     if PAIRS <= 2:
         scene.hold, scene.pause = 6, 8
     for faults in plan(chance):
@@ -85,7 +85,7 @@ def test_faults_of_every_kind_and_two_at_a_time(scene, load):
 
 
 def test_isolated_leader_gives_up_leadership(scene, load):
-    """Its Lease is still renewed and clients still reach it, so the leader itself must step down, every time."""
+    """A leader cut off from followers still renews its Lease and serves clients, so it must step down itself."""
     scene.hold = 0
     for _ in range(2):
         replicas.lead_evenly(scene.space, scene.topic)

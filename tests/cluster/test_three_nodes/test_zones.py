@@ -52,7 +52,7 @@ def start(scene, request):
 
 def test_bytes_stay_in_their_zone(scene, start):
     def measure(what, direction, is_so):
-        """Waits for a 2-second sample with no unknown zones whose cross-zone share satisfies `is_so`."""
+        """Samples traffic until all zones are known and the fraction of cross-zone bytes satisfies `is_so`."""
         def look():
             said = milena("-n", scene.space.name, "traffic", "--topic", scene.topic, "--by", "topic", "--for", "2s", "-o", "json")
             return [row[direction] for row in json.loads(said.stdout)

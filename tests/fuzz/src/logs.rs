@@ -73,7 +73,7 @@ fn read(log: &Log, mode: OpenMode) {
             Ok(slice) => slice,
             Err(error) => {
                 // A read may report corruption even after recovery, because overlapping segments are detected
-                // only on read. Such segments need a forged checksum.
+                // only on read. Segments can only overlap if the fuzzer has repaired their checksums.
                 let told = matches!(error, StorageError::Corrupt { .. });
                 assert!(told || mode != OpenMode::Recover, "{offset} of a log that was recovered: {error}");
                 break;
@@ -82,7 +82,8 @@ fn read(log: &Log, mode: OpenMode) {
         let last = milena_records::Batches::new(&slice.bytes).map_while(Result::ok).last();
         let Some(last) = last else { break };
         if last.header.next_offset() <= offset {
-            // Decreasing offsets can only occur with a forged checksum, and only full recovery detects them.
+            // Offsets can only decrease if the fuzzer has repaired a corrupt batch's checksum, and only full
+            // recovery detects that.
             assert!(mode != OpenMode::Recover, "a read at {offset} went back");
             break;
         }

@@ -33,7 +33,7 @@ pub fn requests() -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// Returns internal protocol messages and annotation values.
+/// Returns messages of Milena's internal protocol, and values of the annotations that Milena parses.
 pub fn inquiries() -> Vec<Vec<u8>> {
     let key = |partition| PartitionKey { topic_id: Uuid::from_u128(7), partition };
     let question = Request { partitions: [(key(0), 3), (key(1), 9)].into() };
@@ -231,7 +231,7 @@ pub fn quorums() -> Vec<Vec<u8>> {
     vec![files::join([(b'l', &log[..])]), files::join([(b'c', &first[..]), (b'l', &log[..])])]
 }
 
-/// Returns a `last-known-state` with one broker and one topic.
+/// Returns a broker's metadata cache file, `last-known-state`, with one broker and one topic.
 pub fn remembered() -> Vec<Vec<u8>> {
     let lines = concat!(
         r#"{"version":1,"generation":"00000001-0"}"#,

@@ -52,8 +52,8 @@ impl Cluster for Small {
     }
 }
 
-/// Sends the input's first part as the handshake and the other parts as requests. If a request asks for a
-/// cluster change, the part's kind byte selects whether the change is rejected.
+/// Splits the input into frames and sends the first as the handshake and the others as requests. If a request
+/// would change the Kafka cluster, a nonzero type byte on its frame makes that change fail.
 pub fn conversation(input: &[u8]) {
     let now = Now { unix_ms: 1_800_000_000_000, uptime: Duration::ZERO };
     let mut server = Server::new(Small, Limits { nodes: 100, bytes: 1 << 20 }, 2, now);

@@ -77,7 +77,7 @@ def write(prefix, registers="yes"):
 
 
 def read(prefix, written):
-    """Deserializes such records with a client that has no cached schemas."""
+    """Deserializes the records that `write` returned, with a client that has no cached schemas."""
     registry, records = connect(), {kind: bytes.fromhex(text) for kind, text in json.loads(written).items()}
     message = ProtobufDeserializer(protobuf_order(), {}, registry)(records["protobuf"], place(prefix, "protobuf"))
     return {
@@ -88,7 +88,7 @@ def read(prefix, written):
 
 
 def round_trip(prefix, bootstrap):
-    """Writes to the three topics, and reads from them."""
+    """Produces one record per schema format, each to its own topic, and returns them consumed and deserialized."""
     written, producer, found = write(prefix), Producer({"bootstrap.servers": bootstrap}), {}
     assert write(prefix, "no") == written, "looking up the schemas gives the same IDs as registering them"
     consumer, errors = Consumer({"bootstrap.servers": bootstrap, "group.id": prefix}), []

@@ -162,15 +162,15 @@ class Admin:
     def committed(self, group, topic, partition=0):
         """Returns the committed offset, or None. Retries while the coordinator is not ready."""
         place = (self.bootstrap, group, topic, partition)
-        return patiently(lambda: self.reader.committed(*place), "the committed offset")[0]
+        return with_retries(lambda: self.reader.committed(*place), "the committed offset")[0]
 
     def commit(self, group, topic, partition, offset):
         """Commits an offset without joining the group. Retries while the coordinator is not ready."""
         place = {"group": group, "topic": topic, "partition": partition, "offset": offset}
-        patiently(lambda: self.call("commit_alone", **place), "the commit")
+        with_retries(lambda: self.call("commit_alone", **place), "the commit")
 
 
-def patiently(attempt, what):
+def with_retries(attempt, what):
     """Returns the result of `attempt`, retrying on retriable errors."""
 
     def once():

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from harness import clients, released, wait
-from harness.backups import TIERED, milena, moments, next_moment, wait_in_bucket
+from harness.backups import TIERED, milena, moments, next_restore_point, wait_in_bucket
 from harness.broker import Broker
 from harness.records import Record, contents, numbered
 
@@ -90,7 +90,7 @@ def test_lost_cluster_is_restored_from_its_bucket_alone(start_broker, admin_of, 
     admin.commit("ahead", "orders", 0, 25)
     admin.commit("ahead", "local", 0, 20)
     milena("-b", lost.bootstrap, "settings", "set", "brokers", "log.cleaner.threads=3")
-    moment = next_moment(urls("lost"))
+    moment = next_restore_point(urls("lost"))
     assert [moment[name] for name in ("topics", "tieredTopics", "partitions", "groups", "users")] == [2, 1, 3, 7, 1]
     access = [milena("-b", lost.bootstrap, kind, "-o", "json") for kind in ("rights", "quotas")]
     assert all("alice" in text for text in access)
@@ -128,7 +128,7 @@ def test_copy_from_an_earlier_restore_point_leaves_production_intact(start_broke
     for topic in ("orders", "orders.pii", "payments"):
         admin.produce(admin.create(topic), early)
         wait_in_bucket(production, topic, 10)
-    yesterday = next_moment(urls("production"))["moment"]
+    yesterday = next_restore_point(urls("production"))["moment"]
     admin.produce("orders", late)
     admin.create("orders.late")
     wait_in_bucket(production, "orders", 20)
@@ -248,7 +248,7 @@ def test_restore_points_under_load_have_whole_transactions_and_their_offsets(
         running = [threads.submit(pipeline, main.bootstrap, name, stop) for name in names]
         try:
             wait.until(lambda: all((admin.committed(name, "in") or 0) > 5 for name in names), "the pipelines")
-            points = [next_moment(urls("main"))["moment"] for _ in range(3)]
+            points = [next_restore_point(urls("main"))["moment"] for _ in range(3)]
         finally:
             stop.set()
         for one in running:
@@ -277,7 +277,7 @@ def test_a_restore_point_has_open_segments_but_no_open_transaction(start_broker,
     admin.call("transaction", id="open", records=[Record(b"open").wire()], **transact)
     admin.call("transaction", id="done", records=[Record(b"done").wire()], commit=True, **transact)
     admin.call("transaction", id="last", records=[Record(b"open").wire()], **transact)
-    next_moment(urls("main"))
+    next_restore_point(urls("main"))
     main.kill()
 
     new = restore("new")
@@ -296,7 +296,7 @@ def test_a_restore_point_outlasts_deletions_until_it_is_erased(start_broker, adm
     for topic in ("compacted", admin.create("expired"), admin.create("deleted")):
         admin.produce(topic, secrets)
         wait_in_bucket(main, topic, 4)
-    moment = next_moment(urls("main"))["moment"]
+    moment = next_restore_point(urls("main"))["moment"]
 
     admin.produce("compacted", [Record(b"bad" if key < 2 else None, b"%d" % key) for key in range(4)])
     admin.call("alter_config", topic="expired", changes={"retention.ms": "1"})
@@ -308,7 +308,7 @@ def test_a_restore_point_outlasts_deletions_until_it_is_erased(start_broker, adm
     for field, value in (("cleanedTo", 8), ("start", 4)):
         wait.until(lambda: any(one[field] == value and "retired" not in one for one in manifests()), field)  # noqa: B023
     wait.until(lambda: list((tmp_path / "main").glob("catalog/deleted-topics/*")), "the topic's deletion")
-    next_moment(urls("main"))
+    next_restore_point(urls("main"))
 
     def check(broker):
         for topic in ("compacted", "expired", "deleted"):

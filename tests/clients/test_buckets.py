@@ -10,7 +10,7 @@ import types
 import pytest
 
 from harness import buckets, issuer, wait
-from harness.backups import TIERED, metric, milena, next_moment, wait_in_bucket
+from harness.backups import TIERED, metric, milena, next_restore_point, wait_in_bucket
 from harness.buckets import Azurite, CephRgw, FakeGcs, LockedMinio, Minio, Proxy, SeaweedFs, SecureMinio, refusal
 from harness.records import Record, contents, numbered
 
@@ -30,7 +30,7 @@ def has_if_match(request):
 
 
 # Transient faults.
-PASSING = {
+TRANSIENT_FAULTS = {
     "500": refusal(500, "InternalError"),
     "503": refusal(503, "SlowDown"),
     "429": refusal(429, "TooManyRequests"),
@@ -43,7 +43,7 @@ PASSING = {
     "cut short": buckets.cut_short,
 }
 # Faults that persist until an administrator fixes them, with the text that the broker logs.
-LASTING = {
+PERSISTENT_FAULTS = {
     "denied": (refusal(403, "AccessDenied"), "AccessDenied"),
     "writes denied": (refusal(403, "AccessDenied", lambda request: request.method != "GET"), "AccessDenied"),
     "expired": (refusal(400, "ExpiredToken"), "the credentials have expired"),
@@ -52,7 +52,7 @@ LASTING = {
     "region": (refusal(301, "PermanentRedirect"), "another region"),
     "412": (refusal(412, "PreconditionFailed", has_if_match), "although the object has not changed"),
     "501": (refusal(501, "NotImplemented", lambda request: request.is_conditional), "does not implement"),
-    "503": (PASSING["503"], "SlowDown"),
+    "503": (TRANSIENT_FAULTS["503"], "SlowDown"),
     "gone": (buckets.reset, "Unavailable"),
     "hangs": (None, "no response within"),
 }
@@ -120,7 +120,7 @@ def test_records_go_to_a_real_server_and_a_copy_reads_them(proxy, tiered, admin_
     wait_in_bucket(production, "orders", len(records))
     assert any(part in path for _, path in proxy.requests for part in ("partNumber=2", "comp=blocklist", "upload_id"))
     assert values(admin.read_all("orders")) == values(records)
-    assert next_moment(proxy.url(name), proxy.env())["tieredTopics"] == 1
+    assert next_restore_point(proxy.url(name), proxy.env())["tieredTopics"] == 1
     assert production.stop() == 0
 
     proxy.requests.clear()
@@ -161,7 +161,7 @@ def test_cloud_sdk_variable_sets_the_endpoint(proxy, start_broker, admin_of, nam
     admin.produce(admin.create("orders"), records)
     wait_in_bucket(broker, "orders", 3)
     assert values(admin.read_all("orders")) == values(records)
-    assert next_moment(proxy.url(name), env)["tieredTopics"] == 1
+    assert next_restore_point(proxy.url(name), env)["tieredTopics"] == 1
     assert proxy.requests == [], "no credentials are requested"
 
 
@@ -188,7 +188,7 @@ def test_committed_offsets_of_a_copy_stay_within_its_log_while_production_contin
     admin = admin_of(production)
     admin.produce(admin.create("orders"), numbered(10, "early"))
     admin.commit("readers", "orders", 0, 10)
-    moment = next_moment(proxy.url(name), proxy.env())["moment"]
+    moment = next_restore_point(proxy.url(name), proxy.env())["moment"]
     admin.produce("orders", numbered(10, "late"))
     wait_in_bucket(production, "orders", 20)
     admin.commit("readers", "orders", 0, 20)
@@ -199,12 +199,12 @@ def test_committed_offsets_of_a_copy_stay_within_its_log_while_production_contin
 
 def test_every_record_survives_transient_faults(proxy, tiered, admin_of):
     broker, met, count = tiered(), set(), itertools.count()
-    turns = itertools.cycle(PASSING.items())
+    turns = itertools.cycle(TRANSIENT_FAULTS.items())
 
     def now_and_then(request, forward):
         """Injects each request-specific fault once, and the other faults into every third request."""
         for kind in ("conflict", "error in 200", "upload gone"):
-            if kind not in met and (answer := PASSING[kind](request, lambda _: None)):
+            if kind not in met and (answer := TRANSIENT_FAULTS[kind](request, lambda _: None)):
                 met.add(kind)
                 return answer
         if next(count) % 3:
@@ -218,19 +218,19 @@ def test_every_record_survives_transient_faults(proxy, tiered, admin_of):
     produce_one_segment(admin, "orders", records)
     while True:
         wait_in_bucket(broker, "orders", len(records))
-        if met == set(PASSING):
+        if met == set(TRANSIENT_FAULTS):
             break
         records += large(1, seed=len(records))
         admin.produce("orders", records[-1:])
     assert values(admin.read_all("orders")) == values(records)
-    assert broker.metric("milena_bucket_errors_total") >= len(PASSING) - 1
+    assert broker.metric("milena_bucket_errors_total") >= len(TRANSIENT_FAULTS) - 1
 
 
 @pytest.mark.parametrize(
-    "kind", [kind if kind in ("writes denied", "412") else pytest.param(kind, marks=long) for kind in LASTING]
+    "kind", [kind if kind in ("writes denied", "412") else pytest.param(kind, marks=long) for kind in PERSISTENT_FAULTS]
 )
 def test_clients_are_unaffected_while_the_bucket_fails(proxy, tiered, admin_of, kind):
-    broker, (fault, says) = tiered(), LASTING[kind]
+    broker, (fault, says) = tiered(), PERSISTENT_FAULTS[kind]
     admin, early, late = admin_of(broker), numbered(10, "early"), numbered(10, "late")
     admin.produce(admin.create("orders"), early)
     wait_in_bucket(broker, "orders", 10)
@@ -359,7 +359,7 @@ def test_https_server_is_trusted_once_the_secret_has_its_ca(proxy, tiered, admin
     wait_in_bucket(broker, "orders", len(records))
     assert values(admin.read_all("orders")) == values(records)
     for variable in ("AWS_CA_BUNDLE", "SSL_CERT_FILE"):
-        assert next_moment(proxy.url(name), proxy.env() | {variable: str(server.authority)})["tieredTopics"] == 1
+        assert next_restore_point(proxy.url(name), proxy.env() | {variable: str(server.authority)})["tieredTopics"] == 1
 
 
 @long

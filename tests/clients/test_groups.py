@@ -164,12 +164,12 @@ def test_many_members_come_and_go_at_once(label, broker, admin, name):
         found = {record.value for record in seen}
         missing = [record for record in wanted if record.value not in found]
         gather(members, missing)
-        shares(admin, group, share_out(8, len(members)))
+        shares(admin, group, even_counts(8, len(members)))
     finally:
         driver.close()
 
 
-def share_out(partitions, members):
+def even_counts(partitions, members):
     """Returns each member's partition count under an even assignment."""
     return [partitions // members + (number < partitions % members) for number in range(members)]
 

@@ -449,7 +449,7 @@ STEPS = [
 ]
 
 
-def essence(output):
+def normalize(output):
     """Normalizes line order and padding, and removes output that varies or that only Kafka's tool prints."""
     output = re.sub(
         r"TopicId: \S+|\tElr:.*|(?<=synonyms=\{)[^}]*|^(\[20|\tat | \(org\.|Warning|WARN|Option).*",
@@ -472,8 +472,8 @@ def test_script_output_matches_kafkas(container):
     for step, stdin in STEPS:
         verb, *words = step.split()
         done = tools.run(verb, "--bootstrap-server", f"127.0.0.1:{theirs}", *words, stdin=stdin)
-        expected[step] = (done.returncode, essence(done.stdout))
+        expected[step] = (done.returncode, normalize(done.stdout))
         script = "consumer-groups" if verb == "groups" else verb
         done = kafka.exec(f"set -f; kafka-{script} --bootstrap-server 127.0.0.1:{ours} {' '.join(words)}", stdin)
-        said[step] = (done.returncode, essence(done.stdout))
+        said[step] = (done.returncode, normalize(done.stdout))
     assert said == expected

@@ -10,7 +10,7 @@ from harness.mirror import ApacheKafka, Mirroring
 from harness.records import Record, numbered
 from harness.source_proxy import SourceProxy
 from test_mirror_commands import done
-from test_mirror_topics import AUTHORIZERS, WITH_RIGHTS, setting, topics
+from test_mirror_topics import AUTHORIZERS, WITH_ACLS, setting, topics
 
 pytestmark = pytest.mark.own_broker
 
@@ -89,9 +89,9 @@ def test_a_limit_raised_just_before_the_cutover_blocks_it(start_broker):
 
 def test_a_source_that_needs_no_acls_blocks_a_cluster_that_does(start_broker, tmp_path):
     file = tmp_path / "cluster.yaml"
-    file.write_text(json.dumps(WITH_RIGHTS))
+    file.write_text(json.dumps(WITH_ACLS))
     source = start_broker(config={**SMALL, ALLOW_EVERYONE: "true"}, arguments=["--apply", str(file)])
-    with Mirroring(source, config=SMALL, objects=[WITH_RIGHTS]) as here:
+    with Mirroring(source, config=SMALL, objects=[WITH_ACLS]) as here:
         here.tells("PreflightFailed", f"set {ALLOW_EVERYONE}=true")
         is_blocked(here, "PreflightFailed")
     with Mirroring(source, config=SMALL) as here:
@@ -118,7 +118,7 @@ def test_a_source_that_hides_its_configs_is_judged_by_its_transactions(start_bro
 @pytest.mark.long
 @pytest.mark.parametrize("release", mirror.RELEASES)
 def test_default_apache_kafka_passes(release):
-    with ApacheKafka(release) as source, Mirroring(source, config=SMALL, objects=[WITH_RIGHTS]) as here:
+    with ApacheKafka(release) as source, Mirroring(source, config=SMALL, objects=[WITH_ACLS]) as here:
         here.tells("'reason': 'CaughtUp'")
         assert conditions(here).keys() == {"Ready", "CaughtUp"}
         here.cut()
@@ -145,7 +145,7 @@ super.users=User:ANONYMOUS
         assert not any(one["ErrorCode"] for one in created)
         secret = {"username": "mirror", "password": "secret"}
         login = {"client": {"security.protocol": "SASL_PLAINTEXT"}, "secret": secret}
-        with Mirroring(f"127.0.0.1:{source.spare}", config=SMALL, objects=[WITH_RIGHTS], **login) as here:
+        with Mirroring(f"127.0.0.1:{source.spare}", config=SMALL, objects=[WITH_ACLS], **login) as here:
             if is_open:
                 here.tells("PreflightFailed", ALLOW_EVERYONE, "hides its value")
                 is_blocked(here, "PreflightFailed")

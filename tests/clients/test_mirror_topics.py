@@ -22,7 +22,7 @@ TOPIC_ALREADY_EXISTS = 36
 SMALL = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}
 GROUP = "milena.dev/v1alpha1"
 # There is no authentication, so every client is ANONYMOUS.
-WITH_RIGHTS = {
+WITH_ACLS = {
     "apiVersion": GROUP,
     "kind": "KafkaCluster",
     "metadata": {"name": CLUSTER},
@@ -82,7 +82,7 @@ def committed(server, topic):
     return wait.until(attempt, "the committed offset")[0]
 
 
-def change_right(server, api, user, topic, version=1, operation=3, permission=3):
+def change_acl(server, api, user, topic, version=1, operation=3, permission=3):
     """Creates or deletes an ACL on a topic, by default one that allows reading."""
     rule = b"\2" + wire.string(topic) + b"\3" * version + wire.string(f"User:{user}") + wire.string("*")
     answer = ask(server, api, version, struct.pack(">i", 1) + rule + bytes([operation, permission]))
@@ -391,10 +391,10 @@ def test_cut_over_topic_is_mirrored_again_on_request(own_broker, admin_of):
 
 
 def rights_follow(source, here, version=1):
-    change_right(source, CREATE_ACLS, "alice", "from-there", version)
+    change_acl(source, CREATE_ACLS, "alice", "from-there", version)
     wait.until(lambda: may_read(here, "alice", "from-there"), "an ACL")
-    change_right(here, CREATE_ACLS, "alice", "from-here")
-    change_right(source, DELETE_ACLS, "alice", "from-there", version)
+    change_acl(here, CREATE_ACLS, "alice", "from-here")
+    change_acl(source, DELETE_ACLS, "alice", "from-there", version)
     wait.until(lambda: not may_read(here, "alice", "from-there"), "the ACL's deletion")
     assert may_read(here, "alice", "from-here")
 
@@ -410,15 +410,15 @@ def quotas_follow(source, here):
 
 def test_acls_and_quotas_are_synced_and_losing_access_deletes_nothing(start_broker, admin_of, tmp_path):
     file = tmp_path / "cluster.yaml"
-    file.write_text(json.dumps({**WITH_RIGHTS, "spec": {**WITH_RIGHTS["spec"], "authorization": {}}}))
+    file.write_text(json.dumps({**WITH_ACLS, "spec": {**WITH_ACLS["spec"], "authorization": {}}}))
     source = start_broker(config={"allow.everyone.if.no.acl.found": "true"}, arguments=["--apply", str(file)])
     admin_of(source).create("secret")
-    with Mirroring(source, objects=[WITH_RIGHTS]) as here:
+    with Mirroring(source, objects=[WITH_ACLS]) as here:
         here.has(source, "secret")
         rights_follow(source, here)
         quotas_follow(source, here)
         # Once the topic has an ACL, other users can no longer see it.
-        change_right(source, CREATE_ACLS, "alice", "secret")
+        change_acl(source, CREATE_ACLS, "alice", "secret")
         here.tells("TopicHidden", "secret")
         assert "secret" in topics(admin_of(here))
 
@@ -430,7 +430,7 @@ def test_apache_kafka_as_source(release, admin_of):
     more = AUTHORIZERS.get(release, AUTHORIZERS[None]) + "super.users=User:ANONYMOUS\nlog.retention.hours=10\n"
     with (
         ApacheKafka(release, more + "delete.topic.enable=true\n") as source,
-        Mirroring(source, objects=[WITH_RIGHTS], topics=["*", "!tmp-*"]) as here,
+        Mirroring(source, objects=[WITH_ACLS], topics=["*", "!tmp-*"]) as here,
     ):
         follows(source, here, admin_of)
         passes_on(source, here, admin_of)

@@ -97,7 +97,7 @@ def test_avros_own_library_agrees(registry):
     assert [pair for pair, verdict in zip(ours, theirs, strict=True) if ours[pair] != verdict] == []
 
 
-def is_known_departure(kind, writer, reader, ours):
+def is_known_difference(kind, writer, reader, ours):
     """Returns whether Karapace is known to differ from Confluent's registry for this pair."""
     if kind == "JSON":
         # Karapace allows a property to become required, and an open object to become closed.
@@ -120,4 +120,4 @@ def test_karapace_agrees_except_for_known_differences(registry, tmp_path):
         for kind in ("JSON", "PROTOBUF"):
             ours, theirs = ask_verdicts(port, kind), ask_verdicts(other.port, kind)
             differing += [(kind, *pair, ours[pair]) for pair in ours if ours[pair] != theirs[pair]]
-    assert [case for case in differing if not is_known_departure(*case)] == []
+    assert [case for case in differing if not is_known_difference(*case)] == []

@@ -13,7 +13,7 @@ from harness.shares import ACCEPT, Member, Queue
 
 pytestmark = pytest.mark.own_broker
 
-# Kafka 4.4's recorded responses to the requests in `converse`. A test marked `long` checks them against a
+# Kafka 4.4's recorded responses to the requests in `collect_responses`. A test marked `long` checks them against a
 # real Kafka.
 KAFKA_ANSWERS = Path(__file__).with_name("share_group_answers.json")
 # Sessions and locks must not expire on a slow machine.
@@ -43,7 +43,7 @@ def without_epochs(answer):
     return {name: value for name, value in answer.items() if not name.endswith("Epoch")} | members
 
 
-def converse(queue):
+def collect_responses(queue):
     """Sends a fixed sequence of share group requests and returns the responses by step name."""
     said = {}
     group, nobody = ShareGroup(queue), ShareGroup(queue, "nobody")
@@ -87,7 +87,7 @@ def converse(queue):
     consumer = Member(queue)
     assert consumer.fetch() == [(0, 4, 1)]
     assert consumer.acknowledge((1, 2, ACCEPT), (4, 4, ACCEPT)) == 0
-    wait.until(lambda: group.standing()["jobs", 0][1] == 2, "the lag")
+    wait.until(lambda: group.offsets_and_lag()["jobs", 0][1] == 2, "the lag")
     said["lag"] = group.offsets({"jobs": [0], "other": [0]})
     said["version 0"] = group.offsets({"jobs": [0]}, version=0)
     said["left"] = group.beat(A, -1)
@@ -97,7 +97,7 @@ def converse(queue):
     said["after the reset"] = group.offsets({"mail": [0, 1], "other": [0]})
     said["delete offsets"] = group.delete_offsets("mail", "missing")
     said["delete them again"] = group.delete_offsets("mail")
-    said["after that"] = sorted(topic for topic, _ in group.standing())
+    said["after that"] = sorted(topic for topic, _ in group.offsets_and_lag())
     said["delete"] = group.delete()
     said["deleted"] = group.describe()
     said["offsets of a deleted group"] = group.offsets({"jobs": [0]})
@@ -147,7 +147,7 @@ def differences(answers):
 
 
 def test_responses_match_kafka(start_broker):
-    assert differences(converse(Queue(start_broker(config=SETTINGS).bootstrap, "jobs"))) == {}
+    assert differences(collect_responses(Queue(start_broker(config=SETTINGS).bootstrap, "jobs"))) == {}
 
 
 @pytest.mark.long
@@ -156,15 +156,15 @@ def test_recorded_responses_are_current_and_groups_are_interchangeable_with_kafk
     try:
         kafka.start()
         queue = Queue(kafka.bootstrap, "jobs")
-        assert differences(converse(queue)) == {}
+        assert differences(collect_responses(queue)) == {}
         group = ShareGroup(queue, "nobody")
         group.join(A, ["jobs", "mail"], 3)
-        before = group.describe(), group.standing()
+        before = group.describe(), group.offsets_and_lag()
         kafka.stop()
         broker = start_broker(data_dir=kafka.data_dir)
         queue.bootstrap = broker.bootstrap
         group = ShareGroup(queue, "nobody")
-        assert comparable([group.describe()]) == comparable([before[0]]) and group.standing() == before[1]
+        assert comparable([group.describe()]) == comparable([before[0]]) and group.offsets_and_lag() == before[1]
         group.join(B, ["other"], 1)
         broker.stop()
         files = ",".join(map(str, kafka.data_dir.glob("__consumer_offsets-*/*.log")))
@@ -207,8 +207,8 @@ def test_group_survives_a_kill_and_accepts_group_configs(start_broker):
     group = ShareGroup(queue)
     assert group.reset(jobs=dict.fromkeys(range(5), 0) | {5: -1})["ErrorCode"] == 0
     epoch = group.join(A, ["jobs"], 6)["MemberEpoch"]
-    standing = {("jobs", partition): (0, 0) for partition in range(5)} | {("jobs", 5): (-1, -1)}
-    wait.until(lambda: group.standing() == standing, "offsets and lag from all brokers")
+    expected = {("jobs", partition): (0, 0) for partition in range(5)} | {("jobs", 5): (-1, -1)}
+    wait.until(lambda: group.offsets_and_lag() == expected, "offsets and lag from all brokers")
     queue.configure(share_heartbeat_interval_ms=7000)
     wait.until(lambda: group.beat(A)["HeartbeatIntervalMs"] == 7000, "the group's own interval")
     broker.restart(kill=True)
@@ -219,4 +219,4 @@ def test_group_survives_a_kill_and_accepts_group_configs(start_broker):
         return (answer["ErrorCode"], answer["MemberEpoch"], answer["Assignment"]) == (0, epoch, None)
 
     wait.until(goes_on, "the member in its epoch")
-    wait.until(lambda: ShareGroup(queue).standing() == standing, "the same offsets")
+    wait.until(lambda: ShareGroup(queue).offsets_and_lag() == expected, "the same offsets")

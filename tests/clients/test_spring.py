@@ -13,7 +13,7 @@ def squares(partition):
     return [(b"%d" % (number * number),) for number in range(partition, COUNT, PARTITIONS)]
 
 
-def is_through(admin, name):
+def has_committed_input(admin, name):
     """Returns whether the group has committed the whole input, which implies that the output is committed too."""
     numbers = admin.read_all(f"{name}-numbers", range(PARTITIONS))
     last = {record.partition: record.offset for record in numbers}
@@ -40,7 +40,7 @@ def test_each_number_is_squared_once(broker, admin, name, tmp_path, release, sta
             run[0].says("stands still")
             run.pop().kill()
             run.append(start(0, None, log="second"))
-        run[0].until(lambda: is_through(admin, name), "all numbers to be read")
+        run[0].until(lambda: has_committed_input(admin, name), "all numbers to be read")
         for partition in range(PARTITIONS):
             numbers = contents(admin.read_all(f"{name}-numbers", [partition]), "value")
             assert numbers == [(b"%d" % number,) for number in range(partition, COUNT, PARTITIONS)]

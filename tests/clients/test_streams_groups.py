@@ -15,7 +15,7 @@ from test_streams import INPUTS, await_outputs, nothing_missing_nothing_twice, s
 
 pytestmark = pytest.mark.own_broker
 
-# Kafka 4.4's recorded responses to the requests in `converse`. A test marked `long` checks them against a
+# Kafka 4.4's recorded responses to the requests in `collect_responses`. A test marked `long` checks them against a
 # real Kafka, and writes the file if it is missing.
 KAFKA_ANSWERS = Path(__file__).with_name("streams_group_answers.json")
 PLUGIN = "org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin"
@@ -252,7 +252,7 @@ def conversions(server):
     yield "back to classic", [join_classic(group)["ErrorCode"], group.describe(), group.committed("two", 1)]
 
 
-def converse(server):
+def collect_responses(server):
     """Sends a fixed sequence of Streams group requests and returns the responses by step name."""
     # Kafka's coordinators learn of topics later than clients do, so create these before any coordinator exists.
     StreamsGroup(server.bootstrap, "").create_topics(two=2, three=3, four=4, counts=4)
@@ -267,7 +267,7 @@ def check_answers(answers):
 
 
 def test_responses_match_kafka(start_broker):
-    check_answers(converse(start_broker(config=SETTINGS)))
+    check_answers(collect_responses(start_broker(config=SETTINGS)))
 
 
 @pytest.mark.long
@@ -275,7 +275,7 @@ def test_recorded_responses_are_current_and_groups_are_interchangeable_with_kafk
     more = "".join(f"{name}={value}\n" for name, value in SETTINGS.items())
     with contextlib.closing(Kafka(node=0, release=tools.NEWEST, more=more)) as kafka:
         kafka.start()
-        answers = converse(kafka)
+        answers = collect_responses(kafka)
         if not KAFKA_ANSWERS.exists():
             lines = (f"{json.dumps(step)}: {json.dumps(answer)}" for step, answer in answers.items())
             KAFKA_ANSWERS.write_text("{\n" + ",\n".join(lines) + "\n}\n")

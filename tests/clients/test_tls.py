@@ -24,14 +24,14 @@ def encrypted(broker: Broker) -> str:
     return f"localhost:{broker.port + 1}"
 
 
-def with_authority(**options) -> Broker:
+def broker_with_ca(**options) -> Broker:
     """Returns a broker with a self-generated CA, and reserves the next port for TLS."""
     return Broker(arguments=["--tls"], port=wait.free_ports(2), **options)
 
 
 @pytest.fixture(scope="module")
 def shared():
-    broker = with_authority()
+    broker = broker_with_ca()
     broker.start()
     yield broker
     broker.close()

@@ -18,7 +18,7 @@ from harness.zookeeper import ZooKeeper
 pytestmark = [pytest.mark.own_broker, pytest.mark.xdist_group("zookeeper")]
 
 
-class Room(Broker):
+class ZooKeeperBroker(Broker):
     """A broker that also serves ZooKeeper clients."""
 
     def __init__(self) -> None:
@@ -27,8 +27,8 @@ class Room(Broker):
 
 
 @pytest.fixture(scope="module")
-def room() -> Iterator[Room]:
-    broker = Room()
+def room() -> Iterator[ZooKeeperBroker]:
+    broker = ZooKeeperBroker()
     broker.start()
     yield broker
     broker.close()
@@ -42,17 +42,17 @@ def zookeeper() -> Iterator[ZooKeeper]:
     server.close()
 
 
-def topics(server: Room | ZooKeeper, *arguments: str) -> subprocess.CompletedProcess[str]:
+def topics(server: ZooKeeperBroker | ZooKeeper, *arguments: str) -> subprocess.CompletedProcess[str]:
     """Runs kafka-topics.sh of Kafka 1.1.0."""
     return tools.run("1.1.0", "kafka.admin.TopicCommand", "--zookeeper", server.address, *arguments)
 
 
-def configs(server: Room | ZooKeeper, *arguments: str) -> str:
+def configs(server: ZooKeeperBroker | ZooKeeper, *arguments: str) -> str:
     """Runs kafka-configs.sh of Kafka 1.1.0."""
     return tools.run("1.1.0", "kafka.admin.ConfigCommand", "--zookeeper", server.address, *arguments).stdout
 
 
-def test_kafka_topics(room: Room, admin_of, name: str) -> None:
+def test_kafka_topics(room: ZooKeeperBroker, admin_of, name: str) -> None:
     one = ["--replication-factor", "1", "--topic", name]
     made = topics(room, "--create", "--partitions", "1", "--config", "retention.ms=60000", *one)
     assert made.stdout == f'Created topic "{name}".\n'
@@ -72,7 +72,7 @@ def test_kafka_topics(room: Room, admin_of, name: str) -> None:
     assert name not in topics(room, "--list").stdout.split()
 
 
-def test_kafka_configs(room: Room, admin_of, name: str) -> None:
+def test_kafka_configs(room: ZooKeeperBroker, admin_of, name: str) -> None:
     admin_of(room).create(name)
     topic = ["--entity-type", "topics", "--entity-name", name]
     configs(room, *topic, "--alter", "--add-config", "retention.ms=5000,cleanup.policy=compact")
@@ -88,7 +88,7 @@ def test_kafka_configs(room: Room, admin_of, name: str) -> None:
 
 
 @pytest.mark.long
-def test_the_old_console_consumer(room: Room, admin_of, name: str) -> None:
+def test_the_old_console_consumer(room: ZooKeeperBroker, admin_of, name: str) -> None:
     """The old consumer keeps its members, offsets and watches in ZooKeeper."""
     admin_of(room).create(name, partitions=2)
     admin_of(room).produce(name, numbered(5))
@@ -97,7 +97,7 @@ def test_the_old_console_consumer(room: Room, admin_of, name: str) -> None:
     assert sorted(line for line in read.splitlines() if re.fullmatch(r"r\d", line)) == [f"r{i}" for i in range(5)]
 
 
-def test_pykafka_balances_partitions(room: Room, admin_of, name: str) -> None:
+def test_pykafka_balances_partitions(room: ZooKeeperBroker, admin_of, name: str) -> None:
     """Balanced consumers coordinate through ZooKeeper. They share partitions and take over from a killed member."""
     admin = admin_of(room)
     admin.create(name, partitions=4)
@@ -134,12 +134,12 @@ def test_pykafka_balances_partitions(room: Room, admin_of, name: str) -> None:
         kazoo.close()
 
 
-SCENARIOS = ["nodes", "rights", "transactions", "watches", "locks", "gatherings", "sessions"]
+SCENARIOS = ["nodes", "rights", "transactions", "watches", "locks", "recipes", "sessions"]
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS)
-def test_kazoo_results_match_a_real_zookeeper(room: Room, zookeeper: ZooKeeper, scenario: str) -> None:
-    def told_by(server: Room | ZooKeeper) -> list:
+def test_kazoo_results_match_a_real_zookeeper(room: ZooKeeperBroker, zookeeper: ZooKeeper, scenario: str) -> None:
+    def told_by(server: ZooKeeperBroker | ZooKeeper) -> list:
         driver = Driver([venvs.python("kazoo-2.11.0"), DRIVERS / "kazoo_driver.py"], server.address)
         try:
             return driver.call(scenario)
@@ -149,7 +149,7 @@ def test_kazoo_results_match_a_real_zookeeper(room: Room, zookeeper: ZooKeeper, 
     assert told_by(room) == told_by(zookeeper)
 
 
-def test_invalid_zookeeper_request_closes_the_connection(room: Room) -> None:
+def test_invalid_zookeeper_request_closes_the_connection(room: ZooKeeperBroker) -> None:
     def told(sent: bytes) -> bytes:
         with socket.create_connection(("127.0.0.1", int(room.address.split(":")[1])), wait.PATIENCE) as connection:
             connection.sendall(sent)
@@ -161,7 +161,7 @@ def test_invalid_zookeeper_request_closes_the_connection(room: Room) -> None:
 
 
 def test_sessions_expire_when_the_broker_restarts() -> None:
-    broker = Room()
+    broker = ZooKeeperBroker()
     broker.start()
     driver = Driver([venvs.python("kazoo-2.11.0"), DRIVERS / "kazoo_driver.py"], broker.address)
     try:

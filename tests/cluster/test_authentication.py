@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from harness import machine
-from harness.kube import GROUP, GROUPS_BEGIN_AT_ONCE, cluster, namespace
+from harness.kube import GROUP, NO_REBALANCE_DELAY, cluster, namespace
 from harness.secrets import entries
 
 CLIENTS = Path(__file__).parents[1] / "clients/run"
@@ -41,7 +41,7 @@ def logins(operator, tmp_path_factory):
     with namespace("logins") as space:
         users = [{"apiVersion": GROUP, "kind": "KafkaUser", "metadata": {"name": name},
                   "spec": {"cluster": "logins", "authentication": {"type": kind}}} for name, kind in USERS.items()]
-        space.apply(cluster("logins", 1, listeners=[listener(way) for way in WAYS], config=GROUPS_BEGIN_AT_ONCE), *users)
+        space.apply(cluster("logins", 1, listeners=[listener(way) for way in WAYS], config=NO_REBALANCE_DELAY), *users)
         space.wait_ready("kafkacluster", "logins")
         for user in USERS:
             space.wait_ready("kafkauser", user)

@@ -113,7 +113,7 @@ def pods(space):
     return {pod["metadata"]["uid"] for pod in space.list("pods", "milena.dev/cluster")}
 
 
-def most_away(watch):
+def max_pods_down(watch):
     """Returns the maximum number of pods that were down at once, from termination until the replacement was ready."""
     away, most = set(), 0
     for _, what, pod in watch.take():
@@ -135,7 +135,7 @@ def test_other_changes_roll_brokers_one_by_one(demo):
         demo.patch("kafkacluster", "demo", {"spec": {"pod": {"annotations": {"test/roll": str(time.time())}}}})
         until("every broker pod is re-created", lambda: len(now := pods(demo)) == 3 and not now & before)
         demo.wait_ready("kafkacluster", "demo")
-        assert most_away(watch) == 1, "only one broker may be down at a time"
+        assert max_pods_down(watch) == 1, "only one broker may be down at a time"
         writes.more()
     assert not writes.trouble
     demo.delete("kafkatopic", "rolled")

@@ -50,6 +50,6 @@ def test_custom_resources_are_restored(space, operator, restarted):
     after = space.get("kafkatopic", "kept")
     assert after["status"]["topicId"] == before["status"]["topicId"] and after["spec"] == before["spec"]
     assert uids(space) == pods, "no broker has restarted"
-    replicas.await_whole(space, "outlives")
+    replicas.await_in_sync(space, "outlives")
     assert sorted(ask("consume", "kept", 3, "later", bootstrap=servers)) == ["a", "b", "c"]
     assert make_known(space, topic("deleted", "outlives")) != deleted, "a deleted topic does not come back by its name"

@@ -45,7 +45,7 @@ def three(space):
 def make(space, name, partitions, copies, needed):
     space.apply(topic(name, NAME, partitions, replicas=copies, config={"min.insync.replicas": needed}))
     space.wait_ready("kafkatopic", name)
-    replicas.await_whole(space, NAME)
+    replicas.await_in_sync(space, NAME)
 
 
 def test_preferred(three, ask):
@@ -59,7 +59,7 @@ def test_preferred(three, ask):
 
     with paused(three, 1):
         until("other brokers lead", lambda: not any(led_by_first()))
-    replicas.await_whole(three, NAME)
+    replicas.await_in_sync(three, NAME)
     operators.await_decisions(three, NAME)
     assert not any(led_by_first()), "automatic leader rebalancing is disabled"
     ask(three, PREFERRED, "t", away, (0, 1, 2))
@@ -97,5 +97,5 @@ def test_unclean(three, ask):
         ask(three, UNCLEAN, "u", [0], others)
         until("the remaining replica leads", lambda: state().leader == follower)
     until("an UncleanElection Event is recorded", lambda: any(one["reason"] == "UncleanElection" for one in three.events("u")))
-    replicas.await_whole(three, NAME)
+    replicas.await_in_sync(three, NAME)
     assert state().leader == follower

@@ -50,7 +50,7 @@ def kill(space, broker):
           and space.get("kafkacluster", NAME)["status"]["offlinePartitions"] == 0)
 
 
-def go_on(space, wide, moves):
+def change_after_backup(space, wide, moves):
     """Makes changes after the backup: leader and ISR changes, and topic creation, deletion, and reassignment."""
     wide.more(300)
     for broker in (1, 0):
@@ -122,7 +122,7 @@ def test_brokers_are_stopped_and_the_restore_is_declared(three, operator):
         wide.more(200)
         moves.more(100)
         copy = etcd.backup("stopped")
-        moved, late = go_on(three, wide, moves)
+        moved, late = change_after_backup(three, wide, moves)
         three.run("annotate", "kafkacluster", NAME, "note=after-the-backup")
     before, id = states(three), three.get("kafkatopic", "late")["metadata"]["uid"]
     # Keep one node down at first, choosing one that runs nothing essential.
@@ -192,7 +192,7 @@ def test_undeclared_restore_is_detected(three, operator):
         wide.more(200)
         moves.more(100)
         copy = etcd.backup("running")
-        moved, late = go_on(three, wide, moves)
+        moved, late = change_after_backup(three, wide, moves)
     before, id = states(three), three.get("kafkatopic", "late")["metadata"]["uid"]
     etcd.restore(copy)
     until("brokers have reported their newer state", lambda: "OlderStates" in events(three) and "StatesRestored" in events(three))

@@ -40,7 +40,7 @@ def members_after_a_false_lease(demo):
     demo.delete("kafkatopic", "edited", "--ignore-not-found")
     demo.apply(topic("edited", replicas=3))
     demo.wait_ready("kafkatopic", "edited")
-    replicas.await_whole(demo, "demo")
+    replicas.await_in_sync(demo, "demo")
     return members(demo)
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from harness import replicas
 from harness.client import ask
-from harness.kube import GROUP, GROUPS_BEGIN_AT_ONCE, Namespace, cluster, kubectl, namespace, topic
+from harness.kube import GROUP, NO_REBALANCE_DELAY, Namespace, cluster, kubectl, namespace, topic
 from harness.secrets import entries
 from harness.wait import until
 
@@ -42,7 +42,7 @@ def secure(operator: Namespace) -> Iterator[Namespace]:
     """A cluster with one listener of each type, a SCRAM user, and an mTLS user."""
     with namespace("secure") as space:
         orders = topic("orders", "secure", 2, replicas=2)
-        brokers = cluster("secure", 2, listeners=LISTENERS, config=GROUPS_BEGIN_AT_ONCE)
+        brokers = cluster("secure", 2, listeners=LISTENERS, config=NO_REBALANCE_DELAY)
         space.apply(brokers, orders, user("alice", "scram-sha-512"), user("carol", "tls"))
         for kind, name in (("kafkacluster", "secure"), ("kafkatopic", "orders"), ("kafkauser", "alice"),
                            ("kafkauser", "carol")):

@@ -20,7 +20,7 @@ WAYS = {
 def test_broker_is_replaced_on_another_node(space, way):
     space.apply(cluster("local", 3), topic("kept", "local", 6, replicas=3))
     space.wait_ready("kafkacluster", "local")
-    replicas.await_whole(space, "local")
+    replicas.await_in_sync(space, "local")
     # Avoid the nodes of DNS and the volume provisioner, which have one pod each. The operator has two.
     busy = {pod["spec"]["nodeName"] for one in ("kube-system", "local-path-storage") for pod in Namespace(one).list("pods")}
     name, node = next((name, pod["spec"]["nodeName"]) for name, pod in pods(space, "local").items()
@@ -33,7 +33,7 @@ def test_broker_is_replaced_on_another_node(space, way):
             begun = time.monotonic()
             WAYS[way](node)
             until("the broker has a new volume", lambda: space.get("pvc", f"data-{name}")["metadata"]["uid"] != claim)
-            replicas.await_whole(space, "local")
+            replicas.await_in_sync(space, "local")
             print(f"{way}: {time.monotonic() - begun:.0f} s to full replication")
             await_reason(space, "local", "BrokersReplaced", None)
             assert pods(space, "local")[name]["spec"]["nodeName"] != node

@@ -87,7 +87,7 @@ def test_on_openshift_pods_have_no_fixed_user(space):
 def test_paused_cluster_only_elects_leaders(space):
     space.apply(cluster("still", 2), topic("led", "still", 2, replicas=2))
     space.wait_ready("kafkacluster", "still")
-    replicas.await_whole(space, "still")
+    replicas.await_in_sync(space, "still")
     space.run("annotate", "kafkacluster", "still", "milena.dev/paused=true")
     await_reason(space, "still", "Paused", "Paused")
     change(space, "still", brokers=3)

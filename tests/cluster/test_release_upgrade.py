@@ -38,7 +38,7 @@ def await_all(space, tag):
     """Waits until every broker runs the image `tag` and all replicas are in sync."""
     until(f"every broker runs {tag}", lambda: images(space) == {tag})
     space.wait_ready("kafkacluster", "old")
-    replicas.await_whole(space, "old")
+    replicas.await_in_sync(space, "old")
 
 
 def test_upgrade_and_rollback_lose_nothing(release, space):

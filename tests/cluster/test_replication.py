@@ -16,7 +16,7 @@ def writes(demo):
         replicas.lead_evenly(demo, "replicated")
         checker.more()
         yield checker
-        replicas.await_whole(demo, "demo")
+        replicas.await_in_sync(demo, "demo")
         checker.more()
     demo.delete("kafkatopic", "replicated")
 

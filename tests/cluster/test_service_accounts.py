@@ -7,7 +7,7 @@ import time
 
 import pytest
 from harness import machine
-from harness.kube import GROUPS_BEGIN_AT_ONCE, cluster, namespace, topic
+from harness.kube import NO_REBALANCE_DELAY, cluster, namespace, topic
 from harness.load import Load
 from harness.wait import until
 
@@ -50,7 +50,7 @@ def shop(operator):
     with namespace("shop") as space:
         account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "orders"}}
         pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "orders"}, "spec": POD}
-        demo = cluster("demo", 1, listeners=[LISTENER], authorization={}, config=GROUPS_BEGIN_AT_ONCE)
+        demo = cluster("demo", 1, listeners=[LISTENER], authorization={}, config=NO_REBALANCE_DELAY)
         space.apply(demo, topic("orders"), topic("load"), account, ROLE, BINDING, pod)
         for kind, name in (("kafkacluster", "demo"), ("kafkatopic", "orders"), ("kafkatopic", "load")):
             space.wait_ready(kind, name)

@@ -38,10 +38,10 @@ def work(operator):
             if "reconciles" in name or "api_writes" in name and 'resource="leases"' not in name}
 
 
-def await_renewals(demo, is_in_vain):
+def await_renewals(demo, should_abort):
     """Waits until each broker has renewed its Lease `RENEWALS` times, and returns True.
 
-    Returns False early if `is_in_vain()` becomes true.
+    Returns False early if `should_abort()` becomes true.
     """
     seen = {f"leases demo-{broker}": set() for broker in range(3)}
 
@@ -51,7 +51,7 @@ def await_renewals(demo, is_in_vain):
             found.add(now[name])
         return all(len(found) > RENEWALS for found in seen.values())
 
-    until("every broker renews its Lease", lambda: are_renewed() or is_in_vain(), every=0.5)
+    until("every broker renews its Lease", lambda: are_renewed() or should_abort(), every=0.5)
     return are_renewed()
 
 

@@ -15,7 +15,7 @@ def test_every_broker_is_killed_once_under_transactions(demo):
         for broker in range(3):
             machine.kill_pod_process(f"demo-{broker}")
             transactions.more()
-            replicas.await_whole(demo, "demo")
+            replicas.await_in_sync(demo, "demo")
             transactions.more()
     print(f"{len(transactions.outcomes)} transactions, the slowest took {transactions.longest} s")
     demo.delete("kafkatopic", "transactional")

@@ -69,7 +69,7 @@ def test_upgrades_take_turns_and_pause_outside_window(space):
     space.delete("resourcequota", "full")
     space.wait_ready("kafkacluster", "second")
     assert images(space, "second") == {PRESENT, new}
-    replicas.await_whole(space, "second")
+    replicas.await_in_sync(space, "second")
     until("nodes may be drained meanwhile", lambda: space.get("pdb", "second")["spec"]["maxUnavailable"] == 1)
     change(space, "second", upgrade=window(0))
     until("the upgrade is complete", lambda: space.get("kafkacluster", "second")["status"]["image"] == new)

@@ -119,7 +119,7 @@ def test_a_restored_cluster_has_what_its_snapshots_had(operator, tmp_path, objec
             restore(second, one)
         for kind, name in parts:
             second.wait_ready(kind, name)
-        replicas.await_whole(second, NAME)
+        replicas.await_in_sync(second, NAME)
 
         cluster_id = first.get("kafkacluster", NAME)["status"]["clusterId"]
         assert ask("cluster_id", bootstrap=here, security=security) == cluster_id

@@ -78,6 +78,6 @@ def test_volumes_move_to_another_class_on_request(grown):
         grown.run("annotate", "kafkacluster", "grown", request)
         await_reason(grown, "grown", "SpecApplied", None)
         await_reason(grown, "grown", "BrokersReplaced", None)
-        replicas.await_whole(grown, "grown")
+        replicas.await_in_sync(grown, "grown")
         writes.more()
     assert [claim["spec"]["storageClassName"] for claim in grown.list("pvc")] == ["standard"] * 2

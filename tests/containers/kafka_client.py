@@ -11,9 +11,9 @@ from kafka.errors import KafkaError
 PATIENCE = int(os.environ.get("MILENA_TEST_PATIENCE") or 300)
 
 
-def wait_until(is_so: Callable[[], object], what: str) -> None:
+def wait_until(predicate: Callable[[], object], what: str) -> None:
     end = time.monotonic() + PATIENCE
-    while not is_so():
+    while not predicate():
         assert time.monotonic() < end, f"timed out waiting for {what}"
         time.sleep(0.2)
 

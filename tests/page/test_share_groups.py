@@ -41,10 +41,10 @@ def test_records_in_flight_and_dead_letters_are_shown_and_the_group_is_reset(pag
     member.hang_up()
     group.beat(member.id, -1)
     standalone.milena("groups", "reset", "jobs", "--to", "end", "--yes")
-    assert group.standing() == {("jobs", 0): (3, 0)}
+    assert group.offsets_and_lag() == {("jobs", 0): (3, 0)}
     page.get_by_role("button", name="Reset offsets").click()
     page.get_by_label("Mode").select_option("Execute")
     page.get_by_role("button", name="Continue").click()
-    wait.until(lambda: group.standing() == {("jobs", 0): (0, 3)}, "the reset")
+    wait.until(lambda: group.offsets_and_lag() == {("jobs", 0): (0, 3)}, "the reset")
     standalone.milena("groups", "delete", "jobs", "--yes")
     assert group.describe()["ErrorCode"] == 69

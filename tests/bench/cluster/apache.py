@@ -45,9 +45,9 @@ class Apache:
 
     def create(self, topic, partitions):
         self.admin.create_topics([NewTopic(topic, partitions, 3)])[topic].result(60)
-        until("it has leaders", lambda: self.is_whole(topic))
+        until("it has leaders", lambda: self.is_in_sync(topic))
 
-    def is_whole(self, topic):
+    def is_in_sync(self, topic):
         """Returns whether every partition has a leader and three in-sync replicas."""
         try:
             found = self.admin.list_topics(topic).topics[topic].partitions.values()

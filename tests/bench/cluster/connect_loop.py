@@ -12,7 +12,7 @@ PAUSE = 0.02
 PATIENCE = 20
 
 
-async def knock(address):
+async def try_connect(address):
     """Returns whether the connection was accepted, and how many seconds the attempt took."""
     begun = time.monotonic()
     try:
@@ -27,11 +27,11 @@ async def knock(address):
 
 async def main(address):
     ended = asyncio.get_running_loop().run_in_executor(None, sys.stdin.read)
-    knocks = []
+    tasks = []
     while not ended.done():
-        knocks.append(asyncio.create_task(knock(address)))
+        tasks.append(asyncio.create_task(try_connect(address)))
         await asyncio.sleep(PAUSE)
-    results = await asyncio.gather(*knocks)
+    results = await asyncio.gather(*tasks)
     served = sum(served for served, _ in results)
     print(served, len(results) - served, round(max(took for _, took in results), 2))
 

@@ -24,32 +24,32 @@ AWAY = 20
 pytestmark = pytest.mark.skipif(not ROUNDS, reason="a comparison: set MILENA_BENCH_ROUNDS")
 
 
-def measure(load, fault, is_whole, notes):
+def measure(load, fault, is_in_sync, notes):
     """Injects one fault and appends each client's longest stall to `notes`."""
     begun = time.monotonic()
     fault()
     # The cluster can look healthy until the longest failure detection timeout has passed.
     time.sleep(12)
-    until("every replica is in sync", is_whole, every=0.3)
+    until("every replica is in sync", is_in_sync, every=0.3)
     load.flows()
     for name, gap in load.gaps(begun, time.monotonic()).items():
         notes.setdefault(name, []).append(gap)
     load.check()
 
 
-def rounds(load, faults, is_whole, leaders):
+def rounds(load, faults, is_in_sync, leaders):
     """Returns the stalls of all rounds by fault and client.
 
     Leader faults hit the broker that leads the most partitions, and follower faults the one that leads the fewest.
     """
     notes = {name: {} for name in faults}
     # One unrecorded round warms up clients and servers.
-    measure(load, lambda: next(iter(faults.values()))(0), is_whole, {})
+    measure(load, lambda: next(iter(faults.values()))(0), is_in_sync, {})
     for _ in range(ROUNDS):
         for name, fault in faults.items():
             led = leaders()
             broker = (min if "follower" in name else max)(range(3), key=led.count)
-            measure(load, lambda fault=fault, broker=broker: fault(broker), is_whole, notes[name])
+            measure(load, lambda fault=fault, broker=broker: fault(broker), is_in_sync, notes[name])
             time.sleep(5)
     return notes
 
@@ -95,7 +95,7 @@ def test_apache_kafka(figure):
             "the leader lost": lambda broker: kafka.kill(broker, AWAY),
             "a follower paused": lambda broker: kafka.pause(broker, AWAY),
             "the leader paused": lambda broker: kafka.pause(broker, AWAY),
-        }, lambda: kafka.is_whole("matrix"), lambda: kafka.leaders("matrix")))
+        }, lambda: kafka.is_in_sync("matrix"), lambda: kafka.leaders("matrix")))
         load.end()
     finally:
         if load:

@@ -46,7 +46,7 @@ def test_faults(scene, load, figure, fault):
         with FAULTS[fault](scene, scene.spare_broker()):
             pass
         healed = time.monotonic()
-        replicas.await_whole(scene.space, scene.name)
+        replicas.await_in_sync(scene.space, scene.name)
         figure(f"{fault}, the {time_} time: in sync again after, s", round(time.monotonic() - healed, 1))
         note(load, figure, fault, begun)
     load.end()
@@ -70,7 +70,7 @@ def test_a_disk_that_fails(trio, scene, load, figure):
     note(load, figure, f"a disk of {len(scene.volumes[1])} fails", begun)
     with volume_lost(scene, 1):
         pass
-    replicas.await_whole(scene.space, scene.name)
+    replicas.await_in_sync(scene.space, scene.name)
     load.end()
 
 
@@ -86,7 +86,7 @@ def test_node_with_partition_and_operator_leader_is_lost(scene, operator, figure
             state.leader != broker for state in replicas.of_topic(scene.space, scene.topic).values()), every=0)
         took = time.monotonic() - begun
     figure("a node is lost with a leader and the working operator: s until others lead", round(took, 2))
-    replicas.await_whole(scene.space, scene.name)
+    replicas.await_in_sync(scene.space, scene.name)
     assert took < ELECTED
 
 

@@ -17,7 +17,7 @@ import time
 # Number of topics in a group. Each group has its own connections and Produce requests.
 GROUP = 125
 # Number of a group's topics that each attempt writes to before it sends the rest. The selection rotates.
-SCOUTS = 8
+PROBED_TOPICS = 8
 # Seconds between attempts. It is half of Kafka's `retry.backoff.ms`, because recovery takes two requests: one
 # for a few topics, and one for the rest.
 PAUSE = 0.05
@@ -98,7 +98,7 @@ def write(stream, pending):
     """Produces to one broker until `pending`, which is shared with other threads, is empty."""
     turn = 0
     while topics := list(pending):
-        step = -(-len(topics) // SCOUTS)
+        step = -(-len(topics) // PROBED_TOPICS)
         found = ask(stream, pending, topics[turn % step::step])
         turn += 1
         while found and pending:

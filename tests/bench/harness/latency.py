@@ -9,7 +9,7 @@ from . import client
 STEADY_PARTITIONS = 4
 
 
-def tenth(server, plan, step=1000):
+def low_load(server, plan, step=1000):
     """Measures latency at 30 MB/s. `step` is the interval between sends, in microseconds."""
     topic = server.create()
     found = client.at_rate(

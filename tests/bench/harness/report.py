@@ -9,11 +9,11 @@ from . import machine, plot
 from .rows import HEADLINES, ROWS
 
 # Fraction of CPU steal time at or above which the report flags a result.
-DISTURBED = 0.1
+STEAL_THRESHOLD = 0.1
 BEGIN, END = "<!-- measured: begin -->", "<!-- measured: end -->"
 
 
-def head(plan, home):
+def header(plan, home):
     """Returns the description of the method, and the table header."""
     date = datetime.datetime.now(datetime.UTC).date().isoformat()
     return [
@@ -28,7 +28,7 @@ def head(plan, home):
 
 def page(results, plan, home):
     """Returns the full report as Markdown."""
-    lines = head(plan, home)
+    lines = header(plan, home)
     lines[0] += (
         f" A round of 100 B records has {plan.small / 1e9:.1f} GB."
         f" The sustained load at 100 MB/s runs for {plan.steady_seconds} s."
@@ -45,7 +45,7 @@ def page(results, plan, home):
             # Show the workload's title only on the line of its first quantity.
             title = f"{row.title}: " if quantity is row.quantities[0] else "… "
             lines.append(line(title + quantity.title, quantity, found))
-    if series_of(results):
+    if latency_series(results):
         lines += ["", "![End-to-end latency over time](latency.svg)"]
     return "\n".join(lines) + "\n"
 
@@ -53,8 +53,8 @@ def page(results, plan, home):
 def line(title, quantity, found):
     ratio = ratio_of(found, quantity.key)
     cells = [
-        f"{title}, {quantity.unit}{disturbed(found)}",
-        *(shown(values(found, server, quantity.key)) for server in ("Milena", "Kafka")),
+        f"{title}, {quantity.unit}{steal_note(found)}",
+        *(format_values(values(found, server, quantity.key)) for server in ("Milena", "Kafka")),
         "" if ratio is None else f"{ratio:.2f}",
     ]
     return f"| {' | '.join(cells)} |"
@@ -68,17 +68,17 @@ def ratio_of(found, key):
     return None
 
 
-def disturbed(found):
+def steal_note(found):
     """Returns a note for the table if CPU steal time may have distorted the results, or an empty string."""
-    taken = max((entry.get("taken", 0) for rounds in found.values() for entry in rounds), default=0)
-    return f" (up to {taken:.0%} CPU steal)" if taken >= DISTURBED else ""
+    steal = max((entry.get("steal", 0) for rounds in found.values() for entry in rounds), default=0)
+    return f" (up to {steal:.0%} CPU steal)" if steal >= STEAL_THRESHOLD else ""
 
 
 def values(found, server, key):
     return [entry[key] for entry in found.get(server, []) if entry.get(key) is not None]
 
 
-def shown(found):
+def format_values(found):
     """Formats the median of the values, followed by their range if there are several."""
     if not found:
         return ""
@@ -109,18 +109,18 @@ def write_headlines(results, plan, home, file):
     """Writes the `HEADLINES` results into the Markdown `file`, between the `BEGIN` and `END` comments."""
     quantities = {(f"{row.group}: {row.title}", one.key): one for row in ROWS for one in row.quantities}
     lines = [line(title, quantities[row, key], results.get(row, {})) for row, key, title in HEADLINES]
-    block = "\n".join([BEGIN, *head(plan, home), *lines, "", *chart(results), END])
+    block = "\n".join([BEGIN, *header(plan, home), *lines, "", *chart(results), END])
     file.write_text(re.sub(f"{BEGIN}.*{END}", lambda _: block, file.read_text(), flags=re.DOTALL))
 
 
 def write_plot(results, folder):
     """Writes latency.svg into `folder`, if latency over time was measured."""
-    series = series_of(results)
+    series = latency_series(results)
     if series:
         (folder / "latency.svg").write_text(plot.latency(series))
 
 
-def series_of(results):
+def latency_series(results):
     """Returns each server's per-second latencies from the last round."""
     series = {}
     for row in ROWS:

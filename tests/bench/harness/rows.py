@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from . import latency, limits, memory, opinion, starts, throughput
+from . import kafka_perf, latency, limits, memory, starts, throughput
 
 KIB, MIB = 1024, 1024 * 1024
 
@@ -88,14 +88,14 @@ ROWS = [
     Row(
         "Latency",
         "end to end at 30 MB/s of 1 KB records",
-        latency.tenth,
+        latency.low_load,
         [*TIMES, *DUE],
         rounds=2,
     ),
     Row(
         "Latency",
         "end to end at 30 MB/s of 1 KB records, sent every 0.3 ms instead of every 1 ms",
-        latency.tenth,
+        latency.low_load,
         [*TIMES, *DUE],
         rounds=2,
         options={"step": 300},
@@ -137,7 +137,7 @@ ROWS = [
         "1 KB records, acks=all, client TLS only",
         throughput.produce,
         [CPU, RATE],
-        needs="three with plain links",
+        needs="three with client tls",
         options={"size": 1000, "acks": -1, "codec": "none", "partitions": 1, "part": 0.5},
         kafka=False,
     ),
@@ -146,7 +146,7 @@ ROWS = [
         "1 KB records, acks=all, client and inter-broker TLS",
         throughput.produce,
         [CPU, RATE],
-        needs="three by tls",
+        needs="three with tls",
         options={"size": 1000, "acks": -1, "codec": "none", "partitions": 1, "part": 0.5},
     ),
     *(
@@ -242,22 +242,22 @@ ROWS = [
         rounds=1,
         kafka=False,
     ),
-    Row("Kafka's own tools", "producer-perf, 1 KB records", opinion.producer, [CPU, RATE], rounds=1),
+    Row("Kafka's own tools", "producer-perf, 1 KB records", kafka_perf.producer, [CPU, RATE], rounds=1),
     *(
         Row(
             "Kafka's own tools",
             f"producer-perf, 1 KB records, {codec}",
-            opinion.producer,
+            kafka_perf.producer,
             [CPU, RATE],
             options={"codec": codec},
         )
         for codec in ("lz4", "zstd")
     ),
-    Row("Kafka's own tools", "consumer-perf, 1 KB records", opinion.consumer, [CPU, RATE], rounds=1),
+    Row("Kafka's own tools", "consumer-perf, 1 KB records", kafka_perf.consumer, [CPU, RATE], rounds=1),
     Row(
         "Kafka's own tools",
         "e2e-latency, 1 KB records, one at a time",
-        opinion.end_to_end,
+        kafka_perf.end_to_end,
         [Quantity("p50", "p50", "ms"), Quantity("p99", "p99", "ms"), Quantity("p999", "p99.9", "ms")],
         rounds=1,
     ),

@@ -15,8 +15,8 @@ SHARED = {
     "running": {"brokers": 1},
     "tls": {"brokers": 1, "tls": True},
     "three": {"brokers": 3},
-    "three with plain links": {"brokers": 3, "tls": True, "config": {"security.inter.broker.protocol": "PLAINTEXT"}},
-    "three by tls": {"brokers": 3, "tls": True},
+    "three with client tls": {"brokers": 3, "tls": True, "config": {"security.inter.broker.protocol": "PLAINTEXT"}},
+    "three with tls": {"brokers": 3, "tls": True},
 }
 
 
@@ -94,14 +94,14 @@ class Runner:
                     subject = self.running[kind]
                 else:
                     continue
-                began, (taken, total) = time.monotonic(), machine.ticks()
+                began, (steal, total) = time.monotonic(), machine.ticks()
                 try:
                     values = row.measure(subject, self.plan, **row.options)
                 except Exception as error:
                     self.fail(f"{kind.name}: {row.group}: {row.title}", error)
                     continue
-                taken_now, total_now = machine.ticks()
-                values["taken"] = (taken_now - taken) / max(1, total_now - total)
+                steal_now, total_now = machine.ticks()
+                values["steal"] = (steal_now - steal) / max(1, total_now - total)
                 found.setdefault(kind.name, []).append(values)
                 shown = {key: round(value, 3) for key, value in values.items() if not isinstance(value, list)}
                 print(f"   {kind.name:7} {shown}  ({time.monotonic() - began:.0f} s)", flush=True)

@@ -92,7 +92,7 @@ def produce(minio, prefix, total, tiered, then=None):
                 wait.until(lambda: server.metric("milena_remote_copy_bytes_total") > total, "the copies", every=1)
             spent = server.cpu() - before
         if tiered:
-            backups.next_moment(url(prefix))
+            backups.next_restore_point(url(prefix))
         seconds = {"together": spent, "copying": copying.seconds, "serving": spent - copying.seconds}
         found = {"rate": rate, "requests": requests(server), "topic": topic}
         if then:
@@ -189,7 +189,7 @@ def first_record(minio, partitions):
             producer.produce(topic, b"x" * SIZE, partition=partition)
         assert producer.flush(60) == 0
         wait.until(lambda: len(objects(minio, "many")) >= partitions, "the copies", every=1)
-        backups.next_moment(url("many"))
+        backups.next_restore_point(url("many"))
     for variable in ("MILENA_RESTORE_FROM", "MILENA_COPY_OF"):
         with broker(minio, variable.lower(), **{variable: url("many")}) as server:
             began = time.monotonic()

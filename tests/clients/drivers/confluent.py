@@ -116,7 +116,7 @@ def flood(name, topic, partitions, pause):
     FLOODS[name] = Flood(send, lambda: sender.flush(PATIENCE), name, partitions, pause)
 
 
-def patiently(step):
+def with_retries(step):
     """Runs a transaction step, retrying on retriable errors."""
     end = time.monotonic() + PATIENCE
     while True:
@@ -144,7 +144,7 @@ class Transactions:
         # Requests time out after 1 second and are retried 1 second later, so an abort can happen in between.
         impatient = {"socket.timeout.ms": 1000, "retry.backoff.ms": 1000, "retry.backoff.max.ms": 1000}
         sender = Producer({**SERVER, **impatient, "transactional.id": id, "linger.ms": 0})
-        patiently(sender.init_transactions)
+        with_retries(sender.init_transactions)
         return sender
 
     def _run(self, id):
@@ -169,13 +169,13 @@ class Transactions:
                 sender.produce(self._topic, name.encode(), partition=record % self._partitions)
             sender.poll(0.01)
             if commit:
-                patiently(sender.commit_transaction)
+                with_retries(sender.commit_transaction)
                 return True
         except KafkaException as error:
             # `produce` raises _STATE in a transaction that has to be aborted.
             if not error.args[0].txn_requires_abort() and error.args[0].code() != confluent_kafka.KafkaError._STATE:
                 raise
-        patiently(sender.abort_transaction)
+        with_retries(sender.abort_transaction)
         return False
 
     def stop(self):

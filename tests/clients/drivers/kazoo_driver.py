@@ -210,7 +210,7 @@ def locks():
     return told
 
 
-def gatherings():
+def recipes():
     """Tests the barrier, party, queue, counter and partitioner recipes."""
     with client() as one, client() as other:
         told, passed, inside = [], [], threading.Barrier(2)
@@ -316,7 +316,7 @@ serve(
         "transactions": transactions,
         "watches": watches,
         "locks": locks,
-        "gatherings": gatherings,
+        "recipes": recipes,
         "sessions": sessions,
     },
     lambda error: getattr(error, "code", None),

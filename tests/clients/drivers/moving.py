@@ -44,7 +44,7 @@ def write_idempotently():
     producer.flush()
 
 
-def patiently(step):
+def with_retries(step):
     while True:
         try:
             return step(PATIENCE)
@@ -58,7 +58,7 @@ def write_transactions():
     # The application's next instance uses the same transactional ID.
     identity = {"transactional.id": f"{topic}-{name.partition('.')[0]}", "transaction.timeout.ms": 900_000}
     producer = Producer({**CLIENT, **identity})
-    patiently(producer.init_transactions)
+    with_retries(producer.init_transactions)
     for number in numbers(0.05):
         producer.begin_transaction()
         for partition in range(PARTITIONS):
@@ -66,14 +66,14 @@ def write_transactions():
         producer.flush()
         if number % 4 != 3:
             try:
-                patiently(producer.commit_transaction)
+                with_retries(producer.commit_transaction)
                 tell("committed", f"{name}/{number}")
                 continue
             except KafkaException as error:
                 tell("error", str(error))
                 if not error.args[0].txn_requires_abort():
                     raise
-        patiently(producer.abort_transaction)
+        with_retries(producer.abort_transaction)
         tell("aborted", f"{name}/{number}")
 
 

@@ -39,7 +39,7 @@ def moments(url, env=None):
     return json.loads(milena("backup", "list", url, "-o", "json", env=env))
 
 
-def next_moment(url, env=None):
+def next_restore_point(url, env=None):
     """Waits for a restore point that was started after this call, and returns it."""
     for _ in range(2):
         last = wait.until(lambda: moments(url, env), "a restore point")[-1]["moment"]

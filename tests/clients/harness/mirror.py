@@ -304,7 +304,7 @@ class ApacheKafka(kafka.Kafka):
     def _spawn(self, *arguments):
         # The log cleaner's offset maps alone take 128 MB by default.
         options = tools.SHORT_LIVED.replace("-Xmx256m", "-Xmx512m")
-        env = {**tools.choosing("1.1.0" if self.zookeeper else self.release or tools.RELEASE), "KAFKA_OPTS": options}
+        env = {**tools.release_env("1.1.0" if self.zookeeper else self.release or tools.RELEASE), "KAFKA_OPTS": options}
         command = [tools.kafka_tools(), "1.1.0" if self.zookeeper else "java", *map(str, arguments)]
         with self.log.open("ab") as log:
             return subprocess.Popen(command, stdout=log, stderr=log, env=env, start_new_session=True)

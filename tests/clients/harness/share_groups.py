@@ -3,7 +3,7 @@
 from . import messages, wait
 
 # Retriable errors: the coordinator is not ready or has moved.
-PASSING = {14, 15, 16}
+RETRIABLE = {14, 15, 16}
 
 
 class ShareGroup:
@@ -21,7 +21,7 @@ class ShareGroup:
         def once():
             answer = self.client.call(api, version, **fields)
             answer = answer[inside][0] if inside else answer
-            return answer["ErrorCode"] not in PASSING and answer
+            return answer["ErrorCode"] not in RETRIABLE and answer
 
         return wait.until(once, api)
 
@@ -53,7 +53,7 @@ class ShareGroup:
         asked = {"GroupId": self.name, "Topics": topics}
         return self.ask("DescribeShareGroupOffsets", version, "Groups", Groups=[asked])
 
-    def standing(self):
+    def offsets_and_lag(self):
         """Returns the start offset and lag by topic and partition."""
         return {
             (topic["TopicName"], one["PartitionIndex"]): (one["StartOffset"], one["Lag"])

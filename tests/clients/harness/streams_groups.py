@@ -3,7 +3,7 @@
 from . import messages, wait
 
 # Retriable errors: the coordinator is not ready or has moved.
-PASSING = {14, 15, 16}
+RETRIABLE = {14, 15, 16}
 ROLES = ("ActiveTasks", "StandbyTasks", "WarmupTasks")
 GROUP = 32
 
@@ -78,7 +78,7 @@ class StreamsGroup:
                 return None
             answer = self.call(api, version, f"{found['Host']}:{found['Port']}", **fields)
             answer = answer[inside][0] if inside else answer
-            return answer.get("ErrorCode") not in PASSING and answer
+            return answer.get("ErrorCode") not in RETRIABLE and answer
 
         return wait.until(once, api)
 
@@ -119,7 +119,7 @@ class StreamsGroup:
 
         def once():
             code = self.ask("OffsetCommit", version, "Topics", **fields)["Partitions"][0]["ErrorCode"]
-            return code not in PASSING and [code]
+            return code not in RETRIABLE and [code]
 
         return wait.until(once, "an OffsetCommit response")[0]
 

@@ -46,10 +46,10 @@ def kcat():
 def libs(release=RELEASE):
     """Returns the directory with the jars of a Kafka release."""
     command = [kafka_tools(), "libs"]
-    return subprocess.run(command, check=True, capture_output=True, text=True, env=choosing(release)).stdout.strip()
+    return subprocess.run(command, check=True, capture_output=True, text=True, env=release_env(release)).stdout.strip()
 
 
-def choosing(release):
+def release_env(release):
     """Returns the environment that selects a release. 1.1.0 is selected by a subcommand instead."""
     return {**os.environ, "KAFKA_RELEASE": USUAL if release == "1.1.0" else release}
 
@@ -72,7 +72,7 @@ def list_classes(path):
     """Writes the list of classes and lambdas that the JVMs of rehearsal.py load."""
     with tempfile.TemporaryDirectory() as folder:
         command = [sys.executable, "-m", "harness.rehearsal"]
-        variables = {**choosing(USUAL), CLASS_LISTS: folder, "MILENA_TEST_VIA": "", "MILENA_TEST_WITHOUT": ""}
+        variables = {**release_env(USUAL), CLASS_LISTS: folder, "MILENA_TEST_VIA": "", "MILENA_TEST_WITHOUT": ""}
         subprocess.run(command, cwd=REHEARSAL.parents[1], env=variables, check=True)
         # A killed JVM may leave a partial last line, and newer JVMs append class IDs.
         lines = [line for one in sorted(Path(folder).iterdir()) for line in one.read_text().split("\n")[:-1]]
@@ -88,7 +88,7 @@ def options(release=RELEASE):
 
     def dump(path):
         flags = f"-Xshare:dump -XX:SharedClassListFile={cached('list', list_classes)} -XX:SharedArchiveFile={path}"
-        variables = {**choosing(release), "KAFKA_OPTS": f"{SHORT_LIVED} -Xmx1g {flags}"}
+        variables = {**release_env(release), "KAFKA_OPTS": f"{SHORT_LIVED} -Xmx1g {flags}"}
         command = [kafka_tools(), "1.1.0" if release == "1.1.0" else "java"]
         subprocess.run(command, env=variables, stdout=subprocess.DEVNULL, check=True)
 
@@ -96,7 +96,7 @@ def options(release=RELEASE):
 
 
 def environment(release=RELEASE):
-    return {**choosing(release), "KAFKA_OPTS": options(release)}
+    return {**release_env(release), "KAFKA_OPTS": options(release)}
 
 
 def environment_of(arguments, release):

@@ -18,7 +18,7 @@ threading.Thread(target=lambda: (sys.stdin.read(), stop.set()), daemon=True).sta
 longest = dict.fromkeys(ids, 0.0)
 
 
-def patiently(step):
+def with_retries(step):
     """Runs one step of a transaction, retrying while the client reports a retriable error."""
     while True:
         try:
@@ -31,7 +31,7 @@ def patiently(step):
 def connect(id):
     producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": id, "linger.ms": 0,
                          "message.timeout.ms": 60_000, "transaction.timeout.ms": 60_000})
-    patiently(producer.init_transactions)
+    with_retries(producer.init_transactions)
     return producer
 
 
@@ -44,13 +44,13 @@ def run(producer, name, commit):
             producer.produce(topic, f"{name}/{partition}".encode(), partition=partition)
         if commit:
             ending = True
-            patiently(producer.commit_transaction)
+            with_retries(producer.commit_transaction)
             return "committed"
     except KafkaException as error:
         if not error.args[0].txn_requires_abort():
             raise LookupError("unsure" if ending else "aborted") from error
     try:
-        patiently(producer.abort_transaction)
+        with_retries(producer.abort_transaction)
     except KafkaException as error:
         raise LookupError("aborted") from error
     return "aborted"

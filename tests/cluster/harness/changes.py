@@ -4,7 +4,7 @@ from harness.kube import kubectl
 from harness.wait import until
 
 
-def made_anew(scene, spec):
+def patch_and_roll(scene, spec):
     """Patches the KafkaCluster and waits for the resulting rolling restart."""
     def pods():
         return {pod["metadata"]["uid"] for pod in scene.space.list("pods", f"milena.dev/cluster={scene.name}")}
@@ -13,16 +13,16 @@ def made_anew(scene, spec):
     scene.space.patch("kafkacluster", scene.name, {"spec": spec})
     until("every broker pod is re-created", lambda: len(now := pods()) == 3 and not now & before, every=0.3)
     scene.space.wait_ready("kafkacluster", scene.name)
-    replicas.await_whole(scene.space, scene.name)
+    replicas.await_in_sync(scene.space, scene.name)
 
 
 def setting(scene, _load):
-    made_anew(scene, {"config": {"group.max.size": 1000}})
+    patch_and_roll(scene, {"config": {"group.max.size": 1000}})
 
 
 def image(scene, _load):
     now = {pod["spec"]["containers"][0]["image"] for pod in scene.space.list("pods")}
-    made_anew(scene, {"image": machine.tag_image(now.pop(), "next")})
+    patch_and_roll(scene, {"image": machine.tag_image(now.pop(), "next")})
 
 
 def drain(scene, load):
@@ -41,14 +41,14 @@ def drain(scene, load):
     finally:
         kubectl("uncordon", node)
     scene.space.wait_ready("kafkacluster", scene.name)
-    replicas.await_whole(scene.space, scene.name)
+    replicas.await_in_sync(scene.space, scene.name)
 
 
 def fewer_and_more_replicas(scene, _load):
     for count in (2, 3):
         scene.space.patch("kafkatopic", scene.topic, {"spec": {"replicas": count}})
         until(f"every partition has {count} replicas", lambda count=count: all(
-            len(state.replicas) == count and state.is_whole for state in replicas.of_topic(scene.space, scene.topic).values()))
+            len(state.replicas) == count and state.is_in_sync for state in replicas.of_topic(scene.space, scene.topic).values()))
 
 
 # The changes, keyed by their name in the benchmark results.

@@ -19,7 +19,7 @@ def await_known(space, cluster, topic_id):
     """
     count = space.get("kafkacluster", cluster)["spec"]["brokers"]
     brokers = [f"{cluster}-broker-{broker}.{space.name}.svc" for broker in range(count)]
-    until(f"every broker knows {topic_id}", lambda: machine.refuse_findings("unaware.py", topic_id, *brokers) is None)
+    until(f"every broker knows {topic_id}", lambda: machine.run_check_driver("unaware.py", topic_id, *brokers) is None)
 
 
 def make_known(space, wanted):

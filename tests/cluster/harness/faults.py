@@ -32,7 +32,7 @@ class Scene:
     def process(self, broker):
         return until(f"broker {broker} runs", lambda: machine.find_pid(self.pod(broker), self.space.name))
 
-    def await_another(self, broker, process):
+    def await_restart(self, broker, process):
         """Waits until the broker has restarted with a new PID."""
         until(f"broker {broker} has a PID other than {process}",
               lambda: machine.find_pid(self.pod(broker), self.space.name) not in (None, process))
@@ -55,7 +55,7 @@ def killed(scene, broker):
     process = scene.process(broker)
     os.kill(process, signal.SIGKILL)
     yield
-    scene.await_another(broker, process)
+    scene.await_restart(broker, process)
 
 
 @contextlib.contextmanager
@@ -77,7 +77,7 @@ def deleted(scene, broker):
     process = scene.process(broker)
     scene.space.delete("pod", scene.pod(broker), "--wait=false")
     yield
-    scene.await_another(broker, process)
+    scene.await_restart(broker, process)
 
 
 @contextlib.contextmanager
@@ -90,7 +90,7 @@ def powered_off(scene, broker):
         time.sleep(scene.hold)
     finally:
         machine.tool("start-node", number)
-    scene.await_another(broker, process)
+    scene.await_restart(broker, process)
 
 
 @contextlib.contextmanager
@@ -164,7 +164,7 @@ def volume_lost(scene, broker, number=0):
     disk.destroy()
     disk.make()
     yield
-    scene.await_another(broker, process)
+    scene.await_restart(broker, process)
 
 
 def is_anew(scene, disk):

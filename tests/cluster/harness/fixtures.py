@@ -2,7 +2,7 @@
 import pytest
 
 from harness import lanes, operators, prometheus, replicas
-from harness.kube import GROUPS_BEGIN_AT_ONCE, Namespace, Refused, cluster, kubectl, namespace
+from harness.kube import NO_REBALANCE_DELAY, Namespace, Refused, cluster, kubectl, namespace
 from harness.wait import until
 
 
@@ -20,7 +20,7 @@ def operator(pytestconfig):
 @pytest.fixture(scope="session")
 def applied_demo(operator):
     space = Namespace()
-    space.apply(cluster("demo", 3, config=GROUPS_BEGIN_AT_ONCE))
+    space.apply(cluster("demo", 3, config=NO_REBALANCE_DELAY))
     return space
 
 

@@ -9,7 +9,7 @@ from harness.wait import PATIENCE, Refused, until
 
 GROUP = "milena.dev/v1alpha1"
 # Config for clusters with many consumer groups. By default each new group waits 3 seconds for more members.
-GROUPS_BEGIN_AT_ONCE = {"group.initial.rebalance.delay.ms": 0}
+NO_REBALANCE_DELAY = {"group.initial.rebalance.delay.ms": 0}
 
 
 def kubectl(*arguments, input=None):
@@ -80,7 +80,7 @@ class Namespace:
         try:
             return until(f"{kind} {name} is ready", is_ready)
         except AssertionError as error:
-            raise AssertionError(f"{error}\n{self.ready(kind, name)}\n{self.picture()}") from None
+            raise AssertionError(f"{error}\n{self.ready(kind, name)}\n{self.overview()}") from None
 
     def _connect_to_services(self, cluster):
         """Checks the Services, because EndpointSlices, kube-proxy, and DNS lag behind pod readiness."""
@@ -88,7 +88,7 @@ class Namespace:
         others = [name for name in services if re.fullmatch(rf"{cluster}-(zookeeper|broker-\d+)", name)]
         places = [(f"{name}.{self.name}.svc", services[name]["clusterIP"], services[name]["ports"][0]["port"])
                   for name in (f"{cluster}-bootstrap", *others)]
-        machine.refuse_findings("reach.py", *(part for place in places for part in place))
+        machine.run_check_driver("reach.py", *(part for place in places for part in place))
 
     def wait_reason(self, kind, name, reason):
         """Waits until the Ready condition has the given reason, and returns the condition."""
@@ -110,7 +110,7 @@ class Namespace:
 
         return until(f"the row of {name} has {cells}", row)
 
-    def picture(self):
+    def overview(self):
         """Returns an overview of the namespace for failure messages."""
         return self.run("get", "kafkaclusters,kafkatopics,pods,statefulsets", "-o", "wide")
 

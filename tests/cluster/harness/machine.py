@@ -64,7 +64,7 @@ def python(driver, *arguments):
     return [sys.executable, str(Path(__file__).parent.parent / "drivers" / driver), *map(str, arguments)]
 
 
-def refuse_findings(driver, *arguments):
+def run_check_driver(driver, *arguments):
     """Runs a driver that prints unmet conditions, and raises `Refused` if it prints any."""
     if findings := inside(*python(driver, *arguments)):
         raise Refused(findings)

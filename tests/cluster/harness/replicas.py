@@ -21,7 +21,7 @@ class State(NamedTuple):
     partition_epoch: int
 
     @property
-    def is_whole(self):
+    def is_in_sync(self):
         """Whether the partition has a leader and a full ISR."""
         return self.leader is not None and set(self.replicas) == self.isr
 
@@ -74,10 +74,10 @@ def lead_evenly(space, topic, count=3):
 
 def lacking(space, cluster):
     """Returns the offline and under-replicated partitions."""
-    return {key: state for key, state in states(space, cluster).items() if not state.is_whole}
+    return {key: state for key, state in states(space, cluster).items() if not state.is_in_sync}
 
 
-def await_whole(space, cluster):
+def await_in_sync(space, cluster):
     """Waits until every partition has a leader and a full ISR."""
     until("every replica is in sync", lambda: states(space, cluster) and not lacking(space, cluster), every=0.3)
 

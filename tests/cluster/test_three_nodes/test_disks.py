@@ -32,6 +32,6 @@ def test_a_disk_that_fails(scene, load):
     # Replace the disk as an administrator would.
     with volume_lost(scene, broker):
         pass
-    replicas.await_whole(scene.space, scene.name)
+    replicas.await_in_sync(scene.space, scene.name)
     load.flows()
     load.end()

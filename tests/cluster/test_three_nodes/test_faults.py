@@ -52,7 +52,7 @@ def break_and_heal(scene, load, faults, chance):
         for name, broker in chosen.items():
             held.enter_context(FAULTS[name](scene, broker))
             time.sleep(chance.uniform(0, 2))
-    replicas.await_whole(scene.space, scene.name)
+    replicas.await_in_sync(scene.space, scene.name)
     load.flows()
 
 
@@ -78,7 +78,7 @@ def test_faults_of_every_kind_and_two_at_a_time(scene, load):
             raise AssertionError(f"{' + '.join(faults)} (MILENA_TEST_SEED={SEED}): {error}\n{lacking}") from error
     scene.space.wait_ready("kafkacluster", scene.name)
     load.end()
-    read_anew(scene, load)
+    check_new_consumer(scene, load)
     with contextlib.suppress(AssertionError):
         until("all replicas have the same end offset", lambda: is_settled(scene))
     compare(scene, settled=True)
@@ -92,7 +92,7 @@ def test_isolated_leader_gives_up_leadership(scene, load):
         with FAULTS["cut from the other brokers"](scene, 0):
             until("other brokers lead", lambda: all(
                 state.leader not in (None, 0) for state in replicas.of_topic(scene.space, scene.topic).values()))
-        replicas.await_whole(scene.space, scene.name)
+        replicas.await_in_sync(scene.space, scene.name)
         load.flows()
     load.check()
     compare(scene)
@@ -107,7 +107,7 @@ def is_settled(scene):
     return True
 
 
-def read_anew(scene, load):
+def check_new_consumer(scene, load):
     """Asserts that a new consumer sees the same records as the earlier ones."""
     def start(*arguments):
         return machine.start_inside(*machine.python("load.py", *arguments[:-1], "afterwards"))

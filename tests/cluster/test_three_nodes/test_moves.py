@@ -32,8 +32,8 @@ def reassign(scene, tmp_path):
 def placed(scene):
     """Returns each partition's replica list, or None while any replica is out of sync."""
     found = replicas.of_topic(scene.space, scene.topic)
-    is_whole = all(state.is_whole for state in found.values())
-    return {number: state.replicas for number, state in found.items()} if is_whole else None
+    is_in_sync = all(state.is_in_sync for state in found.values())
+    return {number: state.replicas for number, state in found.items()} if is_in_sync else None
 
 
 def as_plan(scene, assignment):
@@ -81,7 +81,7 @@ def test_a_broker_is_ready_once_it_is_in_sync(scene, load):
     throttle(scene, 1)
     process = scene.process(0)
     os.kill(process, signal.SIGKILL)
-    scene.await_another(0, process)
+    scene.await_restart(0, process)
 
     def lacks():
         return any(0 not in state.isr for state in replicas.of_topic(scene.space, scene.topic).values())

@@ -47,6 +47,6 @@ def test_a_roll_waits_for_a_broker_that_is_lost(scene, load):
         assert left.items() <= pods().items()
     until("every broker pod is re-created", lambda: len(now := pods()) == 3 and not now.items() & before.items())
     scene.space.wait_ready("kafkacluster", scene.name)
-    replicas.await_whole(scene.space, scene.name)
+    replicas.await_in_sync(scene.space, scene.name)
     load.flows()
     load.end()

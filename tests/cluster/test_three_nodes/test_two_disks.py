@@ -39,7 +39,7 @@ def test_one_disk_of_two_that_fails(scene, load):
     # Replace the disk as an administrator would.
     with volume_lost(scene, broker):
         pass
-    replicas.await_whole(scene.space, scene.name)
+    replicas.await_in_sync(scene.space, scene.name)
     until("the LogDirectories condition is cleared", lambda: not log_directories(scene))
     load.flows()
     load.end()

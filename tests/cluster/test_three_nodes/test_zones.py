@@ -51,13 +51,13 @@ def start(scene, request):
 
 
 def test_bytes_stay_in_their_zone(scene, start):
-    def measure(what, direction, is_so):
-        """Samples traffic until all zones are known and the fraction of cross-zone bytes satisfies `is_so`."""
+    def measure(what, direction, predicate):
+        """Samples traffic until all zones are known and the fraction of cross-zone bytes satisfies `predicate`."""
         def look():
             said = milena("-n", scene.space.name, "traffic", "--topic", scene.topic, "--by", "topic", "--for", "2s", "-o", "json")
             return [row[direction] for row in json.loads(said.stdout)
                     if row[direction]["withinZone"] and not row[direction]["unknown"]
-                    and is_so(row[direction]["acrossZones"] / sum(row[direction].values()))]
+                    and predicate(row[direction]["acrossZones"] / sum(row[direction].values()))]
 
         print(what, *until(what, look))
 

@@ -136,7 +136,8 @@ pub struct AclFilter {
 
 /// The filter code that matches any value.
 const ACL_FILTER_ANY: i8 = 1;
-/// The pattern filter that matches every pattern that applies to a name.
+/// Kafka's MATCH pattern type in a filter, which selects the literal, prefixed and wildcard ACLs that apply
+/// to a resource name.
 const ACL_PATTERN_MATCH: i8 = 2;
 const ACL_DENY: i8 = 2;
 const ACL_ALLOW: i8 = 3;

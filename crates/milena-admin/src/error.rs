@@ -23,7 +23,7 @@ pub enum Error {
     Lost {
         /// Host and port.
         address: String,
-        /// The underlying error.
+        /// The I/O error or timeout that ended the wait for the response.
         reason: String,
     },
     /// The broker rejected the credentials, or the client could not verify the broker.
@@ -69,7 +69,7 @@ pub enum Error {
     /// Data could not be encoded or decoded.
     #[error("{what} cannot be read: {reason}")]
     Malformed {
-        /// A description of the data.
+        /// The name of the data that could not be encoded or decoded, such as `the response from HOST:PORT`.
         what: String,
         /// The underlying error.
         reason: String,

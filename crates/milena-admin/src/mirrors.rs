@@ -77,9 +77,9 @@ pub struct MirrorCondition {
 pub struct PossiblyMissingRecords {
     /// The topic name.
     pub topic: String,
-    /// The number of records that are known to be missing.
+    /// The number of records that the source cluster is known to have and that were never mirrored.
     pub records: i64,
-    /// The time after which any record that the source accepted may be missing.
+    /// The time from which records that were produced to the source cluster may be missing in this cluster.
     pub since: Option<String>,
     /// The first offset that may be missing, by partition: `0:120,1:98`.
     pub from_offsets: String,
@@ -88,7 +88,7 @@ pub struct PossiblyMissingRecords {
 /// A request to change which cluster accepts writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MirrorSwitch {
-    /// Cut over to this cluster once it has all records.
+    /// Cut over to this cluster once it has mirrored all records of the source cluster.
     Cut,
     /// Cut over to this cluster without waiting for the source.
     CutWithoutSource,
@@ -134,7 +134,8 @@ impl Cluster {
             match self.json_lists(broker.id, vec![Resource::Broker(broker.id)], MIRRORS_CONFIG).await {
                 Ok(lists) => match lists.into_values().next() {
                     Some(mirrors) => return Ok(mirrors),
-                    // During a rolling upgrade, another broker may already support mirrors.
+                    // This broker does not support mirrors. Try the next broker, which may run a newer
+                    // version during a rolling upgrade.
                     None => continue,
                 },
                 Err(error) if error.is_transient() => failed = error,

@@ -58,7 +58,7 @@ impl Serialize for QuotaEntity {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Quotas {
-    /// The entity.
+    /// The user, client id or IP address that the quotas apply to.
     pub of: QuotaEntity,
     /// The quota values by name, such as `producer_byte_rate`.
     pub limits: BTreeMap<String, f64>,

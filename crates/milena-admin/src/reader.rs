@@ -90,7 +90,7 @@ pub struct Reader {
     positions: BTreeMap<i32, Position>,
     /// Paused partitions, which are not fetched.
     held: BTreeSet<i32>,
-    /// Whether every partition starts at its log start offset.
+    /// Whether the reader began at the log start offset in every partition, so that no older records exist.
     whole: bool,
     /// Idle connections to partition leaders, by broker id. These leaders have no fetch in flight.
     idle: HashMap<i32, Connection>,

@@ -21,15 +21,15 @@ use crate::{Cluster, Error, Result};
 /// A resource that has configs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Resource {
-    /// A topic.
+    /// The topic with this name.
     Topic(String),
-    /// A broker.
+    /// The broker with this id.
     Broker(i32),
     /// The log levels of a broker, by module.
     LogLevels(i32),
     /// The cluster-wide defaults for all brokers.
     Brokers,
-    /// A consumer group.
+    /// The consumer group with this group id.
     Group(String),
 }
 
@@ -88,19 +88,19 @@ pub struct Setting {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Source {
-    /// A topic config.
+    /// The value is set on the topic.
     Topic,
-    /// A dynamic config of this broker.
+    /// The value is set dynamically for this one broker.
     Broker,
-    /// A dynamic cluster-wide default.
+    /// The value is set dynamically as the default for all brokers.
     Brokers,
     /// A static broker config, from a file or the command line.
     File,
-    /// A group config.
+    /// The value is set on the group.
     Group,
     /// The built-in default.
     Default,
-    /// The cluster reported no known source.
+    /// The broker reported a config source that this client does not recognize.
     Unknown,
 }
 
@@ -231,8 +231,8 @@ impl Cluster {
                 .with_resource_name(resource.name())
                 .with_configuration_keys(Some(vec![StrBytes::from_static_str(setting)]))
         };
-        // Milena's read-only JSON configs have no synonyms. For them, `include_synonyms` requests the list's
-        // optional columns instead.
+        // Milena reuses the `include_synonyms` flag for its JSON list configs, which have no synonyms: the
+        // flag makes the broker add the optional fields to each list entry.
         let request = DescribeConfigsRequest::default()
             .with_resources(resources.into_iter().map(wanted).collect())
             .with_include_synonyms(true);

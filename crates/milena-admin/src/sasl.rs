@@ -16,7 +16,7 @@ pub use scram::salted;
 pub enum SaslExchange {
     /// A mechanism with a single client message: PLAIN or OAUTHBEARER.
     Single {
-        /// The message.
+        /// The SASL message to send, which contains the password or token.
         message: Bytes,
         /// Whether the message was sent.
         sent: bool,

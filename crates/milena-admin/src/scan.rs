@@ -163,7 +163,8 @@ impl Cluster {
     }
 }
 
-/// Passes the records of a response to `see`, and advances the spans. Returns true if any span advanced.
+/// Passes the records of a fetch response to the callback `see`, and removes their offsets from the unread
+/// ranges in `left`. Returns true if any range got shorter.
 fn take(
     response: FetchResponse,
     topic: &str,

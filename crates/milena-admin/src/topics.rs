@@ -132,8 +132,8 @@ impl Cluster {
 
     /// Returns true if ACLs hide topics from this user, so that an empty list may not mean an empty cluster.
     pub async fn hides_topics(&self) -> bool {
-        // Ask for an arbitrary topic name. Brokers check authorization before existence, so a restricted user
-        // gets an authorization error.
+        // Request metadata for a made-up topic name. Brokers check authorization before existence, so a user
+        // who may not describe all topics gets an authorization error instead of "unknown topic".
         let answer = self.metadata(&Topics::Named(&["milena-any-topic"])).await;
         let refused = ResponseError::TopicAuthorizationFailed.code();
         answer.is_ok_and(|answer| answer.topics.iter().any(|topic| topic.error_code == refused))

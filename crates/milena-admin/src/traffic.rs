@@ -42,11 +42,11 @@ pub struct TrafficRow {
 /// The dimensions to group rows by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TrafficBy {
-    /// Application and topic.
+    /// One row for each pair of application and topic.
     Both,
-    /// Application only.
+    /// One row for each application, summed over all topics.
     Application,
-    /// Topic only.
+    /// One row for each topic, summed over all applications.
     Topic,
 }
 

@@ -125,7 +125,8 @@ fn parse_time_at(text: &str, now: &Zoned) -> Option<i64> {
         };
         return Some(milliseconds(last));
     }
-    // `15m` means `15m ago`, because there are no records to read in the future.
+    // What remains is a duration, such as `15m` or `an hour ago`. It counts backward even without `ago`,
+    // because there are no records to read in the future.
     let one = text.strip_prefix("an ").or_else(|| text.strip_prefix("a ")).map(|rest| format!("1 {rest}"));
     let span: Span = one.unwrap_or(text).parse().ok()?;
     now.checked_sub(span.abs()).ok().map(milliseconds)

@@ -71,7 +71,8 @@ pub struct Writer {
     options: Options,
     /// The leader of each partition.
     leaders: BTreeMap<i32, Option<i32>>,
-    /// The producer id and epoch, which make it safe to resend a batch after a lost response.
+    /// The idempotent producer's id and epoch. With them, brokers discard duplicates, so a batch can be
+    /// resent after a lost response.
     producer: Option<(i64, i16)>,
     sequences: BTreeMap<i32, i32>,
     batches: BTreeMap<i32, BatchBuilder>,

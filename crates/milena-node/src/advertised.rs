@@ -20,8 +20,8 @@ pub enum Advertised {
     /// Like `AsRegistered`, except for loopback connections. In a pod these come from `kubectl port-forward`,
     /// and broker N is advertised as localhost with the listener's port plus N.
     ForwardedOnLoopback,
-    /// Like `AsRegistered`, for a pod whose sidecar connects from localhost to localhost and so looks like a
-    /// port-forward.
+    /// Advertise the same addresses as `AsRegistered`. Loopback connections come from the pod's service mesh
+    /// sidecar, so they must not be mistaken for `kubectl port-forward`.
     ProxiedOnLoopback,
 }
 

@@ -27,7 +27,8 @@ pub const TARGET: &str = "audit";
 /// Maximum authentication and denial lines per address in each `WINDOW`. A summary line counts the rest.
 const MAX_LINES: u64 = 100;
 const WINDOW: Duration = Duration::from_secs(10);
-/// Maximum number of addresses tracked per window. All further addresses share one allowance.
+/// Maximum number of client addresses that have their own rate limit in each `WINDOW`. All further addresses
+/// share one limit of `MAX_LINES` lines.
 const MAX_ADDRESSES: usize = 1000;
 /// Maximum length of a field in characters, because untrusted names can be as long as a request.
 const MAX_FIELD_CHARS: usize = 500;
@@ -45,7 +46,7 @@ impl AuditLog {
     pub fn register(&self, registry: &mut Registry) {
         let help = "Client operations denied by authorization";
         registry.register("refused_operations", help, self.refusals.clone());
-        let help = "Changes of topics, ACLs and configs made by clients";
+        let help = "Changes that clients made to topics, ACLs and configs";
         registry.register("changes", help, self.changes.clone());
     }
 
@@ -53,7 +54,7 @@ impl AuditLog {
     pub fn logged_in(&self, principal: &Principal, address: SocketAddr, listener: &str, mechanism: &str) {
         if self.should_log(address) {
             let (principal, object) = (truncated(principal), truncated(format_args!("listener/{listener}")));
-            info!(target: TARGET, principal, %address, object, mechanism, "login");
+            info!(target: TARGET, principal, %address, object, mechanism, "authentication succeeded");
         }
     }
 
@@ -62,7 +63,7 @@ impl AuditLog {
         if self.should_log(address) {
             let principal = reason.user().map(|user| truncated(format_args!("User:{user}")));
             let (object, reason) = (truncated(format_args!("listener/{listener}")), truncated(reason));
-            info!(target: TARGET, principal, %address, object, mechanism, reason, "login refused");
+            info!(target: TARGET, principal, %address, object, mechanism, reason, "authentication failed");
         }
     }
 
@@ -77,7 +78,7 @@ impl AuditLog {
         self.refusals.inc();
         if self.should_log(address) {
             let object = truncated(format_args!("{}/{name}", format!("{kind:?}").to_lowercase()));
-            info!(target: TARGET, principal = truncated(principal), %address, ?operation, object, "refused");
+            info!(target: TARGET, principal = truncated(principal), %address, ?operation, object, "operation denied");
         }
     }
 
@@ -93,7 +94,7 @@ impl AuditLog {
     ) {
         self.changes.inc();
         let (principal, object, change) = (truncated(principal), truncated(object), change.map(truncated));
-        info!(target: TARGET, principal, %address, ?operation, object, change, "changed");
+        info!(target: TARGET, principal, %address, ?operation, object, change, "resource changed");
     }
 
     /// Counts an audit line for a client address and returns whether it is within the rate limit. A rejected
@@ -119,7 +120,7 @@ async fn log_suppressed(told: Arc<Mutex<HashMap<Option<IpAddr>, u64>>>) {
     let told = std::mem::take(&mut *told.lock());
     for (ip, lines) in told.into_iter().filter(|(_, lines)| *lines > MAX_LINES) {
         let address = ip.map_or_else(|| "others".to_owned(), |ip| ip.to_string());
-        info!(target: TARGET, address, left_out = lines - MAX_LINES, "logins and refusals left out");
+        info!(target: TARGET, address, left_out = lines - MAX_LINES, "audit events dropped by the rate limit");
     }
 }
 
@@ -133,7 +134,8 @@ pub fn broker_object_name(id: Option<i32>) -> String {
     id.map_or_else(|| format!("cluster/{CLUSTER_NAME}"), |id| format!("broker/{id}"))
 }
 
-/// Formats config changes. No value is secret, because DescribeConfigs shows them all.
+/// Formats config changes for the audit log. Values need no redaction, because DescribeConfigs also returns
+/// all of them.
 pub fn shown(changes: &ConfigChanges) -> String {
     let change = |(name, value): (&String, &Option<String>)| match value {
         Some(value) => format!("{name}={value}"),

@@ -307,14 +307,15 @@ impl<M: HostedMachine> Shards<M> {
     }
 
     async fn shard(&self, index: i32) -> Result<Arc<Shard<M>>, Unavailable> {
-        // After a config change is confirmed, a client's next request can arrive before the background task
-        // applies it.
+        // Apply any config change now. A client that has just altered a config can send its next request
+        // before the background task has passed the change to the coordinators.
         self.apply_config();
         if let ShardLookup::Here(shard) = self.find(index) {
             return Ok(shard);
         }
-        // The broker that sent the client here may have newer metadata. If the coordinator has just died,
-        // wait briefly, because this broker may be elected next.
+        // The client may have been sent here by a broker with newer metadata than ours. If the partition's
+        // leader has just died, wait briefly for the election, because this broker may become the
+        // coordinator.
         wait_for_next_leader(&self.peers, |image, id| image.leader(M::TOPIC, index) == Some(id)).await;
         let deadline = Instant::now() + LOAD_WAIT;
         let mut changes = self.changes.subscribe();
@@ -339,8 +340,9 @@ impl<M: HostedMachine> Shards<M> {
             Some(_) => return ShardLookup::Loading,
             None => {}
         }
-        // Coordinators are loaded and unloaded a little after the metadata changes. A coordinator from an
-        // older leader epoch would miss members that have since joined on another broker.
+        // There is no coordinator for the current leader epoch yet, because loading starts shortly after the
+        // metadata changes. A leftover coordinator from an older epoch must not be used: it would not know
+        // members that have since joined on another broker.
         match view.hosted.partition(topic.id, index) {
             Some(partition) if partition.is_leader() => ShardLookup::Loading,
             _ => ShardLookup::Elsewhere,

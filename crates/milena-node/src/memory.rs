@@ -1,5 +1,7 @@
-//! How a broker divides a memory limit. Buffers get up to 10/16 of it. Requests in progress, unread responses of the other
-//! listeners and client state share 5/16. The rest is for the program and its partitions. Without a limit only the config applies.
+//! Divides a broker's memory limit into budgets. Buffers get up to 10/16 of the limit. Another 5/16 is shared
+//! by requests in progress, unread responses of the non-Kafka listeners, and producer, transaction and group
+//! state. The rest is for the program and its partitions. Without a memory limit, only the sizes in the
+//! broker config apply.
 
 mod pool;
 mod state;
@@ -18,47 +20,55 @@ pub const REQUEST_BUDGET: &str = "requests";
 /// The smallest memory limit that budgets are computed from, in bytes. A lower limit is rounded up to it.
 pub const SMALLEST_LIMIT: usize = 32 << 20;
 
-// Each budget is the limit divided by its constant. The rest is for the program, partitions and the page
-// cache.
-/// Memory limit divisor for requests that are being read or handled.
+// The following constants are divisors of the memory limit. Memory outside these budgets is left for the
+// program, partitions and the OS page cache.
+/// Requests that are being read or handled may use the memory limit divided by this number.
 const REQUESTS: usize = 4;
-/// Memory limit divisor for the decompressed records of one batch. A format conversion holds three copies of
-/// those records.
+/// The decompressed records of one batch may use the memory limit divided by this number. Converting the
+/// batch to another message format holds three copies of the records.
 const ONE_BATCH: usize = 16;
-/// Memory limit divisor for responses that clients have not read yet.
+/// Responses that clients have not read yet may use the memory limit divided by this number.
 const RESPONSES: usize = 32;
-/// Memory limit divisor for the log cleaner's key map.
+/// The log cleaner's dedupe buffer may use the memory limit divided by this number.
 const CLEANER: usize = 32;
-/// Memory limit divisor for one export from the web console. An export is held in memory twice.
+/// One export from the web console may be as large as the memory limit divided by this number. An export is
+/// held in memory twice.
 const CONSOLE_EXPORT: usize = 32;
-/// Memory limit divisor for the kernel's socket buffers, in each direction.
+/// The kernel's socket buffers may use the memory limit divided by this number, in each direction.
 const SOCKET_BUFFERS: usize = 64;
-/// Memory limit divisor for each of: fetch sessions, authentication messages, znodes of ZooKeeper clients.
+/// Fetch sessions, authentication messages, and the znodes of ZooKeeper clients may each use the memory limit
+/// divided by this number.
 const SMALL_BUDGET: usize = 128;
-/// Memory limit divisor for the in-memory records of one fetch response to a consumer or follower.
+/// The in-memory records of one fetch response, to a consumer or a follower, may use the memory limit divided
+/// by this number.
 const ONE_RESPONSE: usize = 128;
-/// Memory limit divisor for the decompressed bytes that a thread may hold without waiting for a permit.
+/// A thread may decompress a batch without waiting for a permit if the result is at most the memory limit
+/// divided by this number.
 const SMALL_BATCH: usize = 512;
-/// Memory limit divisor for one decoded request with its response, or one parsed schema.
+/// One decoded request with its response, or one parsed schema, may use the memory limit divided by this
+/// number.
 const ONE_REQUEST: usize = 4;
-/// Memory limit divisor for one YAML document. Validation makes several copies.
+/// One YAML document may use the memory limit divided by this number. Validation makes several copies of the
+/// document.
 const ONE_DOCUMENT: usize = 8;
-/// Memory limit divisor for one response of the schema registry, the web console or the ZooKeeper listener.
+/// One response of the schema registry, the web console or the ZooKeeper listener may use the memory limit
+/// divided by this number.
 const ONE_SIDE_RESPONSE: usize = 16;
-/// Memory limit divisor for each of: producer state, transaction state, group state.
+/// Producer state, transaction state and group state may each use the memory limit divided by this number.
 const CLIENT_STATE: usize = 8;
-/// Memory limit divisor for producer, transaction and group state together.
+/// Producer, transaction and group state together may use the memory limit divided by this number.
 const ALL_CLIENT_STATE: usize = 4;
-/// Memory limit divisor for the memory that stays available to large requests when producer, transaction and
-/// group state have filled their budget.
+/// Large requests can still use the memory limit divided by this number when producer, transaction and group
+/// state have filled their budget.
 const BESIDE_CLIENT_STATE: usize = 16;
 
-/// The memory size, in bytes, from which per-request limits are computed unless the memory limit or the
-/// machine's memory is lower.
+/// Substitute for the memory limit when sizing request memory pools on a broker that has no limit, in bytes.
+/// The machine's memory is used instead if it is smaller.
 const ASSUMED_MEMORY: usize = 4 * (1 << 30);
-/// Bytes per partition in a fetch session.
+/// Estimated memory that a fetch session uses for each of its partitions, in bytes.
 const SESSION_PARTITION_BYTES: usize = 200;
-/// Bytes of the memory limit required per connection, per worker thread and per blocking thread.
+/// Bytes of the memory limit that each connection requires, which caps `max.connections`. The next two
+/// constants cap the numbers of worker threads and blocking threads in the same way.
 const BYTES_PER_CONNECTION: usize = 32 << 10;
 const BYTES_PER_WORKER: usize = 32 << 20;
 const BYTES_PER_BLOCKING_THREAD: usize = 2 << 20;
@@ -66,8 +76,8 @@ const BYTES_PER_BLOCKING_THREAD: usize = 2 << 20;
 const USUAL_RECEIVE_BUFFER: usize = 6 << 20;
 /// Minimum receive buffer in bytes. With less, producers would constantly wait for the network.
 const LEAST_RECEIVE_BUFFER: usize = 64 << 10;
-/// Upper bound on the in-memory records of one fetch response, in bytes: an eighth of the default budget for
-/// all responses.
+/// Upper bound on the in-memory records of one fetch response, in bytes. It is 1/8 of the default
+/// `milena.queued.max.response.bytes`.
 const MAX_RESPONSE_BYTES: usize = 8 << 20;
 /// Largest batch that format conversion accepts, in bytes.
 const LARGEST_BATCH: usize = 128 << 20;
@@ -84,8 +94,8 @@ pub struct Budgets {
     limit: Option<usize>,
 }
 
-/// Divides the container's memory limit, or `given` if lower, among the brokers of this process. Call it
-/// before any other thread starts.
+/// Sets up the memory budgets. The limit is the container's memory limit, or `given` if that is lower, and is
+/// split evenly among the `brokers` that run in this process. Call this before any other thread starts.
 pub fn respect_limit(given: Option<usize>, brokers: u16) {
     let Some(limit) = given.into_iter().chain(milena_system::memory_limit()).min() else { return };
     milena_system::tune_allocator(limit);
@@ -146,7 +156,8 @@ impl Budgets {
         self.pool(ONE_SIDE_RESPONSE)
     }
 
-    /// Returns the budget of each kind of [`ClientState`] in bytes, if there is a limit.
+    /// Returns the bytes that producer state, transaction state and group state may each use, or `None`
+    /// without a memory limit.
     pub fn state_bytes(self) -> Option<usize> {
         self.limit.map(|limit| limit / CLIENT_STATE)
     }
@@ -193,8 +204,8 @@ impl Budgets {
         self.share(CONSOLE_EXPORT)
     }
 
-    /// Returns the budget for messages of unauthenticated clients, or for znodes of ZooKeeper clients, in
-    /// bytes.
+    /// Returns the size of two equal budgets, in bytes: the budget for messages of unauthenticated clients,
+    /// and the budget for znodes of ZooKeeper clients.
     pub fn small_budget_bytes(self) -> usize {
         self.share(SMALL_BUDGET)
     }

@@ -80,7 +80,8 @@ pub struct Metrics {
     pub replication_lag: Gauge,
     /// ISR shrinks.
     pub isr_shrinks: Counter,
-    /// ISR expansions, including changes of a member's log generation.
+    /// ISR expansions. A change that only updates a member's entry, after the member may have lost records,
+    /// also counts.
     pub isr_expands: Counter,
     /// Cached fetch sessions.
     pub fetch_sessions: Gauge,
@@ -106,7 +107,7 @@ pub struct Metrics {
     pub successful_logins: Counter,
     /// Failed authentications.
     pub failed_logins: Counter,
-    /// Connections closed because they were used after their session expired.
+    /// Connections closed because the client sent a request after its SASL session had expired.
     pub expired_connections: Counter,
     /// The audit log, with its counters of denials and changes.
     pub trail: Arc<AuditLog>,
@@ -132,9 +133,9 @@ pub struct CleanerMetrics {
     pub bytes_read: Counter,
     /// Bytes that compaction runs have written.
     pub bytes_written: Counter,
-    /// Utilization of the key map in the last run, in percent.
+    /// How full the log cleaner's dedupe buffer was in the last compaction run, in percent.
     pub map_percent: Gauge,
-    /// The part of the dirtiest log that is not compacted yet, percent.
+    /// The highest dirty ratio (the share of a log that is not compacted yet) of any log, in percent.
     pub max_dirty_percent: Gauge,
     /// Logs that are not compacted any more because they are corrupt.
     pub uncleanable_partitions: Gauge,
@@ -159,8 +160,12 @@ impl CleanerMetrics {
             registry.register(name, help, counter.clone());
         }
         let gauges = [
-            ("cleaner_buffer_percent", "Key map utilization in the last compaction run", &self.map_percent),
-            ("cleaner_max_dirty_percent", "Uncompacted part of the dirtiest log", &self.max_dirty_percent),
+            ("cleaner_buffer_percent", "Dedupe buffer usage in the last compaction run", &self.map_percent),
+            (
+                "cleaner_max_dirty_percent",
+                "Highest uncompacted share of any compacted log",
+                &self.max_dirty_percent,
+            ),
             (
                 "uncleanable_partitions",
                 "Logs that are not compacted any more because they are corrupt",
@@ -181,7 +186,7 @@ impl Metrics {
         let flush_time = TimeHistogram::default();
         registry.register(
             "flush_duration_seconds",
-            "Duration of one round of log flushes",
+            "Duration of one pass that flushes logs to disk",
             flush_time.clone(),
         );
         let mut counter = |name: &str, help: &str| {
@@ -224,7 +229,7 @@ impl Metrics {
         let damaged_replicas =
             gauge("damaged_replicas", "Replicas with unreadable records, which are not served");
         let set_aside_bytes =
-            gauge("set_aside_bytes", "Bytes that recovery truncated from logs and kept in .cut files");
+            gauge("set_aside_bytes", "Bytes that log recovery truncated at startup and saved in .cut files");
         let failed_replicas = gauge("failed_replicas", "Replicas whose log failed to open or to write");
         let offline_log_directories =
             gauge("offline_log_directories", "Log directories out of service: a write or a sync failed");
@@ -238,14 +243,15 @@ impl Metrics {
         );
         let clock_doubted = gauge(
             "clock_doubted_seconds",
-            "Time not yet counted for retention because the clock jumped ahead or the broker was down",
+            "Seconds that do not count toward retention yet, after a forward clock jump or broker downtime",
         );
         let clock_ahead = gauge(
             "clock_ahead_seconds",
-            "How far the clock is ahead of the API server's, if 15 minutes or more",
+            "Seconds by which this broker's clock is ahead of the API server's; 0 if under 15 minutes",
         );
         let unknown_logs = gauge("unknown_logs", "Logs on disk that belong to no known topic");
-        let help = "Partitions for which this broker remembers a newer state than the API server shows";
+        let help = "Partitions for which this broker has a newer leader and ISR state than the API server, \
+                    as after an etcd restore";
         let older_states = gauge("older_states", help);
         let under_replicated = gauge(
             "under_replicated_partitions",
@@ -266,7 +272,10 @@ impl Metrics {
         let fetch_sessions = gauge("num_incremental_fetch_sessions", "Cached fetch sessions");
         let fetch_session_partitions =
             gauge("num_incremental_fetch_partitions_cached", "Partitions of all fetch sessions");
-        gauge("fetch_tail_bytes", "Always 0: tail reads are served from the page cache");
+        gauge(
+            "fetch_tail_bytes",
+            "Always 0, because consumers at the end of a log read from the OS page cache",
+        );
         let connections = gauge("connections", "Open connections");
         let help = "Bytes of responses that clients have not read yet (milena.queued.max.response.bytes)";
         let queued_response_bytes = gauge("queued_response_bytes", help);
@@ -280,7 +289,7 @@ impl Metrics {
         let help = "Seconds that clients had to wait because of their quotas";
         registry.register("throttled_seconds", help, throttled_seconds.clone());
         let coordinators = Family::default();
-        let help = "Coordinator shards by kind and state, one per led partition of an internal topic";
+        let help = "Coordinator partitions that this broker leads, by kind of coordinator and load state";
         registry.register("coordinators", help, coordinators.clone());
         let accounts = Arc::<Accounts>::default();
         registry.register_collector(Box::new(accounts.clone()));
@@ -368,7 +377,8 @@ impl Metrics {
         self.replication_lag.set(lag);
     }
 
-    /// Updates the number of coordinator partitions in each state, for the coordinator kind `keeps`.
+    /// Updates the gauge of coordinator partitions in each load state. `keeps` is the label value for the
+    /// kind of coordinator, such as `groups`.
     pub fn show_coordinators(&self, keeps: &'static str, by_state: [(&'static str, usize); 3]) {
         for (state, count) in by_state {
             let count = i64::try_from(count).unwrap_or(i64::MAX);
@@ -400,7 +410,8 @@ pub fn escape_label(text: &str) -> String {
     // Escape a literal `\x` too. Otherwise a name with a control character and a name that spells out its
     // escape sequence would share a series.
     let text = text.replace("\\x", "\\x5cx").replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-    // The format cannot represent other control characters, and some parsers treat them as line ends.
+    // The Prometheus text format has no escape for other control characters, and some parsers treat them as
+    // line ends. Write them as `\xNN`.
     let plain =
         |one: char| if one.is_control() { format!("\\\\x{:02x}", u32::from(one)) } else { one.into() };
     text.chars().map(plain).collect()

@@ -68,22 +68,24 @@ pub struct Node {
     pub rates: QuotaBuckets,
     /// The cluster's object storage, if any. Set before the logs are opened.
     pub object_storage: OnceLock<Arc<StorageHandle>>,
-    /// The schema registry, as far as this broker has read it.
+    /// This broker's cached copy of the schema registry's state.
     pub schemas: SchemaCache,
-    /// The broker epoch, which counts starts (`leaseTransitions`).
+    /// The broker epoch, which increases with each start of this broker. In Kubernetes, it is the
+    /// `leaseTransitions` of the broker's Lease.
     epoch: AtomicI64,
     started: watch::Sender<bool>,
     /// The first fatal error.
     fatal: watch::Sender<Option<String>>,
     config: ArcSwap<BrokerConfig>,
-    /// The cluster's settings from which `config` was built.
+    /// The cluster-wide settings, from the metadata image, from which `config` was built.
     applied_settings: ArcSwapOption<Settings>,
     view: ArcSwap<View>,
     geography: ArcSwap<ZoneLayout>,
     changes: watch::Sender<u64>,
 }
 
-/// Returns the generation of the data directories, in the form that partition states use.
+/// Returns the log generation of the data directories: their disk id and their number of unclean starts. It
+/// changes whenever this broker may have lost records, and ISR entries include it.
 pub fn generation(dirs: &LogDirs) -> Generation {
     let Some(generation) = dirs.generation() else { return Generation::default() };
     Generation { disk: generation.disk_id.as_fields().0, unclean_starts: generation.unclean_starts }

@@ -60,7 +60,7 @@ struct Following {
 pub struct Peers {
     /// This broker.
     pub node: Arc<Node>,
-    /// Replication state.
+    /// This broker's fetchers, its followers' sessions, and the health of the other brokers.
     pub replication: Replication,
     /// The identity that this broker presents to other brokers and the operator.
     identity: Identity,
@@ -69,14 +69,15 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// Creates the state with no connections.
+    /// Creates a `Peers` that has no connection to any other broker yet.
     pub fn new(node: Arc<Node>, identity: Identity) -> Peers {
         Peers { node, replication: Replication::default(), identity, callers: ConnectionPool::default() }
     }
 
     /// Updates broker health and publishes a new view (metadata image and local replicas).
     pub fn set_view(&self, view: View) {
-        // Update health first, so that no broker is briefly missing from metadata responses.
+        // Update broker health before publishing the view. Otherwise a broker that has just gone down would
+        // be left out of metadata responses for a moment, and then be listed again.
         self.replication.health.lock().on_image(&view.image, Instant::now());
         self.node.set_view(view);
     }
@@ -145,7 +146,7 @@ pub struct Replication {
     /// shutdown, so that a later leader change cannot start a fetcher that appends records or keeps the log
     /// directories open.
     fetchers: Mutex<Option<HashMap<i32, mpsc::UnboundedSender<Command>>>>,
-    /// The leaders that this broker's replicas follow.
+    /// The leader that each local follower replica fetches from, by topic id and partition.
     followed: Mutex<HashMap<(Uuid, i32), Following>>,
     /// Replication sessions, by follower.
     sessions: Mutex<HashMap<i32, Vec<Weak<Session>>>>,
@@ -153,7 +154,8 @@ pub struct Replication {
     health: Mutex<Health>,
     /// Notified when a broker's process is found dead or returns.
     deaths: Notify,
-    /// Whether this broker is asking to give up leadership.
+    /// Whether this broker is asking to give up leadership of all its partitions because no follower is
+    /// reachable.
     relief: watch::Sender<bool>,
     /// Partitions whose ISR may have to change.
     isr_checks: mpsc::UnboundedSender<Arc<Partition>>,
@@ -184,7 +186,8 @@ impl Replication {
         }
     }
 
-    /// Subscribes to whether this broker asks to give up all leadership because no follower is reachable.
+    /// Returns a channel that is true while this broker asks to give up leadership of all its partitions
+    /// because no follower is reachable.
     pub fn relief(&self) -> watch::Receiver<bool> {
         self.relief.subscribe()
     }
@@ -200,8 +203,8 @@ impl Replication {
         self.health.lock().is_listed(broker, Instant::now())
     }
 
-    /// Returns the current health of the other brokers. If the operator has not removed a dead broker from
-    /// the ISRs in time, the result tells this broker to remove it.
+    /// Returns a snapshot of the other brokers' health. If the operator's time to remove a dead broker from
+    /// the ISRs has run out, the snapshot makes this broker responsible for the removal.
     fn current_health(&self) -> Health {
         let mut health = self.health.lock();
         health.on_time(Instant::now());

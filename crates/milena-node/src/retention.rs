@@ -23,7 +23,7 @@ pub fn remove_after(garbage: Garbage, delay: Duration) {
         let _turn = TURN.lock().await;
         let removed = spawn_blocking(move || garbage.remove()).await;
         if let Ok(Err(error)) = removed {
-            warn!(%error, "cannot remove deleted files; they remain until the next start");
+            warn!(%error, "cannot remove deleted log files; they use disk space until the broker restarts");
         }
     });
 }
@@ -35,8 +35,9 @@ pub fn remove_later(garbage: Garbage) {
 
 /// Applies retention to a replica's local segments.
 pub fn retain(replica: &Arc<Partition>) {
-    // With object storage, do not delete segments by retention, because the bucket may not have them yet.
-    // Only segments below the log start offset are deleted (rule 18).
+    // If the partition uses object storage, do not apply time or size retention here, because a segment may
+    // not have been uploaded yet. In that case, only segments below the log start offset are deleted (rule
+    // 18).
     let by_retention = !replica.copies_to_bucket() && !replica.remote().is_present();
     let (now_ms, high_watermark) = (clock::now_ms(), if by_retention { replica.high_watermark() } else { 0 });
     let config = replica.config();
@@ -60,14 +61,14 @@ pub fn retain(replica: &Arc<Partition>) {
     }
 }
 
-/// Returns one cleaner thread's share of the cleaner memory.
+/// Returns the buffer sizes of one log cleaner thread, which gets an equal share of the configured totals.
 pub fn cleaner_limits(config: &BrokerConfig) -> CleanerLimits {
     let threads = config.cleaner_threads.max(1);
     let percent = usize::try_from(config.cleaner_load_factor.0 / 10_000).unwrap_or(100).min(100);
     CleanerLimits {
         map_bytes: config.cleaner_dedupe_bytes / threads,
         map_load_percent: percent,
-        // Half for reading, half for writing.
+        // The thread splits its I/O memory into a read buffer and a write buffer of this size.
         io_bytes: config.cleaner_io_bytes / threads / 2,
     }
 }

@@ -28,7 +28,8 @@ pub struct Throttle {
 /// Bytes transferred in excess of the rate, as of `at`.
 #[derive(Debug)]
 struct Debt {
-    /// The excess bytes, multiplied by 10^9 (the nanoseconds in a second).
+    /// The bytes transferred in excess of the rate, multiplied by 10^9. Dividing this by the rate gives the
+    /// wait in nanoseconds.
     amount: u128,
     at: Instant,
 }
@@ -68,7 +69,7 @@ impl Throttle {
         }
     }
 
-    /// Records transferred bytes.
+    /// Counts `bytes` that were just transferred against the rate limit.
     pub fn took(&self, bytes: usize) {
         self.took_at(bytes, Instant::now());
     }
@@ -83,15 +84,15 @@ impl Throttle {
         }
     }
 
-    /// Returns the maximum bytes to transfer at once: a quarter of a second's worth.
+    /// Returns the maximum size of one transfer, in bytes: the amount that the rate allows in 250 ms.
     pub fn piece(&self) -> usize {
         usize::try_from(self.rate() / 4).unwrap_or(usize::MAX).max(1)
     }
 }
 
 impl Debt {
-    /// Subtracts the bytes that `rate` allows for the elapsed time from the excess, and returns the
-    /// remainder.
+    /// Reduces the debt by the bytes that `rate` has allowed since the last update, and returns the remaining
+    /// debt.
     fn pay(&mut self, rate: u128, now: Instant) -> u128 {
         let paid = now.saturating_duration_since(self.at).as_nanos().saturating_mul(rate);
         (self.amount, self.at) = (self.amount.saturating_sub(paid), now);

@@ -103,10 +103,10 @@ pub fn check_tier_settings(node: &Node, before: Option<&Config>, wanted: &Config
         .map_err(|message| Refusal::new(ResponseError::InvalidConfig, message))
 }
 
-/// Rejects a config that asks to delete the records that a compacted topic has in the bucket.
+/// Rejects a topic config change that would delete the records that a compacted topic has in object storage.
 ///
 /// # Errors
-/// INVALID_CONFIG, with what to do.
+/// INVALID_CONFIG, with a message that says what to do instead.
 pub fn check_remote_deletion(node: &Node, topic: &Topic, wanted: &Config) -> Result<(), Refusal> {
     let has_remote_data = topic.remote.values().any(|state| matches!(state.data, RemoteData::Present { .. }));
     milena_config::check_remote_deletion(
@@ -152,7 +152,8 @@ fn check_free(node: &Node, view: &View, name: &str) -> Result<(), Refusal> {
     if !name.contains(['.', '_']) {
         return Ok(());
     }
-    // Metric names use `_` for both characters, so Kafka rejects names that would collide.
+    // Kafka's metric names replace `.` with `_`, so it rejects a topic name that differs from an existing
+    // name only in those characters.
     let metric = names::metric_name(name);
     match view.image.topics.keys().find(|other| names::metric_name(other) == metric) {
         None => Ok(()),
@@ -185,8 +186,8 @@ fn check_replicas(view: &View, replicas: i16) -> Result<(), Refusal> {
 pub async fn create(node: &Node, topic: NewTopic, wait: Duration) -> Result<Arc<Topic>, Refusal> {
     node.control.create_topic(topic.clone()).await?;
     let ready = |view: &View| {
-        // Look up by name, because a topic that adopts logs already on disk has a different id from its
-        // KafkaTopic.
+        // Find the new topic by name, not by id. A topic that adopts logs already on disk has the id of those
+        // logs instead of the id of its KafkaTopic.
         let is_it = |found: &&Arc<Topic>| topic.earlier.as_ref().is_none_or(|earlier| earlier.id == found.id);
         let topic = view.image.topic(&topic.name).filter(is_it)?;
         let has_leader = |index| topic.partition(index).is_some_and(|state| state.leader.is_some());
@@ -338,10 +339,10 @@ pub async fn grow(
     })
 }
 
-/// Checks a new number of partitions.
+/// Checks that a topic's partition count can be increased to `count`.
 ///
 /// # Errors
-/// INVALID_PARTITIONS with both numbers.
+/// INVALID_PARTITIONS if the topic is internal, or `count` is not above the current count.
 pub fn check_growth(topic: &Topic, count: i32) -> Result<(), Refusal> {
     let now = topic.partition_count();
     let refuse = |message| Err(Refusal::new(ResponseError::InvalidPartitions, message));

@@ -17,7 +17,7 @@ const STALLED_READER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum time that a client may stop reading while the response budget is full.
 const STALLED_READER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Writes a few bytes.
+/// Writes a small response that is already encoded as one byte slice.
 pub async fn write_bytes(connection: &Connection, node: &Node, mut bytes: &[u8]) -> io::Result<()> {
     let (memory, mut waits) = (bytes.len(), None);
     while !bytes.is_empty() {
@@ -51,8 +51,8 @@ pub async fn write_frame(
     share: &mut FairShare,
 ) -> io::Result<()> {
     let mut waits = None;
-    // While this task waits, the whole frame counts against the budget, because sending a part frees no
-    // memory.
+    // While the write is blocked, the whole frame counts against the memory budget for unread responses,
+    // because sending part of a frame frees no memory.
     let memory = frame.memory();
     let mut holds = || {
         let bytes = memory.saturating_add(connection.unsent());
@@ -98,7 +98,8 @@ async fn until_writable(connection: &Connection, node: &Node) -> io::Result<()> 
             return Err(idle(max_idle));
         }
         if begun.elapsed() >= STALLED_READER_TIMEOUT && node.limits.responses.is_full() {
-            let message = "the response budget is full (milena.queued.max.response.bytes) and the client is not reading";
+            let message =
+                "the client stopped reading while unread responses fill milena.queued.max.response.bytes";
             return Err(io::Error::new(io::ErrorKind::TimedOut, message));
         }
     }

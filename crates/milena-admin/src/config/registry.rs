@@ -99,7 +99,8 @@ fn issued_token(properties: &Properties, url: &str) -> Result<Sasl> {
             "bearer.auth.issuer.endpoint.url requires bearer.auth.client.id and bearer.auth.client.secret";
         return Err(Error::Setting(text.to_owned()));
     }
-    // Leave out the brokers' OAuth properties, which would take precedence over the registry's.
+    // Pass only the `schema.registry.` properties. Otherwise the OAuth properties for broker connections
+    // would override the registry's own.
     let issuer = Issuer::from_properties(url, &properties.with_prefix(REGISTRY_PREFIX), &options)?;
     Ok(Sasl::Issuer(Box::new(issuer)))
 }

@@ -36,8 +36,8 @@ pub struct Progress {
     pub client: Option<String>,
     /// The next unconsumed record, as filled in by [`crate::GroupWatch`]. `None` if the group has caught up.
     pub waiting: Option<PendingRecord>,
-    /// For a share group, the delivered records at or after the group's start offset, which `committed`
-    /// holds.
+    /// For a share group, the ranges of records that were delivered to its members, at or after the group's
+    /// start offset. The start offset itself is in the field `committed`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub in_flight: Vec<InFlight>,
 }
@@ -74,7 +74,7 @@ pub struct CommitCoverage {
     pub begun_partitions: usize,
     /// The number of partitions that have a committed offset or hold records.
     pub partitions: usize,
-    /// The total number of offsets in the partitions without a committed offset.
+    /// The sum of the log lengths, in offsets, of the partitions in which the group has no committed offset.
     pub unread: i64,
 }
 

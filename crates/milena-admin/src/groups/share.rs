@@ -31,7 +31,7 @@ const SHOWN_DEAD_LETTERS: usize = 10;
 /// A range of delivered records at or after a share group's start offset.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InFlight {
-    /// The first offset.
+    /// The first offset of the range.
     pub first: i64,
     /// The last offset, inclusive.
     pub last: i64,
@@ -64,11 +64,11 @@ pub struct DeadLetter {
     pub partition: i32,
     /// The offset of the original record.
     pub offset: i64,
-    /// The delivery count.
+    /// The number of times that the original record was delivered.
     pub deliveries: Option<i16>,
     /// The reason why the record was dead-lettered.
     pub reason: Option<String>,
-    /// The time of the dead letter, in milliseconds since the Unix epoch.
+    /// The timestamp of the record in the dead-letter topic, in milliseconds since the Unix epoch.
     pub time: Option<i64>,
 }
 
@@ -78,8 +78,8 @@ pub struct DeadLetter {
 struct SharePartition {
     topic: String,
     partition: i32,
-    /// Whether the report comes from the partition leader. The share coordinator also reports, but does not
-    /// know which records are acquired.
+    /// Whether the reporting broker is the partition's leader rather than its share coordinator. Only the
+    /// leader knows which records consumers have acquired.
     live: bool,
     in_flight: Vec<InFlight>,
 }
@@ -121,8 +121,8 @@ impl Cluster {
         };
         match self.share_groups(coordinator, &names).await {
             Ok(mut groups) => Ok(groups.pop()),
-            // Treat the group as an ordinary group, because a user who may not describe it may still be
-            // allowed to commit its offsets.
+            // Report that this is not a share group, so that the caller treats it as a consumer group. A user
+            // who may not describe the group may still be allowed to commit its offsets.
             Err(error) if error.kafka().is_some_and(|it| it.is(ResponseError::GroupAuthorizationFailed)) => {
                 Ok(None)
             }

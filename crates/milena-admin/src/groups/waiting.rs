@@ -9,14 +9,16 @@ use crate::{Record, Transaction, units};
 
 /// Maximum number of characters of a key or value in a preview.
 const PREVIEW_CHARS: usize = 200;
-/// Number of its usual commits that a group without members must miss to count as stalled. It is more than 1
-/// because a healthy Flink job can miss a checkpoint.
+/// Number of commit intervals that must pass without a commit before a group without members counts as
+/// stalled. It is more than 1 because a healthy Flink job, which commits at checkpoints, can miss a
+/// checkpoint.
 const OVERDUE_INTERVALS: i64 = 3;
 
 /// A record with its key and value truncated for display.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RecordPreview {
-    /// The offset. It is greater than the committed offset if transaction markers or compaction left a gap.
+    /// The record's offset. It is greater than the group's committed offset if transaction markers or
+    /// compaction left a gap in between.
     pub offset: i64,
     /// The timestamp, in milliseconds since the Unix epoch.
     pub timestamp: Option<i64>,
@@ -49,8 +51,8 @@ pub struct PendingRecord {
     pub record: Option<RecordPreview>,
     /// The time lag, which is the age of the record, in milliseconds.
     pub behind_ms: Option<i64>,
-    /// The time since which the group is known to have been waiting at this record, in milliseconds since the
-    /// Unix epoch.
+    /// The earliest known time at which this record was the group's next record to consume, in milliseconds
+    /// since the Unix epoch.
     pub since: Option<i64>,
     /// Whether the group is stalled, which means that the record has waited longer than the stall threshold.
     pub stands_still: bool,
@@ -74,7 +76,7 @@ pub(super) struct LagFacts<'a> {
     pub may_assign_manually: bool,
     /// The time when an earlier poll first saw the group lagging at its current offset.
     pub first_seen: Option<i64>,
-    /// Whether an earlier poll saw the group at a different offset.
+    /// Whether an earlier lag poll saw a different committed offset for the group in this partition.
     pub has_moved: bool,
     pub has_reader: bool,
     pub is_rebalancing: bool,
@@ -87,8 +89,9 @@ impl LagFacts<'_> {
     pub fn judge(self, now: i64, still_after_ms: i64) -> PendingRecord {
         let age = |time: i64| now.saturating_sub(time).max(0);
         let written = self.record.as_ref().and_then(|record| record.timestamp);
-        // If the group had caught up, its wait began when the next record arrived. Ignore a timestamp in the
-        // future, because it cannot be the arrival time.
+        // `came` is when the next record arrived, or when the open transaction began. A group that had caught
+        // up has been lagging only since then. Ignore a timestamp in the future, because it cannot be an
+        // arrival time.
         let came = self.transaction.and_then(|open| open.start).or(written).filter(|time| *time <= now);
         let since = self.reached.zip(came).map(|(reached, came)| reached.max(came)).or(self.first_seen);
         let is_unread = !self.has_reader && !self.is_rebalancing;

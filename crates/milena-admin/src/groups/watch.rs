@@ -207,7 +207,8 @@ impl GroupWatch {
                 if span.from >= span.to || (record.is_none() && !has_failed) {
                     return true;
                 }
-                // A group that is past the start of an open transaction is not waiting for it to end.
+                // An open transaction blocks the group only if the group has not already committed an offset
+                // beyond the last stable offset.
                 let in_transaction = !is_stable && unread.committed <= unread.stable_end;
                 let next =
                     NextRecord { topic_id: topic.id.clone(), record, in_transaction, read_at: now_ms() };
@@ -227,8 +228,8 @@ struct UnreadRange {
 }
 
 impl UnreadRange {
-    /// If `is_stable` is true, returns the unconsumed offsets below the last stable offset. Otherwise returns
-    /// the unconsumed offsets at or above it.
+    /// Returns the part of the range below the last stable offset if `is_stable` is true, and otherwise the
+    /// part at or above that offset.
     fn part(&self, is_stable: bool) -> Span {
         match is_stable {
             true => Span { to: self.stable_end, ..self.span },

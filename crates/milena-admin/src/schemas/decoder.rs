@@ -18,8 +18,9 @@ use crate::{Cluster, Error, Header, Record, Result, record::put_bytes};
 
 /// Maximum total size of the cached schema texts, in bytes. Parsed schemas take about 20 times as much.
 const MAX_CACHED_SCHEMA_BYTES: usize = 1 << 20;
-/// Number of unknown schema ids after which lookups stop. Keys and values that are binary numbers often start
-/// with a zero byte, so they look as if they had a schema id.
+/// Number of failed schema id lookups after which the decoder stops asking the registry for a while. A key or
+/// value that is a binary number often starts with a zero byte, like the schema id prefix, so every record
+/// could cause a lookup.
 const MAX_FAILED_IDS: usize = 32;
 /// Maximum number of schemas that are queued for one call of [`Decoder::fetch_wanted`].
 const MAX_QUEUED_SCHEMAS: usize = 256;
@@ -80,7 +81,8 @@ pub struct Decoder {
 /// Schema lookups that failed recently.
 struct Failures {
     since: Instant,
-    /// The error if the registry is unavailable, or `Some(None)` if there is no registry.
+    /// A failure that affects all lookups: `Some(Some(error))` if the registry is unavailable, or
+    /// `Some(None)` if there is no registry.
     registry: Option<Option<Error>>,
     ids: BTreeMap<(Part, SchemaId), Error>,
 }
@@ -92,7 +94,8 @@ impl Part {
         if self == Part::Key { "key" } else { "value" }
     }
 
-    /// Returns the subject that serializers use by default for this part of `topic`.
+    /// Returns the subject that serializers use by default for the keys or values of `topic`: `TOPIC-key` or
+    /// `TOPIC-value`.
     #[must_use]
     pub fn subject(self, topic: &str) -> String {
         format!("{topic}-{}", self.name())
@@ -150,7 +153,7 @@ impl<'a> DecodedRecord<'a> {
         self.outcome(part)?.as_ref().ok()
     }
 
-    /// Returns the error if `part` has a schema id but could not be decoded.
+    /// Returns the error if the key or value (`part`) has a schema id but could not be decoded.
     #[must_use]
     pub fn trouble(&self, part: Part) -> Option<&str> {
         self.outcome(part)?.as_ref().err().map(String::as_str)
@@ -249,7 +252,8 @@ impl Decoder {
                     .map_err(|error| format!("the data does not match its schema: {error}"))
             }
             None => match self.cached_failure_or_queue(part, id)? {
-                // Keys are often binary numbers that only look like they have a schema id.
+                // The registry does not know this schema id. For a key that is not an error, because keys are
+                // often binary numbers whose first bytes only look like a schema id.
                 Error::Missing(_) if part == Part::Key => return None,
                 error => Err(error.to_string()),
             },

@@ -19,7 +19,7 @@ struct ServedRegistry {
     port: u16,
     /// Whether anything was ever written to the registry.
     is_used: bool,
-    /// Whether the client runs on the broker's machine.
+    /// Whether the client connected from the broker's own IP address, and so runs on the same machine.
     is_local: bool,
 }
 

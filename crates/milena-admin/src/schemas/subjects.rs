@@ -34,7 +34,8 @@ pub struct SchemaText {
 /// A reference from one schema to another.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct SchemaReference {
-    /// The name that the referencing schema uses.
+    /// The name by which the referencing schema's text refers to the other schema, such as a Protobuf import
+    /// path.
     pub name: String,
     /// The referenced subject.
     pub subject: String,
@@ -81,7 +82,8 @@ pub struct Subject {
 pub enum Policy {
     /// The compatibility level.
     Compatibility,
-    /// The mode, which controls whether writes are allowed.
+    /// The registry mode, such as `READWRITE` or `READONLY`, which controls whether schemas can be
+    /// registered.
     Mode,
 }
 
@@ -91,7 +93,7 @@ pub enum Policy {
 pub struct PolicyValue {
     /// The value, such as `BACKWARD` or `READONLY`.
     pub value: String,
-    /// Whether the subject inherits the value from the registry.
+    /// Whether `value` is the registry-wide value, because the subject does not override it.
     pub is_inherited: bool,
 }
 
@@ -155,7 +157,8 @@ pub(super) fn split_context(subject: &str) -> (&str, &str) {
     end.and_then(|end| subject.split_at_checked(end + 3)).unwrap_or(("", subject))
 }
 
-/// Returns a schema's references in reverse order. A reference without a context gets the schema's context.
+/// Returns a schema's references in reverse order, for use as a stack. A referenced subject without a schema
+/// context prefix (such as `:.test:`) gets the prefix of `subject`.
 fn references_to_follow(subject: &str, text: &SchemaText) -> Vec<SchemaReference> {
     let mut references: Vec<_> = text.references().iter().rev().cloned().collect();
     for reference in references.iter_mut().filter(|it| split_context(&it.subject).0.is_empty()) {

@@ -35,7 +35,7 @@ pub struct Referrer {
     pub subject: String,
     /// The version of the referencing schema.
     pub version: i32,
-    /// The referenced version.
+    /// The version of the referenced subject that this schema refers to.
     #[serde(default)]
     pub refers_to: i32,
 }

@@ -44,7 +44,7 @@ pub struct Authorizer {
 struct AuthorizationConfig {
     users: Arc<Users>,
     super_users: HashSet<String>,
-    /// `allow.everyone.if.no.acl.found`
+    /// Whether everyone may access a resource that has no ACL (`allow.everyone.if.no.acl.found`).
     open: bool,
 }
 
@@ -96,7 +96,8 @@ impl Authorizer {
         Authorizer { trail, ..Authorizer::default() }
     }
 
-    /// Applies the ACLs of `users`. If `open` is true, resources without any ACL are accessible to everyone.
+    /// Replaces the authorizer's ACLs and super users with those in `users`. If `open` is true, resources
+    /// without any ACL are accessible to everyone.
     pub fn follow(&self, users: &Arc<Users>, open: bool) {
         let same =
             |access: &Arc<AuthorizationConfig>| Arc::ptr_eq(&access.users, users) && access.open == open;
@@ -140,8 +141,8 @@ impl Authorizer {
         }
         static NUMBERS: AtomicU64 = AtomicU64::new(1);
         let kubernetes = self.kubernetes.load();
-        // Only principals that Kubernetes authenticated have groups. Other principals get no RBAC grants,
-        // even if they have the name of a Kubernetes identity.
+        // A principal has groups only if Kubernetes authenticated it. RBAC applies only to such principals,
+        // so a Kafka user gains nothing by having the name of a Kubernetes identity.
         let is_known = !principal.groups().is_empty();
         let limited = Arc::new(ClientPermissions {
             number: NUMBERS.fetch_add(1, Ordering::Relaxed),
@@ -188,8 +189,8 @@ impl Permissions {
         self.0.as_ref().map(stamp).unwrap_or_default()
     }
 
-    /// Returns whether an operation is allowed, and records a denial in the audit log. Only cached RBAC
-    /// results count: see [`Permissions::review_access`].
+    /// Returns whether an operation is allowed, and records a denial in the audit log. This uses only cached
+    /// Kubernetes RBAC results, so call [`Permissions::review_access`] first to fill the cache.
     pub fn allow(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> bool {
         let is_allowed = self.would_allow(operation, kind, name);
         if let (false, Some(limited)) = (is_allowed, &self.0) {
@@ -216,7 +217,8 @@ impl Permissions {
     /// Returns whether an operation is allowed on at least one resource of this type.
     pub fn allow_on_any(&self, operation: AclOperation, kind: AclResourceType) -> bool {
         let Some(limited) = self.0.as_ref().filter(|limited| !limited.is_super) else { return true };
-        // RBAC has no query for "allowed on some name", so every Kubernetes identity passes this check.
+        // Kubernetes cannot be asked whether RBAC allows an operation on at least one resource name, so every
+        // Kubernetes identity passes this check.
         limited.granted.is_some()
             || limited.rules.allows_any(limited.host(), kind, operation)
             || limited.is_open(kind, ANY_NAME)

@@ -22,8 +22,8 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::Instant;
 
-/// Period for which unused quota accumulates as a burst: Kafka's `quota.window.num` and
-/// `quota.window.size.seconds`.
+/// Longest period of unused quota that a client can save up and spend in a burst. It corresponds to Kafka's
+/// `quota.window.num` and `quota.window.size.seconds`.
 const WINDOW: Duration = Duration::from_secs(10);
 /// Maximum throttle time, even after a very large or expensive request.
 const MAX_THROTTLE_TIME: Duration = Duration::from_secs(60);
@@ -39,8 +39,8 @@ const MAX_INDEBTED_BUCKETS: usize = 20_000;
 pub struct QuotaBuckets {
     begun: Instant,
     shared: Mutex<BucketMap>,
-    /// The hasher that turns a quota and its user and client id into a short key, because those names can be
-    /// long.
+    /// Hashes a quota, user name and client id into the key of a token bucket. The names themselves are not
+    /// stored, because they can be long.
     keys: RandomState,
     throttled_seconds: Counter<f64, AtomicU64>,
 }
@@ -208,7 +208,7 @@ pub struct Timed<F> {
 }
 
 impl<F: Future + Unpin> Timed<F> {
-    /// Wraps `inner`.
+    /// Wraps the future `inner`, with no time measured yet.
     pub fn new(inner: F) -> Timed<F> {
         Timed { inner, spent: Duration::ZERO }
     }

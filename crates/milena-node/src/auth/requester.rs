@@ -19,7 +19,8 @@ pub struct Requester {
     pub peer: Arc<Peer>,
     /// The client's quota state.
     pub spending: QuotaUsage,
-    /// State that is dropped when the connection closes: share sessions.
+    /// State that request handlers attach to the connection, so that it is dropped when the connection
+    /// closes. It holds the connection's share sessions.
     pub held: OnceLock<Box<dyn Any + Send + Sync>>,
     /// Whether the connection has produced or fetched records.
     pub carries_records: AtomicBool,

@@ -48,7 +48,7 @@ pub fn act_on(shard: &Shard<GroupCoordinator>, events: Vec<Event>) {
                     group = group_id,
                     member = member_id,
                     predecessor,
-                    "group member replaced its predecessor"
+                    "new group member took over the partitions of a departed member without a rebalance"
                 );
             }
             Event::OffsetsExpired { group_id, count } => {

@@ -145,7 +145,9 @@ async fn time_of_next_record(replica: &Partition, mut offset: i64, end: i64) -> 
     if offset >= end {
         Ok(None)
     } else {
-        skipped_ms.map(Some).ok_or_else(|| "records are not available locally yet".to_owned())
+        skipped_ms
+            .map(Some)
+            .ok_or_else(|| "the group's next record is not available on this broker yet".to_owned())
     }
 }
 

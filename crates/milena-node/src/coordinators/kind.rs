@@ -32,11 +32,11 @@ pub static KINDS: [CoordinatorKind; 3] = [
 pub struct CoordinatorKind {
     /// Key type in FindCoordinator requests.
     pub key_type: i8,
-    /// ACL resource type of the keys.
+    /// ACL resource type against which a FindCoordinator key, such as a group id, is authorized.
     pub resource: AclResourceType,
     /// Feature that every broker must support before clients are sent to this coordinator.
     pub feature: Option<&'static str>,
-    /// The topic that holds its records.
+    /// The internal topic that stores the state of this kind of coordinator.
     pub topic: &'static str,
     /// Name of the stored state in messages, such as "groups".
     pub subject: &'static str,

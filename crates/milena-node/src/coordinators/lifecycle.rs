@@ -38,7 +38,8 @@ pub async fn follow<M: HostedMachine>(coordinators: Arc<Coordinators>, mut stop:
 
 struct Follower {
     image: Arc<ClusterImage>,
-    /// Topics that clients no longer see, but whose deletion the control plane has not recorded (yet).
+    /// Names, by id, of the topics that have disappeared from the metadata image but are not marked as
+    /// deleted in it (yet).
     missing: HashMap<Uuid, Arc<str>>,
 }
 
@@ -96,8 +97,8 @@ impl Follower {
         let mut deleted = Vec::new();
         self.missing.retain(|id, name| {
             let is_deleted = image.deleted.contains(id);
-            // Keep the offsets if a mirrored topic has taken the name. Mirrored offsets carry no topic id, so
-            // they would be deleted along with those of the old topic.
+            // Keep the deleted topic's committed offsets if a mirrored topic now has the same name. Offsets
+            // copied from a mirror's source have no topic id, so the deletion would remove them too.
             let is_replaced = image.topic(name).is_some_and(|topic| topic.origin.is_some());
             if is_deleted && !is_replaced {
                 deleted.push(DeletedTopic { name: name.to_string(), topic_id: Some(*id) });
@@ -109,8 +110,9 @@ impl Follower {
         }
         let shards: Vec<Arc<Shard<M>>> = M::all(coordinators).shards.read().values().cloned().collect();
         for shard in shards {
-            // A coordinator that is not loaded yet keeps the offsets until they expire. Their topic id
-            // distinguishes them from the offsets of a re-created topic.
+            // A coordinator that is still loading misses this deletion, and keeps the topic's committed
+            // offsets until they expire. That is harmless, because they carry the old topic id and so do not
+            // apply to a re-created topic.
             let _ = shard.act(|machine, now_ms, effects| machine.topics_deleted(&deleted, now_ms, effects));
         }
     }
@@ -157,7 +159,7 @@ async fn serve<M: HostedMachine>(coordinators: Arc<Coordinators>, shard: Arc<Sha
                 error!(
                     partition,
                     error,
-                    "{} cannot be loaded; clients must wait until a retry succeeds",
+                    "cannot load {} from the coordinator's log; their clients must wait until a retry succeeds",
                     M::SUBJECT
                 );
                 M::all(&coordinators).mark_unreadable(&shard);

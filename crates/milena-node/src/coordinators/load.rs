@@ -44,8 +44,8 @@ async fn committed<M: HostedMachine>(shard: &Shard<M>, end: i64) -> bool {
         // Register before reading the high watermark, so that no advance is missed.
         shard.partition.wake_on_advance(&waiter);
         let is_reached = shard.partition.high_watermark() >= end;
-        // Check leadership after reading the high watermark, because that value may already come from another
-        // leader's epoch.
+        // Check leadership only after reading the high watermark. If this broker had lost leadership before
+        // the read, the value could refer to the next leader's log.
         if !shard.is_current() {
             return false;
         }
@@ -68,7 +68,9 @@ fn read<R: Replay>(reader: &LogReader, end: i64) -> Result<R, String> {
             take_batch(&mut replay, &batch)?;
         }
         if offset <= before {
-            return Err(format!("no batch at offset {offset}, below the log's end at {end}"));
+            return Err(format!(
+                "found no record batch at offset {offset}, although the log ends at offset {end}"
+            ));
         }
     }
     Ok(replay)
@@ -132,8 +134,9 @@ mod tests {
         Record::Offset { key, value: Some(value) }
     }
 
-    /// Replays a commit of 5, a transactional commit of 9, then `later` and `marker`, and returns the
-    /// committed offset.
+    /// Replays a log and returns the group's resulting committed offset. The log commits offset 5, commits
+    /// offset 9 in a transaction, commits offset `later` if given, and ends with the transaction marker
+    /// `marker` if given.
     fn committed(marker: Option<u8>, later: Option<i64>) -> i64 {
         let mut replay = Replay::default();
         let mut take = |builder: BatchBuilder, key: &[u8], value: Option<&[u8]>| {

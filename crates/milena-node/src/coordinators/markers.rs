@@ -114,10 +114,11 @@ fn due(
 #[derive(Debug, Default, PartialEq, Eq)]
 struct MarkerRoutes {
     by_leader: BTreeMap<i32, Vec<PendingMarkers>>,
-    /// Markers for deleted partitions.
+    /// Transaction markers whose partitions were deleted, so that they need not be sent.
     gone: Vec<PendingMarkers>,
-    /// Markers that are still in flight to a partition's former leader. If that broker leads again when the
-    /// request arrives, the late marker would end the producer's next transaction.
+    /// Transaction markers that are still in flight to a partition's former leader. They are dangerous: if
+    /// that broker is the leader again when the request arrives, the late marker would end the producer's
+    /// next transaction.
     overtaken: Vec<PendingMarkers>,
 }
 
@@ -159,7 +160,8 @@ impl MarkerRoutes {
     }
 }
 
-/// Returns whether the same marker for this partition is in flight to a different broker.
+/// Returns whether the transaction marker `untold` is already in flight for this partition to a broker other
+/// than `leader`.
 fn is_in_flight_elsewhere(
     owed: &InFlightMarkers,
     leader: i32,
@@ -184,9 +186,9 @@ enum Leader {
 
 fn leader(image: &ClusterImage, topic: &str, index: i32) -> Leader {
     let Some(topic) = image.topic(topic) else {
-        // The topic counts as deleted only if the metadata image is complete: a topic whose name is not known
-        // yet could be this topic. A soft-deleted topic needs no marker, because it has no open transactions
-        // after a restore.
+        // The topic is not in the metadata image. That proves its deletion only if the image is complete,
+        // because a topic whose name is not known yet could be this topic. Soft deletion counts too: a
+        // restored topic has no open transactions, so it needs no marker.
         let all_have_names = !image.has_unnamed_topics() && !image.from_memory;
         return if all_have_names { Leader::NoSuchPartition } else { Leader::Unknown };
     };
@@ -304,7 +306,8 @@ async fn write(
         coordinators.node.partition(topic, index).ok_or(ResponseError::UnknownTopicOrPartition)?;
     partition.check_leads().map_err(|error| error.code)?;
     if topic == OFFSETS_TOPIC {
-        // The group coordinator writes this marker, because it makes the transaction's offsets take effect.
+        // In `__consumer_offsets`, the group coordinator writes the transaction marker, because it must also
+        // apply or discard the offsets that the transaction committed.
         let epoch = Some(marker.coordinator_epoch);
         partition.check_producer(marker.producer, epoch).map_err(|error| error.code)?;
         let end = coordinators.groups.ask_at(index, |coordinator, token, now_ms, effects| {

@@ -28,17 +28,18 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay between attempts, unless the metadata changes first.
 const ADD_PARTITIONS_RETRY_DELAY: Duration = Duration::from_millis(25);
 
-/// Partitions that a producer writes to for the first time in its transaction.
+/// A request to add partitions to a producer's transaction, or to verify that they are in it, before the
+/// producer's first write to them.
 #[derive(Clone, Debug)]
 pub struct Membership {
     /// The transactional id.
     pub id: String,
     /// The producer.
     pub producer: Producer,
-    /// The partitions.
+    /// The partitions to add or verify, by topic.
     pub partitions: Topics,
-    /// The version of the transaction protocol. With `Generation::First`, the producer has already added the
-    /// partitions itself.
+    /// The version of the transaction protocol (KIP-890). With `Generation::First`, the producer has already
+    /// sent AddPartitionsToTxn itself, so the partitions are only verified.
     pub generation: Generation,
 }
 

@@ -17,17 +17,18 @@ use tracing::warn;
 
 use super::{Coordinators, TRANSACTIONS_TOPIC};
 
-/// Interval between checks for the source's marker.
+/// Interval between checks whether a transaction marker has been mirrored from the source cluster.
 const MARKER_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 /// How long another broker may take to list its transactions.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The states in which a coordinator will still send markers.
 const OPEN_STATES: [State; 3] = [State::Ongoing, State::PrepareCommit, State::PrepareAbort];
 
-/// Tells a mirror's source about the partitions that a produce request adds to a transaction.
+/// Forwards to a mirror's source cluster the partitions that a produce request adds to a transaction.
 pub trait PartitionRelay: Send + Sync {
-    /// Adds the partitions to the transaction at the mirror's source, and returns the source's error code. If
-    /// the method or its future returns `None`, this cluster's coordinator decides alone.
+    /// Adds the partitions to the transaction in the mirror's source cluster, and returns that cluster's
+    /// error code. If the method or its future returns `None`, only the local transaction coordinator handles
+    /// the request.
     fn add_partitions<'a>(&'a self, asked: &'a Add) -> Option<BoxFuture<'a, Option<i16>>>;
 }
 
@@ -38,8 +39,8 @@ pub async fn wait_for_source_marker(partition: &Partition, producer: Producer) -
     while partition.state().mirror.is_some() {
         let closed_end = || {
             let found = partition.with_log(|log| {
-                // A marker that fences the producer has the next producer epoch, so also check the epoch
-                // before it.
+                // When the coordinator fences a producer, the marker's epoch is 1 higher than the epoch of
+                // the open transaction. So look for an open transaction in both epochs.
                 let mut epochs = [producer.epoch, producer.epoch.saturating_sub(1)].into_iter();
                 let is_open = epochs.any(|epoch| log.producers().has_open_transaction(producer.id, epoch));
                 (!is_open).then(|| log.producers().last_marker(producer.id).map_or(0, |offset| offset + 1))
@@ -55,22 +56,22 @@ pub async fn wait_for_source_marker(partition: &Partition, producer: Producer) -
     false
 }
 
-/// Finds orphaned transactions: a cutover while the source was unavailable left them open in the logs, and no
-/// local coordinator knows them.
+/// Finds and aborts orphaned transactions. A mirror's cutover while its source cluster is unavailable leaves
+/// the source's transactions open in the local logs, and no local coordinator will ever end them.
 #[derive(Default)]
 pub struct Orphans {
     /// Partitions that have no orphaned transactions, with the leader epoch in which they were checked.
     clean: HashSet<(PartitionKey, i32)>,
     /// Partition and first offset of each orphaned transaction found in the previous check.
     suspects: HashSet<(PartitionKey, i64)>,
-    /// State of the transaction topic at the previous check.
+    /// Metadata of `__transaction_state` at the previous check, to detect that a coordinator has moved.
     coordinated_by: Option<Arc<Topic>>,
 }
 
 impl Orphans {
-    /// Aborts transactions that no coordinator knows, in the mirror's partitions that this broker leads. A
-    /// transaction must be unknown in two checks under the same coordinators, because a newly elected
-    /// coordinator may not have loaded it yet.
+    /// Aborts the open transactions that no transaction coordinator knows, in the partitions of `mirror` that
+    /// this broker leads. A transaction is aborted only if two consecutive checks find it and no coordinator
+    /// moved in between, because a newly elected coordinator may not have loaded it yet.
     pub async fn abort(&mut self, coordinators: &Coordinators, mirror: &str) {
         let view = coordinators.node.view();
         let mut open = Vec::new();
@@ -95,7 +96,8 @@ impl Orphans {
         if open.is_empty() {
             return;
         }
-        // Remove these partitions from `clean` before the await, because this task may be canceled there.
+        // Unmark these partitions as free of orphaned transactions before the await below. If the task is
+        // canceled there, the next call must check them again.
         open.iter().for_each(|(_, led, ..)| _ = self.clean.remove(led));
         let topic = view.image.topic(TRANSACTIONS_TOPIC).cloned();
         let is_settled = std::mem::replace(&mut self.coordinated_by, topic.clone()) == topic;
@@ -117,7 +119,9 @@ impl Orphans {
                 let (partition, producer) = (partition.name(), marker.producer.id);
                 warn!(
                     partition,
-                    producer, first, "aborted a transaction that was open at the lost source cluster"
+                    producer,
+                    first,
+                    "aborted a mirrored transaction left open by a cutover without the source cluster"
                 );
             }
         }

@@ -35,7 +35,7 @@ pub fn of(config: &BrokerConfig) -> Config {
             .collect(),
         consumer_max_size: config.group_consumer_max_size,
         consumer_assignors: assignors(&config.group_consumer_assignors),
-        // The config table accepts the same names.
+        // The fallback is not reached, because config validation accepts the same names as `by_name`.
         consumer_migration: Migration::by_name(&config.group_consumer_migration).unwrap_or(Migration::BOTH),
         consumer_regex_refresh_ms: config.group_consumer_regex_refresh_ms,
         share: share_settings(config),
@@ -101,7 +101,7 @@ fn share_settings(config: &BrokerConfig) -> share::Config {
     }
 }
 
-/// Parses a list of assignor names. An empty list selects all, as in the config table.
+/// Parses a comma-separated list of assignor names. A list without any known name selects all assignors.
 fn assignors(names: &str) -> Vec<Assignor> {
     let named: Vec<Assignor> = names.split(',').filter_map(|name| Assignor::by_name(name.trim())).collect();
     if named.is_empty() { Assignor::ALL.to_vec() } else { named }

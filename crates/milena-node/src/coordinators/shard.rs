@@ -25,7 +25,7 @@ pub struct Shard<M: HostedMachine> {
     /// The leader epoch that this shard belongs to.
     pub leader_epoch: i32,
     state: Mutex<State<M>>,
-    /// Held while records are appended, so that they reach the log in the order of their ids.
+    /// Lock that is held during an append, so that writes reach the log in the order of their `WriteId`s.
     appending: Mutex<()>,
     /// Whether the last attempt to read the log failed.
     unreadable: AtomicBool,
@@ -58,7 +58,7 @@ struct Active<M> {
     sleeps_until_ms: i64,
 }
 
-/// A write in the log.
+/// A write that has been appended to the log and is waiting to be replicated.
 struct Appended {
     id: WriteId,
     base_offset: i64,
@@ -116,7 +116,7 @@ impl<M: HostedMachine> Shard<M> {
         true
     }
 
-    /// Records that the log cannot be read.
+    /// Notes that loading failed because the coordinator's log cannot be read.
     pub fn mark_unreadable(&self) {
         self.unreadable.store(true, Ordering::Relaxed);
     }
@@ -164,7 +164,8 @@ impl<M: HostedMachine> Shard<M> {
         self.wake.notify_one();
     }
 
-    /// Calls `look` with the state machine. Returns false while the shard is loading.
+    /// Calls the closure `look` with the state machine if the coordinator is active. Returns false if it is
+    /// still loading, and true if it is active or closed.
     pub fn look(&self, look: impl FnOnce(&M)) -> bool {
         match &*self.state.lock() {
             State::Active(active) => look(&active.machine),
@@ -280,7 +281,7 @@ impl<M: HostedMachine> Shard<M> {
         });
     }
 
-    /// Requeues writes until enough replicas are in sync.
+    /// Puts writes back at the front of the queue, and blocks appends until enough replicas are in sync.
     fn requeue_writes(&self, writes: Vec<Write>) {
         if let State::Active(active) = &mut *self.state.lock() {
             writes.into_iter().rev().for_each(|write| active.outbox.push_front(write));
@@ -305,7 +306,12 @@ impl<M: HostedMachine> Shard<M> {
         if !self.is_current() {
             return self.unload(State::Closed, Unavailable::Elsewhere);
         }
-        warn!(partition = %self.partition.name(), %error, "coordinator append failed; reloading {}", M::SUBJECT);
+        warn!(
+            partition = %self.partition.name(),
+            %error,
+            "cannot append to the coordinator's log; reloading its {} from the log",
+            M::SUBJECT
+        );
         self.unload(State::Loading, Unavailable::NotAvailable);
     }
 
@@ -343,9 +349,9 @@ impl<M: HostedMachine> Shard<M> {
         }
     }
 
-    /// Completes when the high watermark passes the append. Never completes if there is no append, or if
-    /// another broker may have led the partition since, because then only the next coordinator knows the
-    /// outcome.
+    /// Completes when the append `waits_for` is below the high watermark. Never completes if it is `None`.
+    /// Also never completes if leadership may have moved since the append, because then only the next
+    /// coordinator can tell whether the append survived.
     async fn replicated(&self, waits_for: Option<Produced>) {
         let Some(produced) = waits_for else { return std::future::pending().await };
         if self.partition.replicated(&produced).await.is_err() {

@@ -61,7 +61,7 @@ async fn change_state(
         StateChange::Initialize(start_offset) => {
             coordinators.initialize_share_state(&key, job.state_epoch, start_offset).await.err()?
         }
-        // The state of a deleted topic was deleted with it.
+        // An unknown topic is not a failure, because deleting a topic also deletes its share state.
         StateChange::Delete => {
             let refusal = coordinators.delete_share_state(&key).await.err();
             refusal.filter(|refusal| refusal.code != ResponseError::UnknownTopicOrPartition)?

@@ -1,4 +1,4 @@
-//! Shards over a real log on disk.
+//! Tests of a group coordinator whose partition is a real log on disk.
 
 use std::sync::Arc;
 
@@ -163,7 +163,7 @@ async fn waiting_clients_get_not_coordinator_on_close() {
     let shard = start(&partition(&dir)).await;
     let (member_id, generation) = joined(join(&shard, 60_000)).await;
     assert!(matches!(sync(&shard, &member_id, generation).await, Response::Sync(_)));
-    // The second member waits for the first to come back.
+    // A second member joins. Its JoinGroup stays pending until the first member rejoins.
     let waits = join(&shard, 60_000);
     shard.close();
     match timeout(TEST_TIMEOUT, waits).await.unwrap().unwrap() {
@@ -178,7 +178,8 @@ async fn rejected_append_reloads_state_from_the_log() {
     let partition = partition(&dir);
     let shard = start(&partition).await;
     commit(&shard, 0, 7).await.unwrap();
-    // Commit an offset in a transaction that ends before the record is appended.
+    // Send a transactional offset commit whose transaction ends before the commit is appended, so that the
+    // log rejects the append.
     let asked = partition.guard(PRODUCER).unwrap();
     end_transaction(&partition);
     let (token, answer) = oneshot::channel();

@@ -10,8 +10,8 @@ use uuid::Uuid;
 use super::GroupCoordinator;
 use crate::node::Node;
 
-/// Passes the current topics to a coordinator. Call it under the coordinator's lock, so that an older
-/// metadata image cannot follow a newer one.
+/// Updates a group coordinator's list of topics from the current metadata image. Call it under the
+/// coordinator's lock, so that a concurrent call cannot overwrite a newer image with an older image.
 pub fn show_topics(coordinator: &mut GroupCoordinator, node: &Node) {
     let image = node.view().image.clone();
     // The memory address identifies the metadata image. The coordinator keeps the image alive, so no newer

@@ -14,7 +14,8 @@ use crate::memory::ClientState;
 /// The topic whose partitions hold the transactions.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
-/// Lowest producer id. Kafka and compatible systems count up from 0 and never reach it.
+/// Lowest producer id that Milena assigns. Kafka and compatible systems count their ids up from 0 and never
+/// get this high, so their ids cannot collide with Milena's.
 const FIRST_PRODUCER_ID: i64 = 1 << 48;
 
 /// Returns an unused producer id. Ids are random, so brokers need no coordination, even with a mirrored

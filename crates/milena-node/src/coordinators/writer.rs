@@ -11,7 +11,8 @@ use milena_replicas::{Partition, PartitionError, Produced};
 /// Approximate maximum size of a batch that combines pending writes, in bytes.
 const MAX_BATCH_BYTES: usize = 256 * 1024;
 
-/// Sequence number of coordinator batches, which have none.
+/// Base sequence that marks a batch as having no sequence numbers. Coordinators write their transactional
+/// batches with it.
 const NO_SEQUENCE: i32 = -1;
 
 /// Takes the writes for the next batch, if any are pending. A transactional write gets a batch of its own.
@@ -46,7 +47,7 @@ pub fn write_records(
     writes: &[Write],
 ) -> Result<Produced, PartitionError> {
     if partition.state().leader_epoch != leader_epoch {
-        let message = "another leader epoch has begun";
+        let message = "the partition's leader epoch has changed since the coordinator was loaded";
         return Err(PartitionError::new(partition.index, ResponseError::NotLeaderOrFollower, message));
     }
     let batch = build(writes).map_err(|error| PartitionError::records(partition.index, &error))?;

@@ -13,7 +13,8 @@ use super::{ClientState, process_budgets};
 /// Bytes that are reserved in all pools of this process.
 static RESERVED_BYTES: AtomicUsize = AtomicUsize::new(0);
 
-/// Bytes of each reservation that the pool does not count, so that large requests cannot starve heartbeats and commits.
+/// Bytes that each request may reserve without counting against the pool. Small requests, such as heartbeats
+/// and offset commits, therefore succeed even when large requests have filled the pool.
 const UNCOUNTED_BYTES: usize = 64 << 10;
 
 /// Why a reservation cannot grow.
@@ -76,8 +77,8 @@ impl MemoryPool {
             return Err(MemoryError::Busy { limit: self.total_limit });
         }
         let budgets = process_budgets();
-        // Count client state only up to its budget. State loaded from disk can exceed the budget, and must
-        // not block every large request.
+        // Count producer, transaction and group state only up to its budget. State that was loaded from disk
+        // can exceed the budget, and would otherwise make every large request fail.
         let state = ClientState::total_bytes().min(budgets.total_state_bytes());
         if !add(&RESERVED_BYTES, budgets.shared_bytes().saturating_sub(state)) {
             self.used.fetch_sub(bytes, Ordering::Relaxed);
@@ -126,7 +127,7 @@ impl AsRef<[u8]> for ReservedBytes {
 pub struct Reservation {
     pool: Option<Arc<MemoryPool>>,
     bytes: AtomicUsize,
-    /// The first failure. All later attempts fail with it.
+    /// The error of the first failed attempt to reserve memory. All later attempts fail with the same error.
     error: OnceLock<MemoryError>,
 }
 
@@ -146,10 +147,11 @@ impl Reservation {
         self.try_grow(bytes).is_ok()
     }
 
-    /// Reserves more bytes.
+    /// Adds `bytes` to this reservation.
     ///
     /// # Errors
-    /// The bytes exceed the limit per request or the pool's limit, or an earlier attempt did.
+    /// The new total exceeds the limit per request, the pool is full, or an earlier attempt to grow has
+    /// failed.
     pub fn try_grow(&self, bytes: usize) -> Result<(), MemoryError> {
         let Some(pool) = &self.pool else { return Ok(()) };
         let before = self.bytes.load(Ordering::Relaxed);
@@ -165,10 +167,10 @@ impl Reservation {
         Ok(())
     }
 
-    /// Checks a size against the limit per request, without reserving it.
+    /// Checks that a request may use `bytes` in total, without reserving them.
     ///
     /// # Errors
-    /// It exceeds that limit, or an earlier attempt failed.
+    /// `bytes` exceeds the limit per request, or an earlier attempt to grow this reservation has failed.
     pub fn check_size(&self, bytes: usize) -> Result<(), MemoryError> {
         if let Some(pool) = self.pool.as_ref().filter(|pool| bytes > pool.request_limit) {
             self.error.get_or_init(|| MemoryError::TooLarge { limit: pool.request_limit });
@@ -176,7 +178,7 @@ impl Reservation {
         self.error().map_or(Ok(()), Err)
     }
 
-    /// Returns the first failure, if any.
+    /// Returns the error of the first failed attempt to reserve memory, if any.
     pub fn error(&self) -> Option<MemoryError> {
         self.error.get().copied()
     }

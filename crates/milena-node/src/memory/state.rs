@@ -14,7 +14,7 @@ static GROUP_BYTES: AtomicUsize = AtomicUsize::new(0);
 /// A kind of state that clients create.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientState {
-    /// The last batches of each producer in each partition.
+    /// Idempotent producer state: the metadata of each producer's latest batches in each partition.
     Producers,
     /// Transactional ids and their open transactions.
     Transactions,
@@ -50,7 +50,8 @@ impl ClientState {
         }
     }
 
-    /// Returns whether the budget of this kind, or the budget of all kinds together, is used up.
+    /// Returns whether this kind of state has used up its own memory budget, or producer, transaction and
+    /// group state have used up their combined budget.
     pub fn is_full(self) -> bool {
         let budgets = process_budgets();
         budgets.state_bytes().is_some_and(|limit| {
@@ -90,12 +91,12 @@ pub struct StateMemory {
 }
 
 impl StateMemory {
-    /// Starts an empty part of the budget of `state`.
+    /// Creates a usage counter at 0 bytes that counts against the memory budget of `state`.
     pub fn new(state: Option<ClientState>) -> StateMemory {
         let total = match state {
             Some(ClientState::Transactions) => Some(&TRANSACTION_BYTES),
             Some(ClientState::Groups) => Some(&GROUP_BYTES),
-            // Producer state is counted by the partition logs instead.
+            // The partition logs track the memory of producer state themselves.
             Some(ClientState::Producers) | None => None,
         };
         StateMemory { total, bytes: 0 }

@@ -1,8 +1,8 @@
-//! Traffic accounting: record bytes by application, by topic, and by whether they crossed zones.
+//! Counts record bytes by application (principal or client id), by topic, and by whether they crossed zones.
 //!
-//! Counting looks up an account in an immutable table and adds to an atomic. Adding an account copies the
-//! table, which is rare because the number of accounts is bounded. Traffic beyond the bounds is counted under
-//! [`OTHERS`].
+//! An account is the set of counters for one application and topic. Counting looks up the account in an
+//! immutable table and adds to an atomic. Adding an account copies the table, which is rare because the
+//! number of accounts is limited. Traffic beyond that limit is counted under the name [`OTHERS`].
 
 use std::{
     collections::HashMap,
@@ -32,9 +32,9 @@ const MAX_NAME_BYTES: usize = 255;
 /// Which way records go.
 #[derive(Clone, Copy, Debug)]
 pub enum Direction {
-    /// From a producer.
+    /// Records received from a producer.
     In,
-    /// To a consumer.
+    /// Records sent to a consumer.
     Out,
 }
 
@@ -53,7 +53,7 @@ pub enum Crossing {
 const DIRECTION_LABELS: [&str; 2] = ["in", "out"];
 const CROSSING_LABELS: [&str; 3] = ["no", "yes", "unknown"];
 
-/// The traffic counters (accounts) of one broker, by application and topic.
+/// The counters of produced and consumed bytes on one broker, by application and topic.
 #[derive(Debug)]
 pub struct Accounts(ArcSwap<AccountTable>);
 
@@ -70,7 +70,7 @@ pub struct Statement {
 
 #[derive(Clone, Debug)]
 struct AccountTable {
-    /// The traffic counters by application name. The map always contains [`OTHERS`].
+    /// The traffic counters by application name. The catch-all entry [`OTHERS`] is always present.
     applications: HashMap<Arc<str>, Application>,
     topic_accounts: usize,
 }
@@ -84,7 +84,7 @@ struct Application {
 #[derive(Debug, Default)]
 struct Account {
     bytes: [[AtomicU64; 3]; 2],
-    /// Total bytes at the last check for idle counters.
+    /// The sum of `bytes` when [`Accounts::close_idle`] last ran. An unchanged sum means no traffic since.
     reviewed: AtomicU64,
 }
 
@@ -96,7 +96,7 @@ impl Default for Accounts {
 }
 
 impl Accounts {
-    /// Counts bytes of an application and a topic.
+    /// Adds `bytes` to the traffic counter of this application and topic, and creates the counter if needed.
     pub fn count(
         &self,
         application: &str,
@@ -118,7 +118,8 @@ impl Accounts {
         }
     }
 
-    /// Removes the smallest traffic counters that were idle since the last call, if the table is nearly full.
+    /// Makes room if the table of traffic counters is nearly full. Of the counters with the lowest totals,
+    /// removes those that had no traffic since the last call.
     pub fn close_idle(&self) {
         let book = self.0.load_full();
         let (mut applications, mut topics) = (Vec::new(), Vec::new());
@@ -179,7 +180,8 @@ impl AccountTable {
         self.applications.len() <= MAX_APPLICATIONS
     }
 
-    /// Returns a copy of the table in which [`Self::find`] succeeds for this application and topic.
+    /// Returns a copy of the table with traffic counters for this application and topic. If the table is
+    /// full, they use the catch-all counters of [`OTHERS`].
     fn with_account(&self, application: &str, topic: &str) -> AccountTable {
         let mut book = self.clone();
         let has_own = book.applications.contains_key(application) || book.has_room_for_application();
@@ -205,8 +207,8 @@ impl Account {
     }
 }
 
-/// Returns how many of the `open` counters may be removed: none while a quarter of the capacity is free, and
-/// otherwise enough to free half of the capacity.
+/// Returns how many traffic counters may be removed if `open` exist and the maximum is `most`. That is none
+/// until the table is 3/4 full, and then enough to leave it half full.
 fn surplus(open: usize, most: usize) -> usize {
     if open > most / 4 * 3 { open - most / 2 } else { 0 }
 }
@@ -220,7 +222,8 @@ impl Collector for Accounts {
         let help = "Bytes of record batches from producers (in) and to consumers (out), by principal or else client id.";
         let mut family = encoder.encode_descriptor("application_bytes", help, None, MetricType::Counter)?;
         for Statement { application, topic, bytes } in self.statements() {
-            // Always export these series, so that a sum without traffic is 0 instead of missing.
+            // Export the catch-all series even at 0, so that a PromQL sum returns 0 instead of no data when
+            // there is no traffic.
             let is_always_shown = *application == *OTHERS && topic.is_none();
             let (application, topic) =
                 (super::escape_label(&application), topic.as_deref().unwrap_or(OTHERS));

@@ -26,7 +26,7 @@ impl MemoryMetrics {
         let metrics = MemoryMetrics::default();
         let help = "Estimated memory of requests in progress, and of producer, transaction and group state";
         registry.register("memory_used_bytes", help, metrics.used.clone());
-        let help = "Usage at which a budget refuses requests; absent if it is unlimited";
+        let help = "Size of each memory budget, above which requests are rejected; absent if unlimited";
         registry.register("memory_budget_bytes", help, metrics.limit.clone());
         let help = "Requests that were refused because a memory budget was used up";
         registry.register("memory_refusals", help, metrics.refusals.clone());

@@ -42,7 +42,11 @@ impl MirrorMetrics {
                 "Time since the partitions were last caught up with the source",
                 &all.lag_seconds,
             ),
-            ("mirror_stopped_partitions", "Partitions led here that cannot follow the source", &all.stopped),
+            (
+                "mirror_stopped_partitions",
+                "Partitions led by this broker that cannot be mirrored from the source cluster",
+                &all.stopped,
+            ),
         ] {
             registry.register(name, help, family.clone());
         }

@@ -16,14 +16,14 @@ use prometheus_client::{
 pub enum RequestStage {
     /// The request has been read, and waits for memory or for earlier requests of its connection.
     Queue,
-    /// The request is running on a thread, which does its appends, reads and lookups.
+    /// The request's handler is running: it appends to logs, reads from them or looks up data.
     Log,
     /// A produce request waits for the in-sync replicas or the disk.
     Replication,
-    /// A request other than produce waits for new records, for the members of a group, or for a coordinator's
-    /// log.
+    /// A request other than Produce is waiting: for new records to fetch, for other group members, or for a
+    /// coordinator's write to replicate.
     Wait,
-    /// Writing the response to the socket.
+    /// The response is being written to the socket.
     Answer,
 }
 
@@ -80,7 +80,7 @@ impl RequestMetrics {
         );
         registry.register(
             "request_stage_duration_seconds",
-            "Time of requests, by API and stage",
+            "Time that requests spend in each stage of handling, by API and stage",
             stage_times.clone(),
         );
         let apis = apis.map(|(key, name)| ApiMetrics {
@@ -110,7 +110,8 @@ impl RequestMetrics {
         self.add_stage(timer, stage, took);
     }
 
-    /// Counts the duration `took`, a part of the time since the previous stage ended, toward `stage`.
+    /// Records that the request spent `took` in `stage`, and deducts that time from the stage that `timer` is
+    /// currently measuring.
     pub fn add_stage(&self, timer: &mut RequestTimer, stage: RequestStage, took: Duration) {
         timer.stage_began += took;
         let Some(api) = self.of_api(timer.api_key) else { return };

@@ -46,8 +46,9 @@ impl Node {
         })
     }
 
-    /// Brings the topic and partition metadata up to date, unless it already has everything that `has_all`
-    /// looks for. After `Ok`, whatever the metadata still lacks did not exist when the request arrived.
+    /// Waits for current topic and partition metadata, unless `has_all` returns true for the metadata that
+    /// this broker already has. After `Ok`, a topic or partition that `has_all` needs and that is still
+    /// missing did not exist when the request arrived.
     ///
     /// # Errors
     /// As [`Node::catch_up`].
@@ -58,7 +59,8 @@ impl Node {
         self.catch_up(Scope::Topics).await
     }
 
-    /// Records that the config now reflects these settings of the cluster.
+    /// Notes that the broker config has been rebuilt from these cluster-wide settings, and wakes the requests
+    /// that wait for a current config.
     pub fn mark_settings_applied(&self, settings: Arc<Settings>) {
         self.applied_settings.store(Some(settings));
         self.announce_change();

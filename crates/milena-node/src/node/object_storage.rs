@@ -9,7 +9,8 @@ use uuid::Uuid;
 
 /// The broker's object storage, which `milena-archive-io` implements and hands to the [`Node`](super::Node).
 pub trait ObjectStorage: Any + Send + Sync {
-    /// Returns whether clients have to wait for a restore to put topics and offsets in place.
+    /// Returns whether a restore from object storage is still re-creating topics and committed offsets, so
+    /// that clients must wait.
     fn is_restoring(&self) -> bool;
 
     /// Returns the `ObjectStorage` condition if it is false for this broker.

@@ -13,7 +13,8 @@ pub struct SchemaCache {
     pub port: OnceLock<(u16, Option<String>)>,
     /// Latest snapshot, or `None` before the first request.
     pub snapshot: ArcSwapOption<SchemaSnapshot>,
-    /// Monotonic time until which records are validated against the snapshot without reading the topic.
+    /// Monotonic time, in milliseconds, until which `snapshot` counts as current. Until then, produced
+    /// records are validated without rereading the `_schemas` topic.
     pub trusted_until_ms: AtomicI64,
 }
 
@@ -24,8 +25,8 @@ pub struct SchemaSnapshot {
     pub registry: Registry,
     /// Id of the topic, or nil if it does not exist.
     pub topic: Uuid,
-    /// Leader epoch in which all records were read.
+    /// Leader epoch of the `_schemas` partition during which this snapshot's records were read.
     pub leader_epoch: i32,
-    /// Offset of the next record.
+    /// Offset of the first record in `_schemas` that this snapshot does not include.
     pub end: i64,
 }

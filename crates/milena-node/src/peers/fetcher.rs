@@ -52,7 +52,7 @@ pub enum Command {
     Leave(Uuid, i32, Option<Successor>),
 }
 
-/// Follows one leader.
+/// Replicates all partitions that this broker follows from one leader, over one connection.
 pub struct Fetcher {
     peers: Arc<Peers>,
     leader: i32,
@@ -61,13 +61,15 @@ pub struct Fetcher {
     next: u32,
     /// Partitions that need a fetch request, by their slot number in the replication session.
     due: Vec<u32>,
-    /// Partitions (by slot number) that the leader can stop sending, each with its new leader.
+    /// Partitions that this broker no longer fetches from the leader, which has not been notified yet. Each
+    /// entry has the partition's number in the session and its new leader, if known.
     left: Vec<(u32, Option<Successor>)>,
-    /// Whether the leader accepts reports that a partition has a new leader. If only the leader is cut off
-    /// from the API server, these reports tell it to step down. Otherwise it would keep leading while clients
-    /// wait.
+    /// Whether the leader's protocol level lets this follower report that a partition has a new leader. A
+    /// leader that is cut off from the API server steps down on such a report. Otherwise it would keep acting
+    /// as leader while clients wait.
     supports_successors: bool,
-    /// Whether the leader accepts reports that a replica is copying its whole log.
+    /// Whether the leader's protocol level lets this follower report that it is rebuilding a replica from an
+    /// empty log.
     supports_full_copies: bool,
     failed: HashSet<u32>,
     /// Partitions (by slot number) whose append failure must be reported to the leader.
@@ -76,7 +78,8 @@ pub struct Fetcher {
     last_sent_at: Instant,
     /// Partitions (by slot number) that must be flushed before they fetch more (`flush.messages`).
     flushing: HashSet<u32>,
-    /// Partitions that are throttled and have to wait.
+    /// Partitions (by their number in the session) whose next fetch waits for the follower replication
+    /// throttle.
     held: HashSet<u32>,
     /// Woken when a flush completes.
     flushed: Arc<Waiter>,
@@ -93,7 +96,7 @@ struct Followed {
 /// Why a session ended without an error.
 #[derive(Debug, PartialEq, Eq)]
 enum Ended {
-    /// Nothing is followed from this leader.
+    /// This broker no longer follows any partition from this leader.
     Idle,
     /// The broker is shutting down.
     Stopped,
@@ -121,7 +124,7 @@ impl Fetcher {
         }
     }
 
-    /// Follows until the broker stops.
+    /// Fetches from the leader, and reconnects after errors, until this broker shuts down.
     pub async fn run(mut self, mut commands: UnboundedReceiver<Command>) {
         let mut waits = RECONNECT_WAITS.build();
         loop {
@@ -349,8 +352,8 @@ impl Fetcher {
                 let is_ahead = |asked: FollowerFetch| {
                     asked.leader_epoch == told.leader_epoch && asked.offset < told.offset
                 };
-                // These records start beyond this follower's fetch offset, and the leader does not know about
-                // the gap. Ask it to restart from the fetch offset.
+                // The leader sent records that start beyond this follower's fetch offset, so appending them
+                // would leave a gap. Ask the leader to resend from the fetch offset.
                 if !told.records.is_empty() && one.asked.is_some_and(is_ahead) {
                     one.needs_reset = true;
                     if !self.failed.contains(&told.slot) {

@@ -1,6 +1,6 @@
-//! Compatibility with brokers of the first release, which have no internal port and no keys. During a rolling
-//! upgrade or downgrade they replicate through the client port. A broker is accepted only from the address in
-//! its Lease, and only while it runs that release.
+//! Compatibility with brokers of Milena's first release, which have no internal port and no keys to
+//! authenticate with. During a rolling upgrade or downgrade, they replicate through the client port. Such a
+//! broker is accepted only from the IP address in its Lease, and only while it runs that release.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -14,10 +14,12 @@ use super::{Peers, session, session::invalid, wire::Hello};
 /// Maximum wait for the Lease of a broker that has just started.
 const LEASE_WAIT: Duration = Duration::from_secs(2);
 
-/// Serves a follower that opened a replication session on the client port.
+/// Serves a follower that runs Milena's first release, and so opened its replication session on the client
+/// port.
 ///
 /// # Errors
-/// No first-release broker has that address, or the session failed.
+/// The follower's Lease does not show a broker of that release at the peer's IP address, or the session
+/// failed.
 pub async fn serve_first_release(
     connection: Connection,
     hello: Bytes,
@@ -30,7 +32,8 @@ pub async fn serve_first_release(
     let is_there = images.wait_for(|image| image.is_first_release_at(follower, from));
     if !matches!(timeout(LEASE_WAIT, is_there).await, Ok(Ok(_))) {
         let text = format!(
-            "the peer claims to be broker {follower}, whose Lease does not allow replication on the client port"
+            "the peer claims to be broker {follower}, but only a broker of Milena's first release, \
+             connecting from the IP address in its Lease, may replicate on the client port"
         );
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
     }
@@ -41,8 +44,8 @@ pub async fn serve_first_release(
     }
 }
 
-/// Decodes an operator request on the client port while a first-release operator is running, because it can
-/// use no other port.
+/// Decodes a request that the operator sent to the client port. Returns `None` unless the operator runs
+/// Milena's first release, which cannot use the internal port.
 pub fn question_of_first_release(peers: &Peers, frame: &[u8]) -> Option<io::Result<Request>> {
     let question = Request::decode(frame)?;
     let works = peers.node.control.image().borrow().has_first_operator();

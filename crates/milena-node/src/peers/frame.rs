@@ -39,8 +39,10 @@ impl Frames {
                 Some(length) => {
                     let length = usize::try_from(u32::from_be_bytes(*length)).unwrap_or(usize::MAX);
                     if length > self.limit {
-                        let text =
-                            format!("a replication frame of {length} bytes; {} are allowed", self.limit);
+                        let text = format!(
+                            "a replication frame of {length} bytes exceeds the limit of {} bytes",
+                            self.limit
+                        );
                         return Err(io::Error::new(io::ErrorKind::InvalidData, text));
                     }
                     let whole = length + 4;

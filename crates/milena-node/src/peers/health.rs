@@ -1,6 +1,7 @@
 //! Tracks the health of other brokers. Leaders use it to remove dead brokers from the ISR, and metadata
-//! requests use it to wait for the next leader. It only receives events and does no I/O: see `probe`. All of
-//! it is a hint, and every resulting change is a compare-and-swap (rules 1 and 9).
+//! requests use it to wait for the next leader. This module only receives events; `probe` does the I/O. A
+//! wrong verdict is safe, because every resulting change of a partition's state is a compare-and-swap (rules
+//! 1 and 9).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,18 +14,20 @@ use milena_crds::partition::{Offline, PartitionKey};
 use milena_replication::PeerHealth;
 use tokio::time::Instant;
 
-/// Time that a new leader waits for a follower that was connected and then stopped sending. Followers that
-/// were not connected get more time, because they must find the leader first.
+/// Time that a new leader waits for the first fetch of a follower that is connected but has stopped sending,
+/// in milliseconds. After that, the follower can be removed from the ISR. A follower that is not connected
+/// gets more time, because it must find the leader first.
 const FELL_SILENT_MS: i64 = 1_000;
 
-/// Time that a leader waits for the operator to remove a dead broker from ISRs before doing so itself. The
-/// operator combines the removals with its elections, in one write per object (rule 7).
+/// Time that a leader waits for the operator to remove a dead broker from ISRs before doing so itself.
+/// Waiting saves API server writes, because the operator updates each KafkaPartitions resource once for both
+/// ISR removals and leader elections (rule 7).
 const OPERATOR_GRACE: Duration = Duration::from_secs(1);
 
-/// Time that a leader still waits for the operator to remove a dead broker from ISRs, once all of the dead
-/// broker's partitions have new leaders. ISR entries that remain then belong to leaders that did not respond
-/// to the operator in time, and the operator will not remove them. The wait is short, because `acks=all`
-/// writes block until the entries are removed.
+/// Remaining time that a leader waits for the operator to remove a dead broker from ISRs, once all partitions
+/// that the dead broker led have new leaders. If the broker is still in an ISR then, that partition's leader
+/// did not respond to the operator in time, and the operator will not remove the broker. The wait is short,
+/// because `acks=all` writes block until the removal.
 const POST_ELECTION_GRACE: Duration = Duration::from_millis(50);
 
 /// Maximum time after a leader disconnects that requests wait for the next leader. When a process dies, its
@@ -32,18 +35,20 @@ const POST_ELECTION_GRACE: Duration = Duration::from_millis(50);
 /// leader or none, it asks again only after a second.
 const ELECTION_WAIT: Duration = Duration::from_millis(500);
 
-/// Time after a broker refuses a connection during which clients are told that it leads no partitions. After
-/// that, clients get the leaders from the metadata image again.
+/// Time for which metadata responses report a broker's partitions as leaderless after the broker has refused
+/// a connection. Afterward, responses again name the leaders in the cluster metadata.
 const SHOWN_DOWN_TIME: Duration = Duration::from_millis(250);
 
-/// Time for which a broker that is down stays in metadata responses, because it usually returns soon.
+/// Time for which a broker that is down stays in the broker list of metadata responses, because it usually
+/// returns soon.
 ///
-/// librdkafka drops its state for an unlisted broker, including new leaders that it learns in the same
-/// response, and asks again a second later. So this must exceed that second. A client that knows only the
-/// other brokers would also have none left if those went down. Kafka takes 9 s to notice a death, but
-/// kafka-python raises an error if several listed brokers are down.
+/// It must exceed 1 second: librdkafka drops its state for an unlisted broker, including new leaders that it
+/// learns in the same response, and asks again only a second later. Listing the broker also leaves clients an
+/// address to try if the other brokers go down. It is shorter than the 9 seconds that Kafka takes to notice a
+/// dead broker, because kafka-python raises an error if several listed brokers are down.
 ///
-/// Reconnection attempts are at most 500 ms apart, so a disconnect after this time is a new outage.
+/// Reconnection attempts are at most 500 ms apart, so a disconnect after this much time without one is a new
+/// outage.
 const STAY_LISTED_TIME: Duration = Duration::from_millis(1_500);
 
 /// The health of all other brokers.
@@ -51,7 +56,8 @@ const STAY_LISTED_TIME: Duration = Duration::from_millis(1_500);
 pub struct Health {
     brokers: BTreeMap<i32, BrokerHealth>,
     silence: Option<Silence>,
-    /// Whether silent followers stay in the ISR for now, because one of them should become the leader.
+    /// Whether unresponsive followers stay in the ISR for now. This is set while this broker gives up
+    /// leadership because it seems isolated, so that one of those followers can be elected.
     pub keeps_silent: bool,
 }
 
@@ -65,7 +71,8 @@ struct BrokerHealth {
     hung_up: Option<Disconnect>,
     /// Whether the broker's connection closed and its port refuses connections. Cleared when it reconnects.
     has_no_process: bool,
-    /// Set if the broker is considered dead, because it has no process or no Lease.
+    /// Who removes the broker from ISRs. Set if the broker is considered dead, because its port refuses
+    /// connections or its Lease has expired.
     death: Option<Death>,
     heard: Activity,
 }
@@ -73,11 +80,11 @@ struct BrokerHealth {
 /// The state of a broker's Lease in the metadata image.
 #[derive(Clone, Debug, Default)]
 enum Lease {
-    /// The image does not contain the broker.
+    /// The metadata image does not contain the broker.
     #[default]
     Unknown,
     Expired,
-    /// The Lease is current. Holds the broker's offline partitions.
+    /// The Lease has not expired. The value lists the partitions whose replicas are offline on that broker.
     Renewed(Arc<Offline>),
 }
 
@@ -87,7 +94,7 @@ struct Disconnect {
     last: Instant,
 }
 
-/// Which side takes a dead broker out of the in-sync replicas.
+/// Who is responsible for removing a dead broker from the ISRs: the operator or this broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Death {
     /// The operator is expected to remove the dead broker from the ISRs before this deadline.
@@ -101,7 +108,7 @@ enum Death {
 #[derive(Clone, Copy, Debug, Default)]
 struct Activity {
     silent_rounds: u32,
-    /// Whether the follower has sent a frame and not disconnected since.
+    /// Whether the follower has sent at least one frame on a replication session that it has not closed.
     once: bool,
 }
 
@@ -109,7 +116,7 @@ struct Activity {
 #[derive(Clone, Copy, Debug)]
 struct Silence {
     rounds: u32,
-    /// The limit in milliseconds, which is how long a follower may be behind.
+    /// The same limit in milliseconds. A silent follower that lags by more than this is removed from the ISR.
     patience_ms: i64,
 }
 
@@ -136,7 +143,8 @@ impl Health {
         }
     }
 
-    /// Handles a follower's connection. Returns whether it was considered dead.
+    /// Notes that a follower has connected to this broker. Returns true if its process was considered dead
+    /// until now.
     pub fn on_follower_connected(&mut self, broker: i32, now: Instant) -> bool {
         let record = self.brokers.entry(broker).or_default();
         record.hung_up = None;
@@ -150,12 +158,13 @@ impl Health {
         self.brokers.entry(broker).or_default().hung_up = None;
     }
 
-    /// Handles a frame from a follower.
+    /// Notes that a follower has sent a frame, which resets its silence timer.
     pub fn on_heard(&mut self, broker: i32) {
         self.brokers.entry(broker).or_default().heard = Activity { silent_rounds: 0, once: true };
     }
 
-    /// Handles a follower closing its session, which does not count as falling silent.
+    /// Notes that a follower has closed its replication session, so that it counts as disconnected rather
+    /// than connected but unresponsive.
     pub fn on_session_closed(&mut self, broker: i32) {
         self.brokers.entry(broker).or_default().heard.once = false;
     }
@@ -177,9 +186,9 @@ impl Health {
         is_new
     }
 
-    /// Handles a health check tick of length `round`. `expected` lists the brokers that should be fetching.
-    /// Such a follower counts as silent once it has sent nothing for the duration `silence`. The timers of
-    /// all other brokers are reset.
+    /// Advances the followers' silence timers by one health check interval, of length `round`. `expected`
+    /// lists the brokers that should be fetching from this broker; each counts as silent once it has sent
+    /// nothing for the duration `silence`. The timers of all other brokers are reset.
     pub fn on_round(&mut self, expected: &BTreeSet<i32>, round: Duration, silence: Duration) {
         for broker in expected {
             let heard = &mut self.brokers.entry(*broker).or_default().heard;
@@ -195,7 +204,8 @@ impl Health {
         });
     }
 
-    /// Takes over the ISR removals that the operator has not made by `now`.
+    /// Makes this broker responsible for removing each dead broker that the operator should have removed from
+    /// the ISRs by `now`.
     pub fn on_time(&mut self, now: Instant) {
         for record in self.brokers.values_mut() {
             if matches!(record.death, Some(Death::LeftToOperator(until)) if until <= now) {
@@ -204,7 +214,8 @@ impl Health {
         }
     }
 
-    /// Returns the next time at which this broker takes over an ISR removal from the operator.
+    /// Returns the earliest deadline at which this broker stops waiting for the operator and removes a dead
+    /// broker from the ISRs itself.
     pub fn next_due(&self) -> Option<Instant> {
         let until = |record: &BrokerHealth| match record.death {
             Some(Death::LeftToOperator(until)) => Some(until),
@@ -236,8 +247,8 @@ impl Health {
         }
     }
 
-    /// Returns whether leaders must remove any broker from an ISR: it is dead and no longer left to the
-    /// operator, or it has offline partitions.
+    /// Returns whether this broker may have to shrink the ISRs of partitions that it leads. That is the case
+    /// if a broker has offline replicas, or is dead and the operator's time to remove it has run out.
     pub fn has_losses(&self) -> bool {
         self.brokers.values().any(|record| {
             record.death == Some(Death::DueHere)
@@ -245,7 +256,8 @@ impl Health {
         })
     }
 
-    /// Returns the metadata image for clients, in which brokers that just disconnected are down.
+    /// Returns the metadata image to report to clients: `image`, with brokers that have just disconnected
+    /// marked as down.
     pub fn shown(&self, image: &Arc<ClusterImage>, now: Instant) -> Arc<ClusterImage> {
         let has_hung_up = |(id, record): (&i32, &BrokerHealth)| {
             let is_down =
@@ -265,15 +277,15 @@ impl Health {
         Arc::new(shown)
     }
 
-    /// Returns whether a broker that is down is still listed in metadata responses.
+    /// Returns whether a broker went down so recently that metadata responses should still list it.
     pub fn is_listed(&self, broker: i32, now: Instant) -> bool {
         let Some(record) = self.brokers.get(&broker) else { return false };
         let went = [record.hung_up.map(|known| known.last), record.expired_at];
         went.into_iter().flatten().any(|at| now.duration_since(at) < STAY_LISTED_TIME)
     }
 
-    /// Returns the brokers that just disconnected, each with the deadline until which requests wait for its
-    /// successor.
+    /// Returns the brokers that have just disconnected. Each comes with the deadline until which requests
+    /// wait for its partitions to get new leaders.
     pub fn elections(&self, now: Instant) -> Vec<(i32, Instant)> {
         let ends = |(id, record): (&i32, &BrokerHealth)| Some((*id, record.hung_up?.first + ELECTION_WAIT));
         self.brokers.iter().filter_map(ends).filter(|(_, end)| *end > now).collect()
@@ -281,19 +293,20 @@ impl Health {
 }
 
 impl BrokerHealth {
-    /// Updates whether the broker is considered dead. A broker that reconnected and is gone again counts as a
-    /// new death.
+    /// Updates whether the broker is considered dead. If it reconnects and then dies again, the operator gets
+    /// a new grace period to remove it from the ISRs.
     fn note_death(&mut self, now: Instant) {
         self.death = match self.lease {
             Lease::Renewed(_) if !self.has_no_process => None,
-            // A broker that is not in the metadata image needs no grace period, because it is removed from
-            // ISRs at once.
+            // Do not start a grace period for the operator. Leaders remove a broker from the ISRs at once if
+            // it is missing from the metadata image.
             Lease::Unknown => self.death,
             _ => self.death.or(Some(Death::LeftToOperator(now + OPERATOR_GRACE))),
         };
     }
 
-    /// Shortens the time left to the operator for ISR removals once the dead broker leads no partition.
+    /// Once the dead broker leads no partition, shortens the wait for the operator to remove it from the ISRs
+    /// to `POST_ELECTION_GRACE`.
     fn note_elections(&mut self, broker: i32, image: &ClusterImage, now: Instant) {
         let soon = now + POST_ELECTION_GRACE;
         if matches!(self.death, Some(Death::LeftToOperator(until)) if until > soon)

@@ -55,10 +55,12 @@ pub async fn receive(connection: Connection, peers: &Peers) -> io::Result<Proven
     let key = key_of(&connection)?;
     let frame = timeout(INTRODUCTION_STEP_TIMEOUT, read_frame(&mut connection, MAX_INTRODUCTION)).await??;
     let Introduction { from, to, encrypt } = Introduction::decode(&frame).map_err(invalid)?;
-    let refused = (!is_known(peers, from, key).await)
-        .then(|| format!("{from} presented a key that is not registered for it"));
+    let refused = (!is_known(peers, from, key).await).then(|| {
+        format!("the peer claims to be {from}, but the cluster metadata does not list its key for {from}")
+    });
     let reception = IntroductionResponse {
-        // Reveal this broker's id only to members of the cluster.
+        // If authentication failed, echo the broker id that the peer asked for, so that it does not learn
+        // this broker's id.
         broker: if refused.is_some() { to } else { peers.node.id },
         encrypt: encrypt || encrypts(peers),
         refused,
@@ -110,7 +112,8 @@ async fn is_known(peers: &Peers, member: Member, key: PublicKey) -> bool {
     matches!(timeout(NEW_KEY_WAIT, known).await, Ok(Ok(_)))
 }
 
-/// Waits until `member` has a different key or has left the cluster.
+/// Waits until the cluster metadata no longer lists `key` as the public key of `member`, because its process
+/// was replaced or it left the cluster.
 pub async fn until_replaced(peers: &Peers, member: Member, key: PublicKey) {
     let mut images = peers.node.control.image();
     let replaced = images.wait_for(|image| image.key_of(member, peers.node.id) != Some(key)).await.is_ok();

@@ -1,6 +1,6 @@
-//! Handles a leader that none of its followers can reach. Its producers are blocked, and no other broker
-//! notices while its Lease is renewed. The leader asks to give up leadership, as it does with a full disk,
-//! and a normal election follows (rule 7).
+//! Handles a leader that none of its followers can reach. Writes to its partitions are blocked, but no
+//! election starts, because the leader still renews its Lease. So the leader asks to give up leadership, as
+//! it does when its disk is full, and a normal election follows (rule 7).
 
 use std::collections::BTreeSet;
 
@@ -11,34 +11,35 @@ use tracing::{info, warn};
 
 use super::health::Health;
 
-/// Minimum number of silent followers. With fewer, the leader cannot tell which side of a network partition
-/// is isolated.
+/// Minimum number of unresponsive followers from which a leader concludes that it is isolated. With only one,
+/// the follower could equally be the isolated broker.
 const MIN_SILENT_FOLLOWERS: usize = 2;
-/// Number of ticks for which a request to give up leadership stays in effect unconditionally, so that the
-/// other brokers see it before it is withdrawn.
+/// Number of health check ticks for which a broker keeps asking to give up leadership, even if followers
+/// become reachable again. This gives the other brokers time to see the request.
 const REQUEST_TICKS: u32 = 20;
-/// Number of ticks for which silent followers stay in the ISR, because the next leader is elected from the
-/// ISR.
+/// Number of health check ticks for which an isolated leader keeps its unresponsive followers in the ISR,
+/// because the next leader is elected from the ISR.
 const KEEP_IN_ISR_TICKS: u32 = 4;
 /// Minimum number of ticks before the next request to give up leadership, unless a follower is heard
 /// meanwhile. Otherwise mutually isolated brokers would pass leadership around.
 const COOLDOWN_TICKS: u32 = 120;
 
-/// Whether a leader hears from its in-sync followers whose Leases are current.
+/// Whether a leader still receives frames from its in-sync followers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reachability {
     /// At least one follower is reachable.
     One,
     /// No follower is reachable, and there are enough of them to conclude that this broker is isolated.
     Nothing,
-    /// The evidence is inconclusive.
+    /// The leader cannot tell whether it is isolated, because a follower is dead or too few followers are
+    /// unresponsive.
     Unclear,
 }
 
 /// Decides whether this broker asks to give up all leadership.
 #[derive(Debug, Default)]
 pub struct IsolationDetector {
-    /// Ticks since this broker began asking to give up leadership.
+    /// Number of health check ticks since this broker began asking to give up leadership.
     rounds: Option<u32>,
     asks: watch::Sender<bool>,
 }

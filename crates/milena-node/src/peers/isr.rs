@@ -23,8 +23,8 @@ use super::{Peers, health::Health, isolation, isolation::IsolationDetector};
 
 /// Interval between checks for lagging followers and for ISR changes that must be retried.
 const TICK: Duration = Duration::from_millis(500);
-/// Number of immediate rechecks after an ISR change, because a replica that joins the ISR can complete a
-/// reassignment.
+/// Number of times that a partition under reassignment is checked again right after an ISR change. When a new
+/// replica joins the ISR, a second change can complete the reassignment.
 const MORE_ROUNDS: usize = 1;
 /// Maximum number of changes per batch.
 const BATCH: usize = 4096;
@@ -40,7 +40,7 @@ pub async fn maintain(
     let mut views = peers.node.view_changes();
     let mut seen = peers.node.view();
     let mut relief = IsolationDetector::new(peers.replication.relief.clone());
-    // The snapshot of broker health with which all ISRs were last checked.
+    // The health of the other brokers at the time when all ISRs were last checked.
     let mut health = peers.replication.current_health();
     loop {
         let due = health.next_due();
@@ -54,8 +54,9 @@ pub async fn maintain(
                 let view = peers.node.view();
                 let before = std::mem::replace(&mut seen, view.clone());
                 health = peers.replication.current_health();
-                // A broker that has come back must report its offsets again, because reports from before its
-                // removal from the ISR do not count.
+                // Close the replication sessions of brokers that are alive again, so that they reconnect and
+                // resend their fetch offsets. Only a fetch made after a broker's removal from an ISR lets it
+                // rejoin.
                 let back = up(&view.image).filter(|(id, _)| before.image.live_broker(**id).is_none());
                 back.for_each(|(id, _)| peers.replication.close_sessions(*id));
                 if !up(&before.image).eq(up(&view.image)) {
@@ -63,8 +64,8 @@ pub async fn maintain(
                 } else if due.is_some() && health.next_due() != due {
                     led_partitions(&view, |partition| has_dead(partition, &health))
                 } else if health.has_losses() {
-                    // A new leader removes the dead brokers that the operator left in the ISR, in one batch
-                    // per image.
+                    // This broker may have become the leader of partitions whose ISR still contains a dead
+                    // broker. Collect them all, so that one batch of ISR changes covers this metadata update.
                     led_since(&view, &before, |partition| has_dead(partition, &health))
                 } else {
                     continue;
@@ -145,8 +146,8 @@ fn led_since(view: &View, before: &View, wanted: impl Fn(&Partition) -> bool) ->
     open.filter(|replica| replica.is_leader() && wanted(replica)).cloned().collect()
 }
 
-/// Writes the ISR changes that these partitions propose. Returns the partitions being reassigned, which may
-/// propose more.
+/// Computes the ISR changes that these partitions need, and writes them to the control plane. Returns the
+/// changed partitions that are being reassigned, because they may need a further change.
 async fn propose_changes(
     peers: &Peers,
     partitions: &[Arc<Partition>],
@@ -166,7 +167,8 @@ async fn propose_changes(
         proposed.iter().map(|(partition, change)| IsrChange { key: partition.key(), change: change.clone() });
     let changes = changes.collect();
     let made = AtomicUsize::new(0);
-    // Each partition continues as soon as its own change completes.
+    // This callback gives each partition the outcome of its ISR change at once, without waiting for the rest
+    // of the batch.
     let answered = |index: usize, outcome: Outcome| {
         let Some((partition, change)) = proposed.get(index) else { return };
         let result = match outcome {
@@ -195,8 +197,8 @@ async fn propose_changes(
     proposed.into_iter().filter_map(moved).collect()
 }
 
-/// Returns the brokers that these changes remove from an ISR because they are considered dead. Only a fetch
-/// after the removal can bring such a broker back into the ISR.
+/// Returns the brokers that the `proposed` changes remove from an ISR because they are considered dead. Such
+/// a broker rejoins the ISR only if it fetches again after the removal.
 fn taken_for_dead(proposed: &[(Arc<Partition>, Change)], health: &Health) -> BTreeSet<i32> {
     let mut dead = BTreeSet::new();
     for (partition, Change { old, new }) in proposed {

@@ -19,9 +19,10 @@ use super::{Peers, health::Health, identity::present};
 const LOOPBACK: &str = "127.0.0.1";
 /// Time limit for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time within which a follower reconnects if only its connection broke.
+/// Delay before each probe of a disconnected follower's port. A follower whose process is still running
+/// reconnects within this time.
 const GRACE: Duration = Duration::from_millis(30);
-/// Number of probes after a session ends.
+/// Maximum number of times that a follower's port is probed after its replication session ends.
 const TRIES: usize = 5;
 
 /// Connects to another broker at its registered address and runs mutual authentication.
@@ -39,8 +40,8 @@ pub async fn reach(peers: &Peers, other: i32) -> io::Result<Connection> {
     }
 }
 
-/// Connects to a broker by its pod IP, which is known before its DNS name resolves. A first-release broker
-/// has only the client port.
+/// Connects to a broker by its pod IP, which is known before its DNS name resolves. Uses the client port for
+/// a broker of Milena's first release, which has no internal port.
 async fn connect(broker: &BrokerInfo) -> io::Result<Connection> {
     match broker.internal {
         Some(endpoint) => {
@@ -81,8 +82,8 @@ pub async fn probe_follower(peers: Arc<Peers>, follower: i32) {
     }
 }
 
-/// Records a connection error from a broker that leads partitions. Timeouts and unreachable networks are
-/// ignored, because clients may still reach that broker.
+/// Notes that broker `other` may have died, if it leads partitions and `error` is a refused or closed
+/// connection. Timeouts and unreachable networks are ignored, because clients may still reach that broker.
 pub fn note_hang_up(peers: &Peers, other: i32, error: io::ErrorKind) {
     if indicates_dead_process(error) && peers.node.view().image.is_led_by(other) {
         peers.replication.health.lock().on_hang_up(other, Instant::now());
@@ -94,15 +95,16 @@ fn indicates_dead_process(error: io::ErrorKind) -> bool {
     matches!(error, BrokenPipe | ConnectionAborted | ConnectionRefused | ConnectionReset | UnexpectedEof)
 }
 
-/// Waits briefly until no broker that just disconnected leads the partitions that `leads` checks.
+/// Waits briefly for a leader election if a broker that has just disconnected leads a partition that the
+/// caller needs. `leads` returns whether the given broker leads such a partition.
 pub async fn wait_for_next_leader(peers: &Peers, leads: impl Fn(&ClusterImage, i32) -> bool) {
     let leads = |id| leads(&peers.node.view().image, id);
     wait_while(&peers.replication.health, peers.node.view_changes(), leads).await;
 }
 
 async fn wait_while(health: &Mutex<Health>, mut changes: watch::Receiver<u64>, leads: impl Fn(i32) -> bool) {
-    // A dying broker disconnects from clients and brokers at once. Yield so that the disconnect is handled
-    // first.
+    // When a broker dies, this broker's connection to it breaks just as its clients come here for metadata.
+    // Yield, so that the broken connection is noticed before the check below.
     yield_now().await;
     loop {
         // Mark the channel as seen before reading the metadata image, so that no change is missed.
@@ -170,7 +172,7 @@ mod tests {
         assert!(begun.elapsed().is_zero(), "that one has not gone");
         let elected = async {
             sleep(wait / 5).await;
-            // An unrelated change.
+            // A metadata change that does not elect a new leader must not end the wait.
             changes.send_replace(1);
             sleep(wait / 5).await;
             leads.set(false);

@@ -71,7 +71,10 @@ pub async fn serve(
 ) -> io::Result<()> {
     let hello = Hello::decode(hello).map_err(invalid)?;
     if hello.follower.broker != follower {
-        let text = format!("broker {follower} claims to be broker {}", hello.follower.broker);
+        let text = format!(
+            "the peer authenticated as broker {follower}, but claims to be broker {}",
+            hello.follower.broker
+        );
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
     }
     frame::write(&connection, &[Welcome::new(peers.node.id).encode().freeze()]).await?;
@@ -148,7 +151,8 @@ impl Session {
         }
     }
 
-    /// Applies one partition request. Returns whether it made this broker step down.
+    /// Applies a follower's request for the partition with this `number` in the session. Returns true if the
+    /// request reported a newer leader and this broker stepped down.
     fn apply_request(&self, peers: &Peers, number: u32, ask: PartitionRequest) -> io::Result<bool> {
         let mut slots = self.slots.lock();
         let slots = &mut *slots;
@@ -205,8 +209,9 @@ impl Session {
         let mut held = HeldBack::default();
         let mut share = FairShare::default();
         let mut soon = pin!(sleep(Duration::ZERO));
-        // `waits` is true while high watermark updates wait for the timer. `gone` is true if a frame has
-        // carried them since the timer started.
+        // High watermark updates are delayed by the timer `soon`. `waits` is true while that timer runs.
+        // `gone` is true if a frame was sent since the timer started, because every frame includes the
+        // pending updates.
         let (mut waits, mut gone) = (false, false);
         loop {
             let mut alive = false;
@@ -222,8 +227,8 @@ impl Session {
                     () = self.signal.stirred(), if !waits => continue,
                     () = &mut soon, if waits => {
                         waits = false;
-                        // A frame with records has already carried the high watermarks, so no extra frame is
-                        // needed.
+                        // A frame that was sent while the timer ran included the high watermark updates, so
+                        // they need no frame of their own.
                         if gone {
                             continue;
                         }

@@ -35,7 +35,8 @@ pub(super) struct Slot {
     sent: VecDeque<i64>,
     /// The high watermark and log start offset last sent to the follower.
     told: (i64, i64),
-    /// Whether the follower's log began empty and has not been in sync since.
+    /// Whether the follower is rebuilding the replica: its log started empty, and it has not been in the ISR
+    /// since.
     copies_anew: bool,
     /// Newly produced bytes that may be sent on top of the throttle rate.
     pub(super) growth: Growth,
@@ -43,11 +44,12 @@ pub(super) struct Slot {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// This broker does not lead in the follower's epoch (yet).
+    /// Nothing is sent, because this broker is not (yet) the leader in the leader epoch of the follower's
+    /// fetch.
     Parked,
     /// The follower's position is valid, and records are sent as they arrive.
     Ready,
-    /// This response must be sent.
+    /// The follower's fetch gets this response instead of records, for example because its log has diverged.
     Respond(LeaderResponse),
     /// Waiting for the follower's next fetch.
     AwaitingFetch,
@@ -76,8 +78,9 @@ impl Slot {
         (self.topic, self.index) == (topic, index)
     }
 
-    /// Records that the follower has everything below the fetch offset. It refetches sent records only if it
-    /// could not use them.
+    /// Stores a new fetch from the follower, which confirms the in-flight responses up to its offset. If the
+    /// offset is not the end of such a response, the follower could not use the records, and sending restarts
+    /// from that offset.
     pub(super) fn note_fetch(&mut self, fetch: &FollowerFetch) {
         let at = self.sent.iter().position(|end| *end == fetch.offset);
         match at.filter(|_| fetch.leader_epoch == self.fetch.leader_epoch) {
@@ -105,14 +108,15 @@ impl Slot {
         self.copies_anew = true;
     }
 
-    /// Returns the throttle for an out-of-sync follower, if the topic lists the replica (KIP-73) or the
-    /// follower is copying the whole log. Also accounts for newly produced bytes.
+    /// Returns which replication throttle applies to this follower, if any. Only an out-of-sync follower is
+    /// throttled: if the topic's throttled replicas include this leader (KIP-73), or if the follower is
+    /// copying the whole log. Also adds newly produced bytes to `growth`.
     pub(super) fn throttled_by(&mut self) -> Option<Throttled> {
         let partition = self.partition.as_ref().filter(|_| self.state == State::Ready)?;
         let (state, follower) = (partition.state(), self.fetch.replica);
         let mut growth = std::mem::take(&mut self.growth);
-        // Compare the log generation too, because the ISR may still list the follower with a log that it has
-        // lost.
+        // The follower is in sync only if its ISR entry has its current log generation. After a restart with
+        // an empty disk, the ISR may still list the broker with the generation of its lost log.
         if state.in_isr(follower.broker) == Some(follower.generation) {
             self.copies_anew = false;
             return None;
@@ -120,8 +124,8 @@ impl Slot {
         if partition.config().throttled_leaders.has(self.index, partition.member().broker) {
             return Some(Throttled::Named);
         }
-        // Do not throttle below `min.insync.replicas`: rejected `acks=all` writes hurt clients more than a
-        // fast copy.
+        // Do not throttle the rebuild of a replica while the ISR is smaller than `min.insync.replicas`.
+        // `acks=all` writes fail until the copy completes, which hurts clients more than the copy's traffic.
         let can_wait = || partition.spare_in_sync().is_some_and(|spare| spare >= 0);
         if !(state.adding.contains(&follower.broker) || (self.copies_anew && can_wait())) {
             return None;
@@ -200,8 +204,9 @@ impl Slot {
         let log_start = partition.reader().log_start_offset();
         let at_least = match self.sent.is_empty() {
             true => 0,
-            // Do not pipeline compacted logs: after a gap, the follower's fetch offset differs from the next
-            // existing offset.
+            // For a compacted log, send nothing while a response is in flight. Compaction leaves offset gaps,
+            // so the follower's next fetch offset could differ from the offset at which the next response
+            // starts.
             false if partition.config().log.cleanup_compact => usize::MAX,
             false => MIN_PIPELINED_BYTES.min(max_bytes),
         };
@@ -219,8 +224,8 @@ impl Slot {
             }
         };
         if !partition.leads_in(leader_epoch) {
-            // The records may be from a later epoch, written after a truncation, and would not continue the
-            // follower's log.
+            // Leadership changed during the read, so discard the records. The log may have been truncated and
+            // rewritten by a later leader, and its records would then not continue the follower's log.
             self.state = State::Parked;
             return None;
         }
@@ -249,7 +254,8 @@ mod tests {
     use super::*;
     use crate::testing;
 
-    /// A broker can restart with an empty disk before its leader has removed it from the ISR.
+    /// A broker can restart with an empty disk while the ISR still lists it with its old disk. It must be
+    /// throttled like any replica that is being rebuilt.
     #[tokio::test]
     async fn an_empty_disk_is_throttled_while_the_state_still_names_the_lost_one() {
         let folder = tempfile::tempdir().unwrap();

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, time::Duration};
 
 use crate::throttle::{Throttle, Throttles};
 
-/// Why records are held back.
+/// The reason why replication of a partition to a follower is throttled.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Throttled {
     /// The topic's `leader.replication.throttled.replicas` lists the replica (KIP-73).
@@ -22,32 +22,35 @@ impl Throttled {
     }
 }
 
-/// Bytes produced to a log while it is being copied. They are sent on top of the throttle rate, so that the
-/// lag shrinks at that rate however fast producers write.
+/// An allowance for the bytes that are produced to a partition while a throttled follower copies it. These
+/// bytes are sent in addition to the throttle rate, so that the follower's lag shrinks at that rate however
+/// fast producers write.
 #[derive(Debug, Default)]
 pub(super) struct Growth {
     /// Log size in bytes at the last update.
     size: Option<u64>,
-    /// Bytes that may be sent on top of the throttle rate. Negative after a batch that exceeded this
-    /// allowance.
+    /// The remaining allowance: newly produced bytes that may be sent in addition to the throttle rate.
+    /// Negative after sending a batch that was larger than the allowance.
     unsent: i64,
 }
 
 impl Growth {
-    /// Updates the log size. A decrease through retention does not reduce the allowance.
+    /// Takes the current log size, and adds any growth to the bytes that may be sent in addition to the
+    /// throttle rate. A log that shrinks through retention does not reduce those bytes.
     pub(super) fn look(&mut self, size: u64) {
         let grown = self.size.replace(size).map_or(0, |before| size.saturating_sub(before));
         self.unsent = self.unsent.saturating_add_unsigned(grown);
     }
 
-    /// Returns the bytes that may be sent without counting against the rate.
+    /// Returns how many bytes may be sent without counting against the throttle rate.
     pub(super) fn unsent(&self) -> usize {
         usize::try_from(self.unsent).unwrap_or(0)
     }
 
-    /// Records sent bytes and returns how many count against the throttle rate. If the rate had no capacity
-    /// left, all bytes are charged to the allowance for newly produced bytes. Otherwise each small produced
-    /// record would release a large batch.
+    /// Charges sent bytes to the allowance for newly produced bytes, and returns the remainder, which counts
+    /// against the throttle rate. If the throttle had no capacity, the allowance pays for all the bytes and
+    /// may go negative. Without that, each small produced record would let a whole large batch pass the
+    /// throttle.
     pub(super) fn send(&mut self, bytes: usize, rate_has_room: bool) -> usize {
         let own = if rate_has_room { bytes.min(self.unsent()) } else { bytes };
         self.unsent = self.unsent.saturating_sub(i64::try_from(own).unwrap_or(i64::MAX));
@@ -70,8 +73,8 @@ impl HeldBack {
         }
     }
 
-    /// Moves the partitions whose throttle has capacity to `backlog`. Returns the shortest wait of the
-    /// remaining partitions.
+    /// Moves waiting partitions to the send queue `backlog` if their throttle allows more bytes now. Returns
+    /// the time until the next of the remaining partitions may be sent.
     pub(super) fn release(&mut self, throttles: &Throttles, backlog: &mut VecDeque<u32>) -> Option<Duration> {
         let mut shortest: Option<Duration> = None;
         for brake in [Throttled::Named, Throttled::Added] {

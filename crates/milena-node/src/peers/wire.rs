@@ -19,14 +19,15 @@ use milena_protocol::{EncodeError, FrameWriter, Records, ResponseFrame};
 use milena_replication::{FollowerFetch, LeaderResponse, Refusal, Successor};
 use uuid::Uuid;
 
-/// API key of the first request: far above Kafka's own.
+/// API key in the first frame of a replication session. It is far above Kafka's API keys, so it cannot be
+/// mistaken for a Kafka request.
 const KEY: i16 = 0x4d49;
-/// Protocol version, which must match on both sides. New request kinds raise `LEVEL` instead, because brokers
-/// are upgraded one by one.
+/// Version of the replication protocol, which must be equal on both sides. Changing it would break rolling
+/// upgrades, so a new request kind raises `LEVEL` instead.
 const VERSION: i16 = 1;
 /// Highest protocol level that this broker supports. Each level adds a request kind.
 const LEVEL: i16 = 2;
-/// First protocol level at which followers report a new leader.
+/// Lowest protocol level at which a follower may tell its former leader who the partition's new leader is.
 const SUCCESSOR_LEVEL: i16 = 1;
 /// First protocol level at which followers report that they are copying the whole log.
 const FULL_COPY_LEVEL: i16 = 2;
@@ -71,7 +72,8 @@ pub fn is_exchange(frame: &[u8]) -> bool {
 /// The first frame of a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// The follower, with the generation of its logs.
+    /// The follower's broker id and log generation. The generation changes whenever the follower may have
+    /// lost records.
     pub follower: Member,
     /// The broker that the follower expects to reach.
     pub leader: i32,
@@ -162,11 +164,12 @@ pub enum PartitionRequest {
     },
     /// Stop sending this partition.
     Leave,
-    /// The follower cannot append the records of its last fetch.
+    /// The follower failed to append the records that it last received for this partition.
     CannotAppend,
     /// Stop sending this partition, because another broker leads it.
     Replaced(Successor),
-    /// Throttle this partition, because the follower's log started empty and has not been in sync since.
+    /// The follower is rebuilding this replica: its log started empty and has not been in sync since. The
+    /// leader may throttle the partition.
     FullCopy,
 }
 
@@ -269,15 +272,15 @@ pub fn decode_requests(mut frame: Bytes, replica: Member) -> Result<Vec<(u32, Pa
 /// A leader's response for one partition. `R` holds or locates the records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionResponse<R> {
-    /// The number that identifies the partition on this connection.
+    /// The number that the follower assigned to the partition in this replication session.
     pub slot: u32,
     /// Leader epoch of the fetch that this response belongs to.
     pub leader_epoch: i32,
-    /// Offset of the fetch that this response belongs to.
+    /// The fetch offset that this response answers, at which its records start.
     pub offset: i64,
     /// The leader's response.
     pub answer: LeaderResponse,
-    /// The records, or their location.
+    /// The record batches: bytes on the follower, and bytes or a range of a segment file on the leader.
     pub records: R,
 }
 
@@ -336,8 +339,8 @@ pub fn decode_responses(mut frame: Bytes) -> Result<Vec<PartitionResponse<Bytes>
         let offset = frame.try_get_i64()?;
         let mut records = Bytes::new();
         let answer = match frame.try_get_u8()? {
-            // The follower does not need the reason, because it gets partition states from the metadata
-            // image.
+            // The frame does not say why the leader refused the fetch. The follower needs no reason, because
+            // it learns of leader changes from the cluster metadata.
             REFUSED => LeaderResponse::Refused(Refusal::NotLeader),
             DIVERGING => {
                 LeaderResponse::Diverging { epoch: frame.try_get_i32()?, end_offset: frame.try_get_i64()? }
@@ -429,7 +432,7 @@ mod tests {
         assert_eq!(decode_responses(encoded(&all)).unwrap(), all);
     }
 
-    /// Brokers of different levels replicate from each other during a rolling upgrade.
+    /// During a rolling upgrade, a follower must work with a leader that has an older protocol level.
     #[test]
     fn level_zero_leader_supports_no_additions() {
         let welcome = Welcome::new(7).encode().freeze();

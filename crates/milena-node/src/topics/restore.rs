@@ -11,7 +11,8 @@ use crate::node::Node;
 
 /// Config key for the id of the topic to restore.
 const ID: &str = "milena.topic.id";
-/// Config key for the id of the existing topic to replace, which is soft-deleted in turn.
+/// Config key for the id of an existing topic that has the name to restore to. The restore soft-deletes that
+/// topic and takes its name.
 const REPLACES: &str = "milena.topic.replaces";
 
 /// A request to restore a soft-deleted topic.
@@ -19,7 +20,7 @@ const REPLACES: &str = "milena.topic.replaces";
 pub struct RestoreRequest {
     /// The id of the deleted topic.
     pub id: Uuid,
-    /// The topic that it replaces.
+    /// The id of an existing topic with the requested name, which the restored topic replaces.
     pub replaces: Option<Uuid>,
 }
 
@@ -45,10 +46,12 @@ impl RestoreRequest {
         node.view().image.away.get(&self.id).map(|topic| topic.name().to_owned())
     }
 
-    /// Returns the error for a topic that is not restorable. Unauthorized clients get the same error.
+    /// Returns the error for a topic id that cannot be restored. Unauthorized clients get the same error, so
+    /// that it does not reveal which topics exist.
     pub fn missing(&self) -> Refusal {
         let message = format!(
-            "There is no deleted topic with id {} that can be restored: its retention has expired, or it was deleted by a Kafka client.",
+            "There is no deleted topic with id {} that can be restored: the restore period has ended, or a \
+             Kafka client deleted the topic, which is permanent.",
             self.id
         );
         Refusal::new(ResponseError::UnknownTopicId, message)
@@ -67,7 +70,8 @@ impl RestoreRequest {
             (Some(replaced), Some(there)) if there.id == replaced => {
                 if there.partition_count() > topic.count {
                     let message = format!(
-                        "Topic '{name}' has {} partitions, and the deleted one had {}: delete it first.",
+                        "The existing topic '{name}' has {} partitions, more than the {} of the topic to \
+                         restore. Delete the existing topic first.",
                         there.partition_count(),
                         topic.count
                     );

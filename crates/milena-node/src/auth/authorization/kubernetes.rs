@@ -30,7 +30,8 @@ use tracing::{info, warn};
 use super::saved_grants::SavedGrantsFile;
 use crate::auth::ApiClient;
 
-/// File with the last access review results. Apache Kafka ignores it.
+/// Name of the file that stores the last access review results. Apache Kafka ignores the file if it is later
+/// started on the same data directory.
 const FILE: &str = "last-known-rights";
 /// API group of the virtual resources that RBAC rules for Kafka clients refer to.
 const GROUP: &str = "kafka.milena.dev";
@@ -54,7 +55,7 @@ pub type Reviewer =
 pub struct RbacAuthorizer {
     reviewer: Reviewer,
     users: Mutex<HashMap<Arc<str>, Arc<RbacGrants>>>,
-    /// Saved results, used while the API server is unavailable.
+    /// Access review results that are saved on disk, for use while the API server is unavailable.
     memory: SavedGrantsFile,
     begun: Instant,
     /// End of the backoff after a failed access review.
@@ -67,7 +68,8 @@ pub struct RbacGrants {
     answers: RwLock<RbacCache>,
     /// Number of times that one of the user's cached RBAC results has changed.
     changes: AtomicU64,
-    /// Serializes access reviews, because the connections of one user need the same reviews.
+    /// Lock that lets only one of the user's connections run access reviews at a time. The others usually
+    /// need the same reviews, and then find the results in the cache.
     asking: tokio::sync::Mutex<()>,
     asked: Weak<RbacAuthorizer>,
 }
@@ -172,7 +174,7 @@ impl RbacAuthorizer {
             match errors.first() {
                 Some(error) if !is_away => {
                     is_away = true;
-                    warn!(%error, "RBAC access reviews failed; using cached results");
+                    warn!(%error, "cannot refresh Kubernetes RBAC permissions; authorizing clients with cached results");
                 }
                 None if is_away && asked > 0 => {
                     is_away = false;

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
-/// Largest file that is read, in bytes.
+/// Maximum size of the file of saved RBAC grants, in bytes.
 const MAX_BYTES: u64 = 64 * 1024 * 1024;
 
 /// The saved grants of all users.
@@ -23,7 +23,7 @@ pub struct SavedGrantsFile {
 }
 
 impl SavedGrantsFile {
-    /// Loads the grants from `file`.
+    /// Loads the saved RBAC grants from `file`. Starts with none if the file is missing or unreadable.
     pub fn of(file: PathBuf) -> SavedGrantsFile {
         let kept = private_file::read(&file, MAX_BYTES).and_then(|found| {
             let kept: Option<Vec<SavedGrant>> =
@@ -43,7 +43,7 @@ impl SavedGrantsFile {
         self.answers.lock().allows(user, question)
     }
 
-    /// Records the result of a review.
+    /// Records in memory whether an access review allowed `user` the access in `question`.
     pub fn note(&self, user: &str, question: &AccessReview, allowed: bool) {
         let hour = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs() / 3600);
         if self.answers.lock().note(user, question, allowed, hour) {
@@ -59,7 +59,12 @@ impl SavedGrantsFile {
         let (file, kept) = (self.file.clone(), self.answers.lock().kept());
         let written = spawn_blocking(move || private_file::replace(&file, &serde_json::to_vec(&kept)?)).await;
         if let Ok(Err(error)) = written {
-            warn!(file = %self.file.display(), %error, "cannot save RBAC grants for a restart during an API server outage");
+            warn!(
+                file = %self.file.display(),
+                %error,
+                "cannot save RBAC grants to disk; if this broker restarts while the API server is down, it \
+                 will lack the latest grants"
+            );
         }
     }
 }

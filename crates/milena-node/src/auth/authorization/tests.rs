@@ -164,7 +164,7 @@ async fn topics_matched_by_a_group_are_reviewed() {
     let account = Principal::user("system:serviceaccount:shop:orders");
     let rights = peer(account.in_groups(vec!["system:authenticated".to_owned()])).rights(&authorizer);
     let mut found = BTreeSet::from(["orders", "others"].map(str::to_owned));
-    // Use a blocking thread, as groups do.
+    // Call `keep_visible` on a blocking thread, as the group coordinator does.
     let visible = tokio::task::spawn_blocking(move || {
         rights.keep_visible(&mut found);
         found

@@ -29,7 +29,8 @@ pub async fn ask(
 ) -> Result<State, Refusal> {
     let (group_id, topic_id, partition) =
         (StrBytes::from_string(key.group_id.to_string()), key.topic_id, key.partition);
-    // The five APIs have the same shape but distinct types.
+    // A macro is needed because the five share group state APIs have the same structure but distinct Rust
+    // types.
     macro_rules! exchange {
         ($module:ident::$request:ident, $topic:ident, $version:literal, $partition:expr) => {{
             let topics = vec![$module::$topic { topic_id, partitions: vec![$partition] }];

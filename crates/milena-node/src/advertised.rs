@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_forward_finds_every_broker_on_localhost() {
+    fn port_forward_advertises_every_broker_on_localhost() {
         let demo = broker(Some("demo-broker-1.default.svc"));
         let rule = Advertised::ForwardedOnLoopback;
         let forwarded = peer("127.0.0.1:40000", "127.0.0.1:9092");

@@ -60,7 +60,7 @@ const CLIENT_STATE: usize = 8;
 const ALL_CLIENT_STATE: usize = 4;
 /// Large requests can still use the memory limit divided by this number when producer, transaction and group
 /// state have filled their budget.
-const BESIDE_CLIENT_STATE: usize = 16;
+const REQUEST_HEADROOM: usize = 16;
 
 /// Substitute for the memory limit when sizing request memory pools on a broker that has no limit, in bytes.
 /// The machine's memory is used instead if it is smaller.
@@ -169,7 +169,7 @@ impl Budgets {
 
     /// Returns the budget that client state and all pools share, in bytes.
     fn shared_bytes(self) -> usize {
-        self.total_state_bytes().saturating_add(self.share(BESIDE_CLIENT_STATE))
+        self.total_state_bytes().saturating_add(self.share(REQUEST_HEADROOM))
     }
 
     /// Caps each memory-related config value at its budget. Clients still see the configured values.
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn the_more_connections_the_smaller_their_buffers() {
+    fn receive_buffers_shrink_as_connections_increase() {
         let buffer = |open| Budgets::within(1 << 30).receive_buffer_bytes(open);
         assert_eq!([buffer(1), buffer(16), buffer(5000)], [None, Some(1 << 20), Some(64 << 10)]);
     }

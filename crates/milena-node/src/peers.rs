@@ -207,7 +207,7 @@ impl Replication {
     /// the ISRs has run out, the snapshot makes this broker responsible for the removal.
     fn current_health(&self) -> Health {
         let mut health = self.health.lock();
-        health.on_time(Instant::now());
+        health.expire_operator_grace(Instant::now());
         health.clone()
     }
 
@@ -220,8 +220,8 @@ impl Replication {
     }
 
     /// Sets whether unresponsive followers stay in the ISR for now, so that one of them can be elected.
-    fn keep_silent(&self, keep: bool) {
-        self.health.lock().keeps_silent = keep;
+    fn keep_silent_followers_in_isr(&self, keep: bool) {
+        self.health.lock().keeps_silent_followers_in_isr = keep;
     }
 
     fn note_no_process(&self, follower: i32, image: &ClusterImage) {

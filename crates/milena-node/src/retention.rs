@@ -9,18 +9,18 @@ use tokio::{sync::Mutex, task::spawn_blocking};
 use tracing::{debug, info, warn};
 
 /// Serializes file removals, because concurrent ones would starve appends of disk time.
-static TURN: Mutex<()> = Mutex::const_new(());
+static REMOVAL_LOCK: Mutex<()> = Mutex::const_new(());
 
 /// Returns whether files are being removed, which will free disk space.
 pub fn is_being_removed() -> bool {
-    TURN.try_lock().is_err()
+    REMOVAL_LOCK.try_lock().is_err()
 }
 
 /// Removes files after `delay` (`file.delete.delay.ms`), because readers may still use them.
 pub fn remove_after(garbage: Garbage, delay: Duration) {
     tokio::spawn(async move {
         tokio::time::sleep(delay).await;
-        let _turn = TURN.lock().await;
+        let _turn = REMOVAL_LOCK.lock().await;
         let removed = spawn_blocking(move || garbage.remove()).await;
         if let Ok(Err(error)) = removed {
             warn!(%error, "cannot remove deleted log files; they use disk space until the broker restarts");

@@ -110,7 +110,7 @@ impl fmt::Display for CommitCoverage {
 type Committed = Vec<(String, i32, i64)>;
 
 /// Adds the partitions of the group's topics that have no committed offset.
-fn add_others(progress: &mut Vec<Progress>, topics: &[Topic]) {
+fn add_uncommitted_partitions(progress: &mut Vec<Progress>, topics: &[Topic]) {
     let known: HashSet<(String, i32)> = progress.iter().map(|it| (it.topic.clone(), it.partition)).collect();
     let names: HashSet<&str> = known.iter().map(|(topic, _)| topic.as_str()).collect();
     for topic in topics.iter().filter(|topic| names.contains(topic.name.as_str())) {
@@ -143,7 +143,7 @@ impl Cluster {
         };
         let group = |(name, offsets): (String, Committed)| {
             let mut all: Vec<Progress> = offsets.into_iter().map(progress).collect();
-            add_others(&mut all, &topics);
+            add_uncommitted_partitions(&mut all, &topics);
             (name, all)
         };
         let mut groups: BTreeMap<_, _> = groups.into_iter().map(group).collect();

@@ -14,7 +14,7 @@ use crate::{Cluster, OffsetSpec, Record, Resource, Result, Span, Topic, Transact
 const OFFSETS_REACHED_SETTING: &str = "milena.offsets.reached";
 /// How long the results of a lag poll are cached, in milliseconds. Without the cache, an open web console
 /// would fetch the same record every 2 seconds.
-const REMEMBER_MS: i64 = 60_000;
+const POLL_CACHE_TTL_MS: i64 = 60_000;
 /// Commit interval to assume for a group without members until the group's actual interval is known, in
 /// milliseconds.
 const ASSUMED_INTERVAL_MS: i64 = 5 * 60_000;
@@ -93,7 +93,7 @@ impl GroupWatch {
         let transactions =
             if is_held { cluster.open_transactions().await.unwrap_or_default() } else { Vec::new() };
         let now = now_ms();
-        self.sightings.retain(|_, seen| now - seen.last < REMEMBER_MS);
+        self.sightings.retain(|_, seen| now - seen.last < POLL_CACHE_TTL_MS);
         for group in groups {
             for progress in &mut group.progress {
                 let Some(place) = lagging_at(progress) else { continue };
@@ -153,7 +153,7 @@ impl GroupWatch {
         let now = now_ms();
         self.next_records.retain(|(topic, ..), next| {
             let is_same_topic = ids.get(topic).is_none_or(|id| **id == next.topic_id);
-            is_same_topic && !next.in_transaction && now - next.read_at < REMEMBER_MS
+            is_same_topic && !next.in_transaction && now - next.read_at < POLL_CACHE_TTL_MS
         });
         places.retain(|place| !self.next_records.contains_key(place));
         let mut by_topic: HashMap<String, Vec<(i32, i64)>> = HashMap::new();

@@ -53,10 +53,10 @@ pub async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionC
     let mut owed = InFlightMarkers::new();
     let mut telling = FuturesUnordered::new();
     loop {
-        for (leader, untold) in due(&coordinators, &shard, &owed) {
+        for (leader, pending_markers) in due(&coordinators, &shard, &owed) {
             if let Entry::Vacant(free) = owed.entry(leader) {
-                free.insert(untold.iter().map(|one| (one.id.clone(), one.clone())).collect());
-                telling.push(send_to_leader(coordinators.clone(), leader, untold));
+                free.insert(pending_markers.iter().map(|one| (one.id.clone(), one.clone())).collect());
+                telling.push(send_to_leader(coordinators.clone(), leader, pending_markers));
             }
         }
         tokio::select! {
@@ -129,13 +129,14 @@ impl MarkerRoutes {
         leader: impl Fn(&str, i32) -> Leader,
     ) -> MarkerRoutes {
         let mut due = MarkerRoutes::default();
-        for untold in all {
+        for pending_markers in all {
             let (mut leaders, mut deleted, mut is_overtaken) = (BTreeMap::new(), Topics::new(), false);
-            for (topic, indexes) in &untold.partitions {
+            for (topic, indexes) in &pending_markers.partitions {
                 for index in indexes {
                     let to: &mut Topics = match leader(topic, *index) {
                         Leader::Is(leader) => {
-                            is_overtaken |= is_in_flight_elsewhere(owed, leader, &untold, topic, *index);
+                            is_overtaken |=
+                                is_in_flight_elsewhere(owed, leader, &pending_markers, topic, *index);
                             leaders.entry(leader).or_default()
                         }
                         Leader::NoSuchPartition => &mut deleted,
@@ -144,12 +145,16 @@ impl MarkerRoutes {
                     to.entry(topic.clone()).or_default().insert(*index);
                 }
             }
-            let of = |partitions| PendingMarkers { id: untold.id.clone(), marker: untold.marker, partitions };
+            let of = |partitions| PendingMarkers {
+                id: pending_markers.id.clone(),
+                marker: pending_markers.marker,
+                partitions,
+            };
             if !deleted.is_empty() {
                 due.gone.push(of(deleted));
             }
             if is_overtaken {
-                due.overtaken.push(untold);
+                due.overtaken.push(pending_markers);
                 continue;
             }
             for (leader, partitions) in leaders {
@@ -160,19 +165,19 @@ impl MarkerRoutes {
     }
 }
 
-/// Returns whether the transaction marker `untold` is already in flight for this partition to a broker other
-/// than `leader`.
+/// Returns whether the transaction marker in `pending_markers` is already in flight for this partition to a
+/// broker other than `leader`.
 fn is_in_flight_elsewhere(
     owed: &InFlightMarkers,
     leader: i32,
-    untold: &PendingMarkers,
+    pending_markers: &PendingMarkers,
     topic: &str,
     index: i32,
 ) -> bool {
     owed.iter().filter(|(other, _)| **other != leader).any(|(_, sent)| {
-        sent.get(&untold.id).is_some_and(|sent| {
+        sent.get(&pending_markers.id).is_some_and(|sent| {
             let partitions = sent.partitions.get(topic);
-            sent.marker == untold.marker && partitions.is_some_and(|sent| sent.contains(&index))
+            sent.marker == pending_markers.marker && partitions.is_some_and(|sent| sent.contains(&index))
         })
     })
 }
@@ -201,19 +206,21 @@ fn leader(image: &ClusterImage, topic: &str, index: i32) -> Leader {
 async fn send_to_leader(
     coordinators: Arc<Coordinators>,
     leader: i32,
-    untold: Vec<PendingMarkers>,
+    pending_markers: Vec<PendingMarkers>,
 ) -> SendResult {
     let outcomes = if leader == coordinators.node.id {
-        Ok(join_all(untold.iter().map(|one| write_all(&coordinators, one.marker, &one.partitions))).await)
+        Ok(join_all(pending_markers.iter().map(|one| write_all(&coordinators, one.marker, &one.partitions)))
+            .await)
     } else {
-        let request = WriteTxnMarkersRequest::default().with_markers(untold.iter().map(marker_of).collect());
+        let request =
+            WriteTxnMarkersRequest::default().with_markers(pending_markers.iter().map(marker_of).collect());
         coordinators.peers.ask(leader, WRITE_TXN_MARKERS_VERSION, &request, RESPONSE_TIMEOUT).await.map(codes)
     };
     let mut told = SendResult { leader, done: Vec::new(), lost: Vec::new() };
     let mut all_written = true;
     match outcomes {
         Ok(outcomes) => {
-            for (one, codes) in untold.into_iter().zip(outcomes) {
+            for (one, codes) in pending_markers.into_iter().zip(outcomes) {
                 let partitions = written(&one.partitions, &codes);
                 all_written &= partitions == one.partitions;
                 told.done.push(PendingMarkers { partitions, ..one });
@@ -222,7 +229,7 @@ async fn send_to_leader(
         Err(error) => {
             debug!(me = coordinators.node.id, leader, %error, "cannot send transaction markers; retrying");
             if matches!(error, PeerRequestError::Lost(_)) {
-                told.lost = untold;
+                told.lost = pending_markers;
             }
             all_written = false;
         }
@@ -246,13 +253,13 @@ fn codes(response: WriteTxnMarkersResponse) -> Vec<Codes> {
     response.markers.into_iter().map(of_marker).collect()
 }
 
-fn marker_of(untold: &PendingMarkers) -> WritableTxnMarker {
-    let topics = untold.partitions.iter().map(|(topic, partitions)| {
+fn marker_of(pending_markers: &PendingMarkers) -> WritableTxnMarker {
+    let topics = pending_markers.partitions.iter().map(|(topic, partitions)| {
         WritableTxnMarkerTopic::default()
             .with_name(TopicName(StrBytes::from_string(topic.to_string())))
             .with_partition_indexes(partitions.iter().copied().collect())
     });
-    let Marker { producer, coordinator_epoch, is_commit } = untold.marker;
+    let Marker { producer, coordinator_epoch, is_commit } = pending_markers.marker;
     WritableTxnMarker::default()
         .with_producer_id(ProducerId(producer.id))
         .with_producer_epoch(producer.epoch)
@@ -336,7 +343,7 @@ mod tests {
     use super::*;
 
     /// A marker for partition 0 of `t`.
-    fn untold(coordinator_epoch: i32) -> PendingMarkers {
+    fn pending_markers(coordinator_epoch: i32) -> PendingMarkers {
         PendingMarkers {
             id: "id".into(),
             marker: Marker { producer: Producer { id: 7, epoch: 0 }, coordinator_epoch, is_commit: true },
@@ -345,12 +352,16 @@ mod tests {
     }
 
     #[test]
-    fn a_marker_that_a_former_leader_may_still_read_is_sent_with_a_higher_epoch() {
-        let owed = InFlightMarkers::from([(1, HashMap::from([("id".into(), untold(3))]))]);
-        let due = |epoch, leader| MarkerRoutes::of(vec![untold(epoch)], &owed, |_, _| Leader::Is(leader));
-        assert_eq!(due(3, 2), MarkerRoutes { overtaken: vec![untold(3)], ..MarkerRoutes::default() });
+    fn marker_in_flight_to_former_leader_is_resent_with_higher_epoch() {
+        let owed = InFlightMarkers::from([(1, HashMap::from([("id".into(), pending_markers(3))]))]);
+        let due =
+            |epoch, leader| MarkerRoutes::of(vec![pending_markers(epoch)], &owed, |_, _| Leader::Is(leader));
+        assert_eq!(
+            due(3, 2),
+            MarkerRoutes { overtaken: vec![pending_markers(3)], ..MarkerRoutes::default() }
+        );
         for (epoch, leader) in [(4, 2), (3, 1)] {
-            let by_leader = BTreeMap::from([(leader, vec![untold(epoch)])]);
+            let by_leader = BTreeMap::from([(leader, vec![pending_markers(epoch)])]);
             assert_eq!(due(epoch, leader), MarkerRoutes { by_leader, ..MarkerRoutes::default() });
         }
     }

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_next_coordinator_is_asked_once_there_is_one() {
+    async fn request_is_retried_on_newly_elected_coordinator() {
         let folder = tempfile::tempdir().unwrap();
         let coordinators = testing::coordinators(folder.path());
         let (_stop, stopped) = watch::channel(false);

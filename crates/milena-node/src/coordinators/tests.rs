@@ -102,7 +102,7 @@ fn state(shard: &Shard<GroupCoordinator>) -> &'static str {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_next_leader_epoch_finds_what_was_committed() {
+async fn committed_state_is_loaded_in_next_leader_epoch() {
     let dir = TempDir::new().unwrap();
     let partition = partition(&dir);
     let shard = start(&partition).await;

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_that_comes_after_the_marker_of_its_transaction_is_refused() {
+    fn offset_commit_after_transaction_marker_is_rejected() {
         let partition = leads(4);
         let asked = partition.guard(PRODUCER).unwrap();
         end_transaction(&partition);

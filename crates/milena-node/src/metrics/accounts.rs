@@ -105,7 +105,7 @@ impl Accounts {
         crossing: Crossing,
         bytes: u64,
     ) {
-        let application = shortened(application);
+        let application = truncate_name(application);
         loop {
             if let Some(account) = self.0.load().find(application, topic) {
                 let counts = account.bytes.get(direction as usize);
@@ -133,9 +133,9 @@ impl Accounts {
             applications.push((sum, is_idle && **name != *OTHERS, name));
         }
         applications.sort_unstable();
-        applications.truncate(surplus(book.applications.len(), MAX_APPLICATIONS));
+        applications.truncate(removable_count(book.applications.len(), MAX_APPLICATIONS));
         topics.sort_unstable();
-        topics.truncate(surplus(book.topic_accounts, MAX_TOPIC_ACCOUNTS));
+        topics.truncate(removable_count(book.topic_accounts, MAX_TOPIC_ACCOUNTS));
         self.0.rcu(|book| {
             let mut kept = book.applications.clone();
             for (.., name) in applications.iter().filter(|(_, is_idle, _)| *is_idle) {
@@ -209,11 +209,11 @@ impl Account {
 
 /// Returns how many traffic counters may be removed if `open` exist and the maximum is `most`. That is none
 /// until the table is 3/4 full, and then enough to leave it half full.
-fn surplus(open: usize, most: usize) -> usize {
+fn removable_count(open: usize, most: usize) -> usize {
     if open > most / 4 * 3 { open - most / 2 } else { 0 }
 }
 
-fn shortened(name: &str) -> &str {
+fn truncate_name(name: &str) -> &str {
     (0..=name.len().min(MAX_NAME_BYTES)).rev().find_map(|end| name.get(..end)).unwrap_or_default()
 }
 

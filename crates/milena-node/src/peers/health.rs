@@ -17,7 +17,7 @@ use tokio::time::Instant;
 /// Time that a new leader waits for the first fetch of a follower that is connected but has stopped sending,
 /// in milliseconds. After that, the follower can be removed from the ISR. A follower that is not connected
 /// gets more time, because it must find the leader first.
-const FELL_SILENT_MS: i64 = 1_000;
+const SILENT_FOLLOWER_WAIT_MS: i64 = 1_000;
 
 /// Time that a leader waits for the operator to remove a dead broker from ISRs before doing so itself.
 /// Waiting saves API server writes, because the operator updates each KafkaPartitions resource once for both
@@ -37,7 +37,7 @@ const ELECTION_WAIT: Duration = Duration::from_millis(500);
 
 /// Time for which metadata responses report a broker's partitions as leaderless after the broker has refused
 /// a connection. Afterward, responses again name the leaders in the cluster metadata.
-const SHOWN_DOWN_TIME: Duration = Duration::from_millis(250);
+const REPORTED_DOWN_TIME: Duration = Duration::from_millis(250);
 
 /// Time for which a broker that is down stays in the broker list of metadata responses, because it usually
 /// returns soon.
@@ -58,7 +58,7 @@ pub struct Health {
     silence: Option<Silence>,
     /// Whether unresponsive followers stay in the ISR for now. This is set while this broker gives up
     /// leadership because it seems isolated, so that one of those followers can be elected.
-    pub keeps_silent: bool,
+    pub keeps_silent_followers_in_isr: bool,
 }
 
 /// The health of one broker.
@@ -100,7 +100,7 @@ enum Death {
     /// The operator is expected to remove the dead broker from the ISRs before this deadline.
     LeftToOperator(Instant),
     /// This broker must remove the dead broker from the ISRs of the partitions that it leads.
-    DueHere,
+    LeftToThisBroker,
 }
 
 /// How long a follower has sent nothing. It is counted in health check ticks, so that a pause of this broker
@@ -138,8 +138,8 @@ impl Health {
                 (Lease::Renewed(_), _) => record.expired_at = Some(now),
                 _ => {}
             }
-            record.note_death(now);
-            record.note_elections(*id, image, now);
+            record.update_death(now);
+            record.shorten_grace_after_elections(*id, image, now);
         }
     }
 
@@ -149,7 +149,7 @@ impl Health {
         let record = self.brokers.entry(broker).or_default();
         record.hung_up = None;
         let was_dead = std::mem::take(&mut record.has_no_process);
-        record.note_death(now);
+        record.update_death(now);
         was_dead
     }
 
@@ -159,7 +159,7 @@ impl Health {
     }
 
     /// Notes that a follower has sent a frame, which resets its silence timer.
-    pub fn on_heard(&mut self, broker: i32) {
+    pub fn on_follower_frame(&mut self, broker: i32) {
         self.brokers.entry(broker).or_default().heard = Activity { silent_rounds: 0, once: true };
     }
 
@@ -181,8 +181,8 @@ impl Health {
     pub fn on_no_process(&mut self, broker: i32, image: &ClusterImage, now: Instant) -> bool {
         let record = self.brokers.entry(broker).or_default();
         let is_new = !std::mem::replace(&mut record.has_no_process, true);
-        record.note_death(now);
-        record.note_elections(broker, image, now);
+        record.update_death(now);
+        record.shorten_grace_after_elections(broker, image, now);
         is_new
     }
 
@@ -206,10 +206,10 @@ impl Health {
 
     /// Makes this broker responsible for removing each dead broker that the operator should have removed from
     /// the ISRs by `now`.
-    pub fn on_time(&mut self, now: Instant) {
+    pub fn expire_operator_grace(&mut self, now: Instant) {
         for record in self.brokers.values_mut() {
             if matches!(record.death, Some(Death::LeftToOperator(until)) if until <= now) {
-                record.death = Some(Death::DueHere);
+                record.death = Some(Death::LeftToThisBroker);
             }
         }
     }
@@ -228,19 +228,19 @@ impl Health {
     pub fn peer_health(&self, broker: i32, key: &PartitionKey) -> PeerHealth {
         let Some(record) = self.brokers.get(&broker) else { return PeerHealth::Dead };
         match (&record.lease, record.death) {
-            (Lease::Renewed(offline), None) if !offline.contains(key) => self.silence_of(record),
+            (Lease::Renewed(offline), None) if !offline.contains(key) => self.health_from_activity(record),
             (_, Some(Death::LeftToOperator(_))) => PeerHealth::Well,
             _ => PeerHealth::Dead,
         }
     }
 
-    fn silence_of(&self, record: &BrokerHealth) -> PeerHealth {
+    fn health_from_activity(&self, record: &BrokerHealth) -> PeerHealth {
         match self.silence {
             Some(Silence { rounds, patience_ms })
-                if record.heard.silent_rounds >= rounds && !self.keeps_silent =>
+                if record.heard.silent_rounds >= rounds && !self.keeps_silent_followers_in_isr =>
             {
                 let unheard_ms =
-                    if record.heard.once { patience_ms.min(FELL_SILENT_MS) } else { patience_ms };
+                    if record.heard.once { patience_ms.min(SILENT_FOLLOWER_WAIT_MS) } else { patience_ms };
                 PeerHealth::Silent { patience_ms, unheard_ms }
             }
             _ => PeerHealth::Well,
@@ -249,9 +249,9 @@ impl Health {
 
     /// Returns whether this broker may have to shrink the ISRs of partitions that it leads. That is the case
     /// if a broker has offline replicas, or is dead and the operator's time to remove it has run out.
-    pub fn has_losses(&self) -> bool {
+    pub fn requires_isr_removals(&self) -> bool {
         self.brokers.values().any(|record| {
-            record.death == Some(Death::DueHere)
+            record.death == Some(Death::LeftToThisBroker)
                 || matches!(&record.lease, Lease::Renewed(offline) if !offline.is_empty())
         })
     }
@@ -261,7 +261,7 @@ impl Health {
     pub fn shown(&self, image: &Arc<ClusterImage>, now: Instant) -> Arc<ClusterImage> {
         let has_hung_up = |(id, record): (&i32, &BrokerHealth)| {
             let is_down =
-                record.hung_up.is_some_and(|known| now.duration_since(known.last) < SHOWN_DOWN_TIME);
+                record.hung_up.is_some_and(|known| now.duration_since(known.last) < REPORTED_DOWN_TIME);
             (is_down && image.live_broker(*id).is_some()).then_some(*id)
         };
         let mut down = self.brokers.iter().filter_map(has_hung_up).peekable();
@@ -295,7 +295,7 @@ impl Health {
 impl BrokerHealth {
     /// Updates whether the broker is considered dead. If it reconnects and then dies again, the operator gets
     /// a new grace period to remove it from the ISRs.
-    fn note_death(&mut self, now: Instant) {
+    fn update_death(&mut self, now: Instant) {
         self.death = match self.lease {
             Lease::Renewed(_) if !self.has_no_process => None,
             // Do not start a grace period for the operator. Leaders remove a broker from the ISRs at once if
@@ -307,7 +307,7 @@ impl BrokerHealth {
 
     /// Once the dead broker leads no partition, shortens the wait for the operator to remove it from the ISRs
     /// to `POST_ELECTION_GRACE`.
-    fn note_elections(&mut self, broker: i32, image: &ClusterImage, now: Instant) {
+    fn shorten_grace_after_elections(&mut self, broker: i32, image: &ClusterImage, now: Instant) {
         let soon = now + POST_ELECTION_GRACE;
         if matches!(self.death, Some(Death::LeftToOperator(until)) if until > soon)
             && !image.is_led_by(broker)

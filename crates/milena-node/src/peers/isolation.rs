@@ -72,7 +72,7 @@ impl IsolationDetector {
 }
 
 /// Returns whether the in-sync followers of led partitions are reachable.
-pub fn followers_heard(view: &View, health: &Health, me: i32) -> Reachability {
+pub fn follower_reachability(view: &View, health: &Health, me: i32) -> Reachability {
     let mut silent = BTreeSet::new();
     for partition in view.hosted.replicas().filter(|replica| replica.is_leader()) {
         let key = partition.key();
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_has_heard_a_follower_since_asks_again_at_once() {
+    fn reachable_follower_resets_the_cooldown() {
         let (mut relief, asked) = relief();
         relief.count_round(|| Reachability::Nothing);
         for _ in 0..REQUEST_TICKS {

@@ -25,7 +25,7 @@ use super::{Peers, health::Health, isolation, isolation::IsolationDetector};
 const TICK: Duration = Duration::from_millis(500);
 /// Number of times that a partition under reassignment is checked again right after an ISR change. When a new
 /// replica joins the ISR, a second change can complete the reassignment.
-const MORE_ROUNDS: usize = 1;
+const REASSIGNMENT_RECHECKS: usize = 1;
 /// Maximum number of changes per batch.
 const BATCH: usize = 4096;
 
@@ -63,10 +63,10 @@ pub async fn maintain(
                     led_partitions(&view, |_| true)
                 } else if due.is_some() && health.next_due() != due {
                     led_partitions(&view, |partition| has_dead(partition, &health))
-                } else if health.has_losses() {
+                } else if health.requires_isr_removals() {
                     // This broker may have become the leader of partitions whose ISR still contains a dead
                     // broker. Collect them all, so that one batch of ISR changes covers this metadata update.
-                    led_since(&view, &before, |partition| has_dead(partition, &health))
+                    led_in_changed_topics(&view, &before, |partition| has_dead(partition, &health))
                 } else {
                     continue;
                 }
@@ -90,8 +90,9 @@ pub async fn maintain(
                 let view = peers.node.view();
                 let followers = expected(&view, peers.node.id);
                 health = peers.replication.count_round(&followers, TICK, peers.node.config().replica_silence);
-                health.keeps_silent = relief.count_round(|| isolation::followers_heard(&view, &health, peers.node.id));
-                peers.replication.keep_silent(health.keeps_silent);
+                health.keeps_silent_followers_in_isr =
+                    relief.count_round(|| isolation::follower_reachability(&view, &health, peers.node.id));
+                peers.replication.keep_silent_followers_in_isr(health.keeps_silent_followers_in_isr);
                 let to_send = view.hosted.replicas().map(|replica| replica.bytes_to_send()).sum();
                 peers.node.control.lacks(peers.node.id, to_send);
                 led_partitions(&view, Partition::needs_isr_check)
@@ -99,7 +100,7 @@ pub async fn maintain(
         };
         for partitions in to_check.chunks(BATCH) {
             let mut more = propose_changes(&peers, partitions, &health).await;
-            for _ in 0..MORE_ROUNDS {
+            for _ in 0..REASSIGNMENT_RECHECKS {
                 more = propose_changes(&peers, &more, &health).await;
             }
         }
@@ -139,7 +140,11 @@ fn led_partitions(view: &View, wanted: impl Fn(&Partition) -> bool) -> Vec<Arc<P
 
 /// Returns the replicas that this broker leads in topics that changed since the view `before`. This avoids
 /// checking thousands of unchanged partitions.
-fn led_since(view: &View, before: &View, wanted: impl Fn(&Partition) -> bool) -> Vec<Arc<Partition>> {
+fn led_in_changed_topics(
+    view: &View,
+    before: &View,
+    wanted: impl Fn(&Partition) -> bool,
+) -> Vec<Arc<Partition>> {
     let (changed, _) = before.image.differences(&view.image);
     let open =
         changed.iter().filter_map(|topic| view.hosted.topic(topic.id)).flat_map(|topic| topic.open.values());
@@ -185,7 +190,9 @@ async fn propose_changes(
     // Close the sessions of followers that were removed as dead, so that they report their offsets again. A
     // follower that reconnected during its removal would otherwise send no fetch for idle partitions, and
     // never rejoin their ISRs.
-    taken_for_dead(&proposed, health).into_iter().for_each(|id| peers.replication.close_sessions(id));
+    brokers_removed_as_dead(&proposed, health)
+        .into_iter()
+        .for_each(|id| peers.replication.close_sessions(id));
     info!(
         me = peers.node.id,
         proposed = proposed.len(),
@@ -199,7 +206,7 @@ async fn propose_changes(
 
 /// Returns the brokers that the `proposed` changes remove from an ISR because they are considered dead. Such
 /// a broker rejoins the ISR only if it fetches again after the removal.
-fn taken_for_dead(proposed: &[(Arc<Partition>, Change)], health: &Health) -> BTreeSet<i32> {
+fn brokers_removed_as_dead(proposed: &[(Arc<Partition>, Change)], health: &Health) -> BTreeSet<i32> {
     let mut dead = BTreeSet::new();
     for (partition, Change { old, new }) in proposed {
         let key = partition.key();
@@ -248,9 +255,9 @@ mod tests {
             View { image: Arc::new(image), hosted: hosted.clone() }
         };
         let (before, after) = (view(Some(1)), view(Some(2)));
-        assert!(led_since(&before, &before, |_| true).is_empty());
-        assert_eq!(led_since(&after, &before, |_| true).len(), 1);
-        assert!(led_since(&after, &before, |_| false).is_empty());
+        assert!(led_in_changed_topics(&before, &before, |_| true).is_empty());
+        assert_eq!(led_in_changed_topics(&after, &before, |_| true).len(), 1);
+        assert!(led_in_changed_topics(&after, &before, |_| false).is_empty());
     }
 
     #[test]
@@ -262,12 +269,12 @@ mod tests {
             |new: &str| Change { old: state(all).parse().unwrap(), new: state(new).parse().unwrap() };
         let proposed = |new: &str| [(Arc::new(leads(4)), change(new))];
         let mut health = Health::default();
-        assert_eq!(taken_for_dead(&proposed(one), &health), [1, 2].into());
-        assert!(taken_for_dead(&proposed(all), &health).is_empty());
+        assert_eq!(brokers_removed_as_dead(&proposed(one), &health), [1, 2].into());
+        assert!(brokers_removed_as_dead(&proposed(all), &health).is_empty());
         let mut image = ClusterImage::default();
         image.brokers.insert(2, broker_info(true));
         health.on_image(&image, Instant::now());
-        assert_eq!(taken_for_dead(&proposed(one), &health), [1].into());
+        assert_eq!(brokers_removed_as_dead(&proposed(one), &health), [1].into());
     }
 
     #[test]

@@ -21,9 +21,9 @@ const LOOPBACK: &str = "127.0.0.1";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Delay before each probe of a disconnected follower's port. A follower whose process is still running
 /// reconnects within this time.
-const GRACE: Duration = Duration::from_millis(30);
+const PROBE_DELAY: Duration = Duration::from_millis(30);
 /// Maximum number of times that a follower's port is probed after its replication session ends.
-const TRIES: usize = 5;
+const MAX_PROBES: usize = 5;
 
 /// Connects to another broker at its registered address and runs mutual authentication.
 ///
@@ -58,8 +58,8 @@ async fn connect(broker: &BrokerInfo) -> io::Result<Connection> {
 /// Checks whether a follower's process is still running after its session ended. If its port refuses
 /// connections, it is marked dead at once, so that writes do not wait for its Lease to expire.
 pub async fn probe_follower(peers: Arc<Peers>, follower: i32) {
-    for _ in 0..TRIES {
-        sleep(GRACE).await;
+    for _ in 0..MAX_PROBES {
+        sleep(PROBE_DELAY).await;
         if peers.replication.has_session(follower) {
             return;
         }
@@ -137,7 +137,7 @@ mod tests {
     }
 
     /// Returns whether a follower with this port and no session is considered dead.
-    async fn is_taken_for_dead(port: u16) -> bool {
+    async fn is_considered_dead(port: u16) -> bool {
         let folder = tempfile::tempdir().unwrap();
         let peers = testing::peers(folder.path());
         let mut image = ClusterImage::default();
@@ -154,9 +154,9 @@ mod tests {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let port = socket.local_addr().unwrap().port();
-        assert!(is_taken_for_dead(port).await, "the port is taken, and nothing listens there");
+        assert!(is_considered_dead(port).await, "the port is taken, and nothing listens there");
         let _listener = socket.listen(8).unwrap();
-        assert!(!is_taken_for_dead(port).await);
+        assert!(!is_considered_dead(port).await);
     }
 
     #[tokio::test(start_paused = true)]

@@ -135,7 +135,7 @@ impl Session {
         loop {
             let frame = frames.next(connection).await?;
             let length = frame.len();
-            peers.replication.health.lock().on_heard(self.follower.broker);
+            peers.replication.health.lock().on_follower_frame(self.follower.broker);
             let mut replaced = 0;
             for (number, ask) in wire::decode_requests(frame, self.follower).map_err(invalid)? {
                 replaced += usize::from(self.apply_request(peers, number, ask)?);
@@ -161,7 +161,7 @@ impl Session {
                 (topic, partition, fetch, log_start)
             }
             PartitionRequest::CannotAppend => {
-                slots.by_number.get(&number).into_iter().for_each(|slot| slot.note_stuck(peers));
+                slots.by_number.get(&number).into_iter().for_each(|slot| slot.record_append_failure(peers));
                 return Ok(false);
             }
             PartitionRequest::FullCopy => {
@@ -338,7 +338,7 @@ mod tests {
         }
 
         /// Reads frames until the high watermark is `offset`.
-        async fn hears_of(&mut self, offset: i64) {
+        async fn wait_for_high_watermark(&mut self, offset: i64) {
             let tells = |told: wire::PartitionResponse<Bytes>| match told.answer {
                 LeaderResponse::Records { high_watermark, .. } => high_watermark == offset,
                 _ => false,
@@ -369,11 +369,11 @@ mod tests {
             Follower { connection, frames: Frames::new(1 << 20), partition: partition.clone() };
         follower.frames.next(&follower.connection).await.unwrap();
         follower.has(1).await;
-        follower.hears_of(1).await;
+        follower.wait_for_high_watermark(1).await;
         partition.write_coordinator_batch(&one_record()).unwrap();
         follower.has(2).await;
         let begun = Instant::now();
-        follower.hears_of(2).await;
+        follower.wait_for_high_watermark(2).await;
         assert!(begun.elapsed() < HEARTBEAT_INTERVAL, "{:?}", begun.elapsed());
     }
 }

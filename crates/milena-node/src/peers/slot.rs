@@ -37,7 +37,7 @@ pub(super) struct Slot {
     told: (i64, i64),
     /// Whether the follower is rebuilding the replica: its log started empty, and it has not been in the ISR
     /// since.
-    copies_anew: bool,
+    is_rebuilding: bool,
     /// Newly produced bytes that may be sent on top of the throttle rate.
     pub(super) growth: Growth,
 }
@@ -68,7 +68,7 @@ impl Slot {
             state,
             sent,
             told,
-            copies_anew: false,
+            is_rebuilding: false,
             growth: Growth::default(),
         }
     }
@@ -91,7 +91,7 @@ impl Slot {
     }
 
     /// Records that the follower cannot append the records it was sent.
-    pub(super) fn note_stuck(&self, peers: &Peers) {
+    pub(super) fn record_append_failure(&self, peers: &Peers) {
         if let Some(partition) = self.partition.as_ref().filter(|one| one.follower_cannot_append(&self.fetch))
         {
             peers.replication.check_isr(partition);
@@ -105,7 +105,7 @@ impl Slot {
 
     /// Records that the follower is copying the whole log.
     pub(super) fn mark_full_copy(&mut self) {
-        self.copies_anew = true;
+        self.is_rebuilding = true;
     }
 
     /// Returns which replication throttle applies to this follower, if any. Only an out-of-sync follower is
@@ -118,7 +118,7 @@ impl Slot {
         // The follower is in sync only if its ISR entry has its current log generation. After a restart with
         // an empty disk, the ISR may still list the broker with the generation of its lost log.
         if state.in_isr(follower.broker) == Some(follower.generation) {
-            self.copies_anew = false;
+            self.is_rebuilding = false;
             return None;
         }
         if partition.config().throttled_leaders.has(self.index, partition.member().broker) {
@@ -127,7 +127,7 @@ impl Slot {
         // Do not throttle the rebuild of a replica while the ISR is smaller than `min.insync.replicas`.
         // `acks=all` writes fail until the copy completes, which hurts clients more than the copy's traffic.
         let can_wait = || partition.spare_in_sync().is_some_and(|spare| spare >= 0);
-        if !(state.adding.contains(&follower.broker) || (self.copies_anew && can_wait())) {
+        if !(state.adding.contains(&follower.broker) || (self.is_rebuilding && can_wait())) {
             return None;
         }
         let reader = partition.reader();
@@ -257,7 +257,7 @@ mod tests {
     /// A broker can restart with an empty disk while the ISR still lists it with its old disk. It must be
     /// throttled like any replica that is being rebuilt.
     #[tokio::test]
-    async fn an_empty_disk_is_throttled_while_the_state_still_names_the_lost_one() {
+    async fn rebuilding_follower_is_throttled_while_isr_lists_its_old_disk() {
         let folder = tempfile::tempdir().unwrap();
         let (peers, partition) = (testing::peers(folder.path()), Arc::new(leads(4)));
         let state =

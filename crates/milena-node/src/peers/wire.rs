@@ -4,7 +4,7 @@
 //! ```text
 //! hello       key i16, version i16, follower i32, its generation u32 u32, expected leader i32
 //! welcome     version i16, leader i32, level i16 (0 if absent): the request kinds supported beyond the first three
-//! requests    count u32 (0 is a heartbeat), of: slot u32, kind u8 (1 fetch, 2 leave, 3 cannot append what was fetched;
+//! requests    count u32 (0 is a heartbeat), of: slot u32, kind u8 (1 fetch, 2 leave, 3 cannot append the records;
 //!             level 1 adds 4 leave for another leader; level 2 adds 5 copying the whole log)
 //!             fetch: topic id 16 bytes, partition i32, leader epoch i32, offset i64, last epoch i32, log start i64
 //!             leave for another leader: new leader i32, leader epoch i32
@@ -36,7 +36,7 @@ pub const MAX_SLOTS: usize = 1_000_000;
 
 const FETCH: u8 = 1;
 const LEAVE: u8 = 2;
-const CANNOT: u8 = 3;
+const CANNOT_APPEND: u8 = 3;
 const REPLACED: u8 = 4;
 const FULL_COPY: u8 = 5;
 
@@ -200,7 +200,7 @@ impl RequestFrame {
         self.bytes.put_u32(slot);
         match ask {
             PartitionRequest::Leave => self.bytes.put_u8(LEAVE),
-            PartitionRequest::CannotAppend => self.bytes.put_u8(CANNOT),
+            PartitionRequest::CannotAppend => self.bytes.put_u8(CANNOT_APPEND),
             PartitionRequest::FullCopy => self.bytes.put_u8(FULL_COPY),
             PartitionRequest::Replaced(Successor { leader, epoch }) => {
                 self.bytes.put_u8(REPLACED);
@@ -243,7 +243,7 @@ pub fn decode_requests(mut frame: Bytes, replica: Member) -> Result<Vec<(u32, Pa
         let slot = frame.try_get_u32()?;
         let ask = match frame.try_get_u8()? {
             LEAVE => PartitionRequest::Leave,
-            CANNOT => PartitionRequest::CannotAppend,
+            CANNOT_APPEND => PartitionRequest::CannotAppend,
             FULL_COPY => PartitionRequest::FullCopy,
             REPLACED => PartitionRequest::Replaced(Successor {
                 leader: frame.try_get_i32()?,

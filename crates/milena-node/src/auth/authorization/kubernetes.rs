@@ -174,7 +174,7 @@ impl RbacAuthorizer {
             match errors.first() {
                 Some(error) if !is_away => {
                     is_away = true;
-                    warn!(%error, "cannot refresh Kubernetes RBAC permissions; authorizing clients with cached results");
+                    warn!(%error, "cannot refresh Kubernetes RBAC permissions; using cached results");
                 }
                 None if is_away && asked > 0 => {
                     is_away = false;

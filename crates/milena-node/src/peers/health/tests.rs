@@ -63,7 +63,7 @@ fn disconnected_broker_is_briefly_shown_as_down() {
     health.on_leader_connected(2);
     assert_eq!(shown(&health, now), [0, 2]);
     assert_eq!(health.elections(now), [(1, now + ELECTION_WAIT), (7, now + ELECTION_WAIT)]);
-    assert_eq!(shown(&health, now + SHOWN_DOWN_TIME), [0, 1, 2], "the image applies again");
+    assert_eq!(shown(&health, now + REPORTED_DOWN_TIME), [0, 1, 2], "the image applies again");
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn disconnected_broker_stays_listed() {
 }
 
 #[test]
-fn a_broker_that_is_down_is_listed_for_a_while_whether_it_led_or_not() {
+fn down_broker_stays_listed_briefly_even_if_not_a_leader() {
     let now = Instant::now();
     let mut health = health(&[0, 1], now);
     health.on_image(&image(&[0]), now);
@@ -106,17 +106,17 @@ fn follower_is_silent_from_timeout_until_its_next_frame() {
     let (mut health, both) = (health(&[0, 1, 2], Instant::now()), [1, 2].into());
     for _ in 0..3 {
         health.on_round(&both, ROUND, SILENCE);
-        health.on_heard(1);
+        health.on_follower_frame(1);
     }
     assert_eq!(health.peer_health(2, &key(0)), PeerHealth::Well);
     health.on_round(&both, ROUND, SILENCE);
     let never_heard = PeerHealth::Silent { patience_ms: 2_000, unheard_ms: 2_000 };
     assert_eq!(health.peer_health(2, &key(0)), never_heard);
     assert_eq!(health.peer_health(1, &key(0)), PeerHealth::Well);
-    health.keeps_silent = true;
+    health.keeps_silent_followers_in_isr = true;
     assert_eq!(health.peer_health(2, &key(0)), PeerHealth::Well);
-    health.keeps_silent = false;
-    health.on_heard(2);
+    health.keeps_silent_followers_in_isr = false;
+    health.on_follower_frame(2);
     health.on_round(&both, ROUND, SILENCE);
     assert_eq!(health.peer_health(2, &key(0)), PeerHealth::Well);
     for _ in 0..3 {
@@ -143,13 +143,13 @@ fn follower_with_nothing_to_fetch_is_not_silent() {
 }
 
 #[test]
-fn a_broker_that_cannot_serve_a_partition_is_dead_there() {
+fn broker_counts_as_dead_for_its_offline_partitions() {
     let now = Instant::now();
     let mut image = image(&[1, 2]).as_ref().clone();
     image.brokers.get_mut(&2).unwrap().offline = Arc::new(Offline::named([key(3)].into()));
     let mut health = Health::default();
     health.on_image(&image, now);
-    assert!(health.has_losses());
+    assert!(health.requires_isr_removals());
     assert_eq!(health.peer_health(2, &key(3)), PeerHealth::Dead);
     assert_eq!(health.peer_health(2, &key(4)), PeerHealth::Well);
     assert_eq!(health.peer_health(3, &key(4)), PeerHealth::Dead, "there is no such broker");
@@ -159,8 +159,8 @@ fn a_broker_that_cannot_serve_a_partition_is_dead_there() {
 fn operator_gets_time_to_remove_dead_brokers() {
     let begun = Instant::now();
     let mut health = health(&[1, 2], begun);
-    health.on_time(begun + OPERATOR_GRACE);
-    assert!(health.has_losses(), "0 was down from the beginning");
+    health.expire_operator_grace(begun + OPERATOR_GRACE);
+    assert!(health.requires_isr_removals(), "0 was down from the beginning");
     assert!(
         health.on_no_process(1, &led_by(1, &[1, 2]), begun)
             && !health.on_no_process(1, &led_by(1, &[1, 2]), begun)
@@ -168,7 +168,7 @@ fn operator_gets_time_to_remove_dead_brokers() {
     assert_eq!(health.peer_health(1, &key(0)), PeerHealth::Well);
     let due = health.next_due().unwrap();
     assert_eq!(due, begun + OPERATOR_GRACE);
-    health.on_time(due);
+    health.expire_operator_grace(due);
     assert_eq!((health.peer_health(1, &key(0)), health.next_due()), (PeerHealth::Dead, None));
     // A broker that reconnects and disappears again counts as a new death.
     assert!(health.on_follower_connected(1, due));
@@ -177,12 +177,12 @@ fn operator_gets_time_to_remove_dead_brokers() {
 }
 
 #[test]
-fn a_broker_that_is_taken_out_of_the_cluster_while_it_is_dead_is_not_waited_for() {
+fn dead_broker_removed_from_cluster_gets_no_grace_period() {
     let now = Instant::now();
     let mut health = health(&[1, 2], now);
     health.on_no_process(1, &image(&[1, 2]), now);
     health.on_image(&ClusterImage::default(), now);
-    health.on_time(now + OPERATOR_GRACE);
+    health.expire_operator_grace(now + OPERATOR_GRACE);
     assert_eq!(health.next_due(), None);
     assert_eq!([1, 2].map(|id| health.peer_health(id, &key(0))), [PeerHealth::Dead; 2]);
 }
@@ -198,7 +198,7 @@ fn leader_removes_dead_broker_soon_after_elections() {
     health.on_image(&led_by(2, &[0, 1, 2]), elected);
     health.on_image(&led_by(2, &[0, 2]), elected + POST_ELECTION_GRACE / 2);
     assert_eq!(health.next_due(), Some(elected + POST_ELECTION_GRACE));
-    health.on_time(elected + POST_ELECTION_GRACE);
+    health.expire_operator_grace(elected + POST_ELECTION_GRACE);
     assert_eq!(health.peer_health(1, &key(0)), PeerHealth::Dead);
 }
 

@@ -54,7 +54,7 @@ impl AuditLog {
     pub fn logged_in(&self, principal: &Principal, address: SocketAddr, listener: &str, mechanism: &str) {
         if self.should_log(address) {
             let (principal, object) = (truncated(principal), truncated(format_args!("listener/{listener}")));
-            info!(target: TARGET, principal, %address, object, mechanism, "authentication succeeded");
+            info!(target: TARGET, principal, %address, object, mechanism, "login");
         }
     }
 
@@ -63,7 +63,7 @@ impl AuditLog {
         if self.should_log(address) {
             let principal = reason.user().map(|user| truncated(format_args!("User:{user}")));
             let (object, reason) = (truncated(format_args!("listener/{listener}")), truncated(reason));
-            info!(target: TARGET, principal, %address, object, mechanism, reason, "authentication failed");
+            info!(target: TARGET, principal, %address, object, mechanism, reason, "login refused");
         }
     }
 
@@ -78,7 +78,7 @@ impl AuditLog {
         self.refusals.inc();
         if self.should_log(address) {
             let object = truncated(format_args!("{}/{name}", format!("{kind:?}").to_lowercase()));
-            info!(target: TARGET, principal = truncated(principal), %address, ?operation, object, "operation denied");
+            info!(target: TARGET, principal = truncated(principal), %address, ?operation, object, "refused");
         }
     }
 
@@ -94,7 +94,7 @@ impl AuditLog {
     ) {
         self.changes.inc();
         let (principal, object, change) = (truncated(principal), truncated(object), change.map(truncated));
-        info!(target: TARGET, principal, %address, ?operation, object, change, "resource changed");
+        info!(target: TARGET, principal, %address, ?operation, object, change, "changed");
     }
 
     /// Counts an audit line for a client address and returns whether it is within the rate limit. A rejected
@@ -120,7 +120,7 @@ async fn log_suppressed(told: Arc<Mutex<HashMap<Option<IpAddr>, u64>>>) {
     let told = std::mem::take(&mut *told.lock());
     for (ip, lines) in told.into_iter().filter(|(_, lines)| *lines > MAX_LINES) {
         let address = ip.map_or_else(|| "others".to_owned(), |ip| ip.to_string());
-        info!(target: TARGET, address, left_out = lines - MAX_LINES, "audit events dropped by the rate limit");
+        info!(target: TARGET, address, left_out = lines - MAX_LINES, "logins and refusals left out");
     }
 }
 

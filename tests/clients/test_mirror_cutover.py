@@ -149,4 +149,4 @@ def test_cutover_of_two_thousand_partitions(own_broker, admin_of):
             waits.append(time.monotonic() - begun)
         assert following(here) == 0
         assert [write(here, topic, 99) for topic in topics] == [1] * len(topics)
-        print(f"a producer waited {max(waits):.3f} s at most;", *re.findall(r"the round took \d+ ms", here.output()))
+        print(f"a producer waited {max(waits):.3f} s at most;", *re.findall(r"the switchover took \d+ ms", here.output()))

@@ -61,6 +61,9 @@ pub const CONFIRM_DELETIONS: &str = "milena.dev/confirm-deletions";
 /// Annotation of a KafkaMirror: comma-separated patterns of topics that it may take over although another
 /// mirror cut them over.
 pub const RECLAIM_TOPICS: &str = "milena.dev/reclaim-topics";
+/// Annotation of a KafkaMirror: comma-separated `TOKEN=commit` or `TOKEN=abort` entries, for the commits in its
+/// `CommitOutcomeUnknown` condition.
+pub const RESOLVE_COMMITS: &str = "milena.dev/resolve-commits";
 /// Annotation of a KafkaCluster: comma-separated ids of soft-deleted or missing topics whose data may be
 /// deleted.
 pub const DROP_TOPICS: &str = "milena.dev/drop-topics";

@@ -1,6 +1,7 @@
 """Transactions of a mirror: open across cutover and failback, and split between mirrored and local topics."""
 
 import contextlib
+import re
 import signal
 import struct
 import subprocess
@@ -190,8 +191,19 @@ def test_transaction_that_timed_out_only_here_does_not_block_its_id(source, name
         assert values(here, name) == values(source, name) == [b"next"]
 
 
-@pytest.mark.parametrize("at_source", ["records", "offsets"])
-@pytest.mark.parametrize("is_committed", [True, False])
+def leave_commit_in_doubt(source, here, transaction, is_committed):
+    """Kills the target during a commit, which reaches the source only if `is_committed`."""
+    source.kill()
+    with wire.Connection(here.bootstrap) as connection:
+        connection.send(END_TXN, 0, transaction.head + b"\1")
+        here.tells("CommitsInDoubt", transaction.id)
+        here.kill()
+    source.start()
+    transaction.server = source
+    assert not is_committed or transaction.end(True) == 0
+
+
+@pytest.mark.parametrize(("at_source", "is_committed"), [("records", True), ("records", False), ("offsets", True)])
 def test_commit_in_doubt_follows_the_source_after_a_successor_starts_there(start_broker, name, at_source, is_committed):
     source = start_broker(config=SMALL)
     Admin(source.bootstrap).create(name)
@@ -201,20 +213,39 @@ def test_commit_in_doubt_follows_the_source_after_a_successor_starts_there(start
         transaction = Transaction(here, name)
         assert transaction.write(name, b"earlier").end(True) == 0
         transaction.write(name, b"whole") if at_source == "records" else transaction.send_offset(name, name, 1)
-        transaction.write(local, b"whole")
-        source.kill()
-        with wire.Connection(here.bootstrap) as connection:
-            connection.send(END_TXN, 0, transaction.head + b"\1")
-            here.tells("CommitsInDoubt", name)
-            here.kill()
-        source.start()
-        transaction.server = source
-        assert not is_committed or transaction.end(True) == 0
+        leave_commit_in_doubt(source, here, transaction.write(local, b"whole"), is_committed)
         successor = Transaction(source, name)
         if at_source == "records":
             assert successor.write(name, b"successor").end(not is_committed) == 0
         here.start()
         assert values(here, local) == [b"whole"] * is_committed
+
+
+@pytest.mark.parametrize("is_committed", [True, False])
+def test_commit_with_unknown_outcome_waits_for_the_annotation(start_broker, name, is_committed):
+    source = start_broker(config=SMALL)
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        transaction = Transaction(here, name).send_offset(name, name, 1).write(local, b"whole")
+        leave_commit_in_doubt(source, here, transaction, is_committed)
+        # Both outcomes leave the same epoch and state at the source.
+        successor = Transaction(source, name)
+        if is_committed:
+            successor = Transaction(source, name)
+        assert successor.producer[1] == transaction.producer[1] + 2
+        here.start()
+        message = here.tells("'type': 'Ready'", "CommitOutcomeUnknown", name)["message"]
+        token = re.search(r"token (\d+-\d+)", message)[1]
+        here.restart(kill=True)
+        wait.until(lambda: offset(here, local) == 1, "the pending record")
+        assert offset(here, local, committed=True) == 0
+
+        here.apply({"milena.dev/resolve-commits": f"{token}={'commit' if is_committed else 'abort'}"})
+        assert values(here, local) == [b"whole"] * is_committed
+        here.is_ready()
+        assert Transaction(here, name).write(local, b"next").end(True) == 0
 
 
 @pytest.mark.parametrize("then", ["nothing", "successor", "cutover without the source"])

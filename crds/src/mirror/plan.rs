@@ -36,6 +36,10 @@ pub struct MirrorPlan {
     /// The value of the annotation `milena.dev/confirm-deletions`, with which the user confirmed the deletion
     /// of topics that vanished at the source.
     pub confirmed_deletions: String,
+    /// The value of the annotation `milena.dev/resolve-commits`, with which the user decides commits whose
+    /// outcome the source no longer reveals.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub resolved_commits: String,
     /// Progress of the cutover or failback.
     pub phase: Phase,
     /// Number of the cutover or failback attempt. Readiness reported in earlier attempts does not count.

@@ -61,6 +61,7 @@ pub(super) fn admit(
         client,
         reclaim: Patterns(reclaim.map(str::to_owned).collect()),
         confirmed_deletions: annotation(names::CONFIRM_DELETIONS).to_owned(),
+        resolved_commits: annotation(names::RESOLVE_COMMITS).to_owned(),
         topics: spec.topics.clone(),
         groups: spec.groups.clone(),
         transactional_ids: spec.transactional_ids.clone(),

@@ -45,7 +45,10 @@ impl<R> Coordinator<R> {
         }
         let slot = self.slots.get(request.id.as_str());
         let last = match slot {
-            Some(slot) if slot.is_busy() => return Err(Error::ConcurrentTransactions),
+            // The source may have committed a transaction that is in doubt, so it must not be aborted below.
+            Some(slot) if slot.is_busy() || slot.now.is_in_doubt => {
+                return Err(Error::ConcurrentTransactions);
+            }
             Some(slot) if slot.now.state == State::Ongoing => {
                 return match request.replaces {
                     Some(_) => Err(Error::ProducerFenced),

@@ -14,10 +14,14 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use milena_coordinators::transactions::{PlaceholderKind, Producer};
-use milena_crds::mirror::{MirrorFindings, MirrorIssue, MirrorPlan, Phase};
+use milena_crds::{
+    mirror::{MirrorFindings, MirrorIssue, MirrorPlan, Phase},
+    names::RESOLVE_COMMITS,
+};
 use milena_mirror::{
+    coordinators::commit_token,
     records::{Blocker, LogProducer, OpenTransaction, TransactionIndex, check_transactions},
-    topics::{first_few, warning_trouble},
+    topics::{blocking_trouble, first_few, warning_trouble},
 };
 use milena_node::coordinators::OFFSETS_TOPIC;
 use milena_replicas::{Partition, clock::now_ms};
@@ -160,8 +164,23 @@ impl Carrier {
     }
 
     fn report_slow_ends(&self, report: &mut MirrorFindings) {
-        let (in_doubt, decided): (Vec<_>, Vec<_>) =
+        let (mut in_doubt, decided): (Vec<_>, Vec<_>) =
             slow_ends(&self.link, SLOW_END_MS).into_iter().partition(|(_, is_in_doubt)| *is_in_doubt);
+        let mut unknown = self.link.unknown_outcomes.lock();
+        unknown.retain(|id, _| in_doubt.iter().any(|(other, _)| other == id));
+        in_doubt.retain(|(id, _)| !unknown.contains_key(id));
+        if !unknown.is_empty() {
+            let commits =
+                unknown.iter().map(|(id, producer)| format!("{id} (token {})", commit_token(*producer)));
+            let message = format!(
+                "the source has fenced these transactional ids and no longer shows whether it committed their transactions, \
+                 so read_committed consumers wait: {}. Add TOKEN=commit or TOKEN=abort to the annotation {RESOLVE_COMMITS}. \
+                 If you are unsure, commit: that may duplicate records, but discards none",
+                first_few(commits)
+            );
+            report.troubles.push(blocking_trouble("CommitOutcomeUnknown", message));
+        }
+        drop(unknown);
         let names = |ends: &[(Arc<str>, bool)]| first_few(ends.iter().map(|(id, _)| id));
         if !in_doubt.is_empty() {
             let message = format!(

@@ -96,10 +96,12 @@ impl CoordinatorLink {
             Ok(next) => self.commit_here(end, next).await,
             // The earlier commit request may have succeeded before a new producer initialized the
             // transactional id at the source.
-            Err(error) if is_not_open(error) => match self.was_committed_at_source(lock.id, &here).await? {
-                true => self.commit_here(end, None).await,
-                false => self.abort_here(lock).await,
-            },
+            Err(error) if is_not_open(error) => {
+                match self.was_committed_at_source(lock.id, &here, error).await? {
+                    true => self.commit_here(end, None).await,
+                    false => self.abort_here(lock).await,
+                }
+            }
             Err(error) => Err(error),
         }
     }

@@ -17,7 +17,10 @@ use kafka_protocol::{
 };
 use milena_admin::{Connection, Error, KafkaError};
 use milena_control::cluster::{ClusterImage, Topic};
-use milena_coordinators::groups::{self, Response};
+use milena_coordinators::{
+    groups::{self, Response},
+    transactions::Producer,
+};
 use milena_crds::mirror::{MirrorIssue, Phase};
 use milena_mirror::coordinators::Stage;
 use milena_node::coordinators::{GroupCoordinator, show_topics};
@@ -59,6 +62,9 @@ pub struct CoordinatorLink {
     pub transactions_in_flight: AtomicUsize,
     /// Transactional ids whose transaction a task is ending.
     pub ending: Mutex<HashSet<String>>,
+    /// The producers of the commits in doubt that only the user can resolve, by transactional id. A new
+    /// coordinator finds them again when it retries the commits.
+    pub unknown_outcomes: Mutex<BTreeMap<Arc<str>, Producer>>,
     /// The number of the last failback attempt in which this broker began to write offsets to the source.
     pub offsets_frozen_in: AtomicI64,
     coordinators: Mutex<HashMap<(CoordinatorKind, String), i32>>,
@@ -107,6 +113,7 @@ impl CoordinatorLink {
             unlisted: Mutex::default(),
             transactions_in_flight,
             ending,
+            unknown_outcomes: Mutex::default(),
             offsets_frozen_in: AtomicI64::new(-1),
             coordinators,
             idle,

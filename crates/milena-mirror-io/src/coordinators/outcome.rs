@@ -1,9 +1,9 @@
 //! Finds out how the source ended a transaction after its coordinator has moved on to a later producer epoch.
 
-use kafka_protocol::messages::DescribeTransactionsRequest;
+use kafka_protocol::{ResponseError, messages::DescribeTransactionsRequest};
 use milena_admin::{Error, Topics};
-use milena_coordinators::transactions::{self, Generation, Producer, State, Transaction};
-use milena_mirror::{topics::Listing, write_back::is_commit_marker};
+use milena_coordinators::transactions::{self, Producer, State, Transaction};
+use milena_mirror::{coordinators::decide_commit, topics::Listing, write_back::is_commit_marker};
 use milena_records::Batches;
 use tracing::debug;
 
@@ -14,16 +14,36 @@ use crate::topics::logs::Log;
 const SEARCH_OFFSETS: i64 = 4096;
 
 impl CoordinatorLink {
-    /// Returns whether the source committed a transaction that is no longer open there.
-    pub async fn was_committed_at_source(&self, id: &str, here: &Transaction) -> Result<bool, NotProxied> {
-        match self.outcome_in_logs(here).await {
-            Ok(Some(is_committed)) => Ok(is_committed),
-            Ok(None) => self.epoch_proves_commit(id, here).await,
+    /// Returns whether the source committed a transaction that is no longer open there. `rejection` is its
+    /// response to the repeated commit. Fails with a retriable error while the outcome is unknown, so that the
+    /// transaction stays in doubt.
+    pub async fn was_committed_at_source(
+        &self,
+        id: &str,
+        here: &Transaction,
+        rejection: NotProxied,
+    ) -> Result<bool, NotProxied> {
+        let was_searched = self.unknown_outcomes.lock().get(id) == Some(&here.producer);
+        let in_logs = if was_searched { Ok(None) } else { self.outcome_in_logs(here).await };
+        let outcome = match in_logs {
+            Ok(Some(is_committed)) => Some(is_committed),
+            // The source still knows this transaction, and would have confirmed its commit.
+            Ok(None) if rejection == NotProxied::from(ResponseError::InvalidTxnState) => Some(false),
+            Ok(None) => {
+                let there = self.producer_at_source(id).await?;
+                decide_commit(here, there, &self.mirror.plan().resolved_commits)
+            }
             Err(error) => {
                 debug!(id, %error, "cannot read the outcome of a transaction from the source yet");
-                Err(UNAVAILABLE)
+                return Err(UNAVAILABLE);
             }
+        };
+        if outcome.is_some() {
+            self.unknown_outcomes.lock().remove(id);
+        } else {
+            self.unknown_outcomes.lock().insert(id.into(), here.producer);
         }
+        outcome.ok_or(UNAVAILABLE)
     }
 
     /// Reads the outcome from the source's logs. Returns `None` if the producer wrote nothing to the
@@ -47,26 +67,22 @@ impl CoordinatorLink {
         Ok(outcome)
     }
 
-    /// Infers whether the source committed a transaction that has offsets but no records there. An abort by a
-    /// timeout or by a new producer bumps the producer epoch once, and initializing a new producer bumps it
-    /// again. So if a new producer's epoch is only 1 higher than the transaction's, there was no abort and
-    /// the transaction was committed.
-    async fn epoch_proves_commit(&self, id: &str, here: &Transaction) -> Result<bool, NotProxied> {
+    /// Returns the current producer and state of a transactional id at the source. Returns `None` if the id
+    /// has expired there, or if the source cannot describe it (before Kafka 3.0).
+    async fn producer_at_source(&self, id: &str) -> Result<Option<(Producer, State)>, NotProxied> {
         let mut call = self.call(CoordinatorKind::Transaction, id).await?;
         if call.version::<DescribeTransactionsRequest>(i16::MAX) < 0 {
-            return Ok(false);
+            return Ok(None);
         }
         let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
         let there = call.ask(&request, i16::MAX).await?.transaction_states.pop().ok_or(UNAVAILABLE)?;
         if there.error_code == transactions::Error::TransactionalIdNotFound.code() {
-            return Ok(false);
+            return Ok(None);
         }
         call.check(there.error_code)?;
-        let aborted = [State::PrepareAbort, State::CompleteAbort];
-        Ok(here.generation == Generation::First
-            && there.producer_id.0 == here.producer.id
-            && here.producer.epoch.checked_add(1) == Some(there.producer_epoch)
-            && aborted.into_iter().all(|state| *there.transaction_state != *state.name()))
+        let producer = Producer { id: there.producer_id.0, epoch: there.producer_epoch };
+        let state = State::ALL.into_iter().find(|state| *there.transaction_state == *state.name());
+        Ok(state.map(|state| (producer, state)))
     }
 }
 

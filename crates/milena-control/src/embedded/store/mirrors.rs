@@ -99,7 +99,7 @@ impl Store {
         let mut object =
             known.map_or_else(|| new_mirror(&name, spec.clone()), |known| known.object.as_ref().clone());
         set_spec(&mut object, spec, wish.1);
-        for key in [names::CONFIRM_DELETIONS, names::RECLAIM_TOPICS] {
+        for key in [names::CONFIRM_DELETIONS, names::RECLAIM_TOPICS, names::RESOLVE_COMMITS] {
             set_annotation(
                 &mut object,
                 key,

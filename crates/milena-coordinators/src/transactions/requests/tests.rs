@@ -240,3 +240,29 @@ fn commit_in_doubt_survives_a_reload_a_timeout_and_a_successor() {
     assert_eq!(server.write_markers(), Some(Ok(next(producer))));
     assert!(!server.coordinator.describe(ID).unwrap().is_in_doubt);
 }
+
+#[test]
+fn adopted_producer_waits_for_a_commit_in_doubt() {
+    let (mut server, producer) = Server::with(3);
+    server.add(producer).unwrap().unwrap();
+    let end =
+        End { id: ID.to_owned(), producer, is_commit: true, generation: Generation::First, new_id: NEW_ID };
+    server.call(|coordinator, now_ms, effects| coordinator.begin_commit(&end, (), now_ms, effects));
+    let adopt = Adopt {
+        id: ID.to_owned(),
+        producer: next(producer),
+        last_epoch: None,
+        timeout_ms: None,
+        is_committed: None,
+        replaces: None,
+    };
+    assert_eq!(
+        server.call(|coordinator, now_ms, effects| coordinator.adopt(adopt, (), now_ms, effects)),
+        None
+    );
+    assert!(server.coordinator.describe(ID).unwrap().is_in_doubt);
+
+    server.call(|coordinator, now_ms, effects| coordinator.end(&end, (), now_ms, effects));
+    assert!(server.coordinator.markers().next().unwrap().marker.is_commit);
+    assert_eq!(server.write_markers(), Some(Ok(next(producer))));
+}

@@ -1,0 +1,154 @@
+//! Decides the outcome of a commit that is in doubt, if the source has fenced its producer and has no marker
+//! of it in a mirrored partition. This is the case for a transaction that has only group offsets there.
+
+use milena_coordinators::transactions::{Generation, Producer, State, Transaction};
+use milena_crds::names;
+
+/// Returns the name of a commit in the annotation `milena.dev/resolve-commits`. The source has fenced this
+/// producer epoch, so a leftover annotation cannot apply to a later transaction.
+#[must_use]
+pub fn commit_token(producer: Producer) -> String {
+    format!("{}-{}", producer.id, producer.epoch)
+}
+
+/// Returns whether to commit the local transaction, or `None` if it must stay in doubt. `there` is the
+/// current producer and state of its transactional id at the source, if the source reveals them.
+/// `resolutions` is the value of the annotation `milena.dev/resolve-commits`.
+#[must_use]
+pub fn decide_commit(
+    here: &Transaction,
+    there: Option<(Producer, State)>,
+    resolutions: &str,
+) -> Option<bool> {
+    if there.is_some_and(|(producer, state)| epoch_proves_commit(here, producer, state)) {
+        return Some(true);
+    }
+    // A transaction without records has no output to discard. The mirror copies the source's offsets again,
+    // whatever the outcome was there.
+    if here.partitions.keys().all(|name| names::is_internal(name)) {
+        return Some(false);
+    }
+    let token = commit_token(here.producer);
+    let is_requested = |outcome: &str| {
+        let mut entries = resolutions.split(',').filter_map(|entry| entry.split_once('='));
+        entries.any(|(key, value)| key.trim() == token && value.trim() == outcome)
+    };
+    let is_commit = is_requested("commit");
+    (is_commit != is_requested("abort")).then_some(is_commit)
+}
+
+/// Returns whether the source's producer epoch rules out an abort. An abort by a timeout or by a new producer
+/// bumps the epoch once and leaves an aborted state. Initializing a new producer bumps the epoch again.
+///
+/// The converse does not hold: after a commit, later producers can reach every state that an abort leads to.
+fn epoch_proves_commit(here: &Transaction, producer: Producer, state: State) -> bool {
+    here.generation == Generation::First
+        && producer.id == here.producer.id
+        && here.producer.epoch.checked_add(1) == Some(producer.epoch)
+        && !matches!(state, State::PrepareAbort | State::CompleteAbort)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    const OFFSETS_TOPIC: &str = "__consumer_offsets";
+    const PRODUCER: Producer = Producer { id: 7, epoch: 3 };
+    const WITH_OUTPUT: &[&str] = &[OFFSETS_TOPIC, "local"];
+
+    fn in_doubt(topics: &[&str]) -> Transaction {
+        Transaction {
+            producer: PRODUCER,
+            last_epoch: -1,
+            previous_id: -1,
+            next_id: -1,
+            timeout_ms: 1_000,
+            state: State::Ongoing,
+            partitions: topics.iter().map(|name| ((*name).into(), BTreeSet::from([0]))).collect(),
+            started_ms: 0,
+            updated_ms: 0,
+            generation: Generation::First,
+            marker_epoch: -1,
+            is_in_doubt: true,
+        }
+    }
+
+    fn source(epoch: i16, state: State) -> Option<(Producer, State)> {
+        Some((Producer { epoch, ..PRODUCER }, state))
+    }
+
+    /// Returns the epochs and states that a transactional id at the source can reach within 6 steps.
+    fn reachable(epoch: i16, state: State) -> Vec<(i16, State)> {
+        let mut all = vec![(epoch, state)];
+        for _ in 0..6 {
+            for (epoch, state) in all.clone() {
+                let next = match state {
+                    // The producer commits, aborts or is fenced.
+                    State::Ongoing => vec![
+                        (epoch, State::PrepareCommit),
+                        (epoch, State::PrepareAbort),
+                        (epoch + 1, State::PrepareAbort),
+                    ],
+                    State::PrepareCommit => vec![(epoch, State::CompleteCommit)],
+                    State::PrepareAbort => vec![(epoch, State::CompleteAbort)],
+                    // No producer holds the epoch that fenced the transaction in doubt.
+                    State::CompleteAbort if !all.contains(&(epoch, State::Empty)) => {
+                        vec![(epoch + 1, State::Empty)]
+                    }
+                    _ => vec![(epoch + 1, State::Empty), (epoch, State::Ongoing)],
+                };
+                for one in next {
+                    if !all.contains(&one) {
+                        all.push(one);
+                    }
+                }
+            }
+        }
+        all
+    }
+
+    #[test]
+    fn decision_never_contradicts_the_source() {
+        let here = in_doubt(WITH_OUTPUT);
+        for (is_committed, states) in
+            [(true, reachable(3, State::CompleteCommit)), (false, reachable(4, State::PrepareAbort))]
+        {
+            for (epoch, state) in states {
+                let decided = decide_commit(&here, source(epoch, state), "");
+                assert_ne!(decided, Some(!is_committed), "epoch {epoch}, {state:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_the_first_successor_proves_a_commit() {
+        let here = in_doubt(WITH_OUTPUT);
+        assert_eq!(decide_commit(&here, source(4, State::Empty), ""), Some(true));
+        assert_eq!(decide_commit(&here, source(4, State::Ongoing), "7-3=abort"), Some(true));
+        assert_eq!(decide_commit(&here, Some((Producer { id: 8, epoch: 4 }, State::Empty)), ""), None);
+        assert_eq!(decide_commit(&here, None, ""), None);
+        let here = Transaction { generation: Generation::EpochPerTransaction, ..here };
+        assert_eq!(decide_commit(&here, source(4, State::Empty), ""), None);
+    }
+
+    #[test]
+    fn transaction_without_records_is_aborted() {
+        assert_eq!(decide_commit(&in_doubt(&[OFFSETS_TOPIC]), source(5, State::Empty), ""), Some(false));
+    }
+
+    #[test]
+    fn annotation_resolves_only_the_commit_that_it_names() {
+        let here = in_doubt(WITH_OUTPUT);
+        for (resolutions, expected) in [
+            ("7-3=commit", Some(true)),
+            ("8-0=commit, 7-3 = abort", Some(false)),
+            ("7-2=commit,17-3=commit,7-30=abort", None),
+            ("7-3=commit,7-3=abort", None),
+            ("7-3=yes,7-3", None),
+        ] {
+            assert_eq!(decide_commit(&here, source(5, State::Empty), resolutions), expected, "{resolutions}");
+        }
+    }
+}

@@ -191,6 +191,73 @@ def test_transaction_that_timed_out_only_here_does_not_block_its_id(source, name
         assert values(here, name) == values(source, name) == [b"next"]
 
 
+@pytest.mark.parametrize("then", ["nothing", "successor", "abort", "commit", "cutover"])
+def test_commit_at_the_source_reaches_local_topics(source, name, then):
+    if then == "nothing" and not can_list_transactions(source):
+        pytest.skip("the outcome is looked up only when the transaction times out")
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        transaction = Transaction(here, name).write(name, b"whole").write(local, b"whole")
+        here.kill()
+        transaction.server = source
+        assert transaction.end(True) == 0
+        # The producer's last transaction at the source has the other outcome.
+        assert transaction.write(name, b"later").end(False) == 0
+        here.start()
+        transaction.server = here
+        if then == "successor":
+            Transaction(here, name)
+        elif then == "cutover":
+            here.cut()
+        elif then != "nothing":
+            transaction.end(then == "commit")
+        assert (values(here, name), values(here, local)) == ([b"whole"], [b"whole"])
+
+
+@pytest.mark.parametrize("then", ["commit at the source", "timeout", "successor", "timeout after cutover"])
+def test_local_output_follows_the_offsets_at_the_source(source, name, then):
+    if then == "commit at the source" and not can_list_transactions(source):
+        pytest.skip("the source does not reveal the outcome")
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        # Creates the internal topics before the short timeout starts.
+        assert Transaction(here, name).send_offset(name, name, 0).end(True) == 0
+        transaction = Transaction(here, name, timeout_ms=8_000 if "timeout" in then else 600_000)
+        transaction.write(local, b"output").send_offset(name, name, 1)
+        if then == "commit at the source":
+            here.kill()
+            transaction.server = source
+            assert transaction.end(True) == 0
+            here.start()
+        elif then == "timeout after cutover":
+            here.cut()
+        if "timeout" not in then:
+            Transaction(here, name)
+        assert values(here, local) == [b"output"] * (then == "commit at the source")
+
+
+def test_unknown_outcome_of_a_moved_producer_waits_for_the_annotation(start_broker, name):
+    source = start_broker(config=SMALL)
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        transaction = Transaction(here, name).send_offset(name, name, 1).write(local, b"whole")
+        here.kill()
+        transaction.server = source
+        assert transaction.end(True) == 0
+        assert transaction.send_offset(name, name, 2).end(False) == 0
+        here.start()
+        message = here.tells("'type': 'Ready'", "CommitOutcomeUnknown", name)["message"]
+        token = re.search(r"token (\d+-\d+-\d+)", message)[1]
+        here.apply({"milena.dev/resolve-commits": f"{token}=commit"})
+        assert values(here, local) == [b"whole"]
+
+
 def leave_commit_in_doubt(source, here, transaction, is_committed):
     """Kills the target during a commit, which reaches the source only if `is_committed`."""
     source.kill()

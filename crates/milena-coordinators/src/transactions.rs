@@ -34,7 +34,7 @@ pub use load::Replay;
 pub use markers::{Marker, PendingMarkers};
 pub use placeholder::{Placeholder, PlaceholderKind};
 pub use requests::{Add, End, Init};
-pub use transaction::{Generation, LAST_EPOCH, Producer, State, Topics, Transaction};
+pub use transaction::{Anchor, Generation, LAST_EPOCH, Producer, State, Topics, Transaction};
 
 /// Former name of [`PendingMarkers`].
 #[deprecated(note = "renamed to `PendingMarkers`")]

@@ -8,9 +8,10 @@
 //! | `members`, `streams`, `offsets`, `transactions` | proxied requests |
 //! | `follow` | the mirror's task, phase by phase |
 //! | `follow_groups`, `follow_transactions`, `write_back_offsets`, `share_groups` | the state that the task compares with the source |
-//! | `commits`, `outcome` | commits that span both clusters |
+//! | `commits`, `outcome`, `anchors` | commits that span both clusters |
 //! | `carry`, `open_transactions` | transactions that stay open across a cutover |
 
+mod anchors;
 mod carry;
 mod commits;
 mod follow;

@@ -1,6 +1,7 @@
 //! Decides which cluster handles a mirror's groups and transactional ids, and which state is copied from the
 //! source.
 
+mod anchors;
 mod commits;
 mod offsets;
 mod share_offsets;
@@ -10,7 +11,8 @@ use std::fmt;
 use milena_coordinators::transactions::Producer;
 use milena_crds::mirror::Phase;
 
-pub use commits::{commit_token, decide_commit};
+pub use anchors::{MarkerSearch, SourceOutcome, SourceTransaction, anchor_token};
+pub use commits::{commit_token, decide_commit, requested_outcome};
 pub use offsets::{
     LocalOffsets, OffsetFollower, SourceOffsets, TopicPartition, is_source_behind, offsets_to_write_back,
 };

@@ -118,6 +118,8 @@ pub struct Coordinator<R> {
     slot_bytes: usize,
     /// Ids whose transaction is decided and still has markers to send.
     pub(super) ending: BTreeSet<Arc<str>>,
+    /// Ids whose transaction has an anchor, or is getting one.
+    pub(super) anchored: BTreeSet<Arc<str>>,
     /// The pause of commit markers, while a restore point is taken.
     pub(super) pause: Option<Pause>,
     /// When ongoing transactions time out.
@@ -144,6 +146,7 @@ impl<R> Coordinator<R> {
             slots: HashMap::new(),
             slot_bytes: 0,
             ending: BTreeSet::new(),
+            anchored: BTreeSet::new(),
             pause: None,
             timers: BTreeSet::new(),
             changes: HashMap::new(),
@@ -179,7 +182,12 @@ impl<R> Coordinator<R> {
         if let Some(Slot { times_out_ms: Some(before_ms), .. }) = self.slots.get(id) {
             self.timers.remove(&(*before_ms, id.clone()));
         }
-        let waits = next.state == State::Ongoing && next.timeout_ms != NO_TIMEOUT && !next.is_in_doubt;
+        if next.anchor.is_some() {
+            self.anchored.insert(id.clone());
+        } else {
+            self.anchored.remove(id);
+        }
+        let waits = next.state == State::Ongoing && next.timeout_ms != NO_TIMEOUT && !next.waits_for_source();
         let times_out_ms = waits.then(|| {
             let timeout_ms = i64::from(next.timeout_ms.max(0));
             let passed_ms = self.wall_clock_ms(now_ms).saturating_sub(next.started_ms);

@@ -5,10 +5,12 @@
 
 use std::sync::Arc;
 
-use super::Error;
-use super::coordinator::{Coordinator, Effects};
-use super::requests::{End, HOLD_MS, Outcome, Request};
-use super::transaction::{NONE, Producer, State, Transaction};
+use super::{
+    Error,
+    coordinator::{Coordinator, Effects},
+    requests::{End, HOLD_MS, Outcome, Request},
+    transaction::{Anchor, NONE, Producer, State, Transaction},
+};
 
 /// The state of a transactional id at a mirror's source, when it has no open transaction.
 #[derive(Debug, Clone)]
@@ -45,8 +47,8 @@ impl<R> Coordinator<R> {
         }
         let slot = self.slots.get(request.id.as_str());
         let last = match slot {
-            // The source may have committed a transaction that is in doubt, so it must not be aborted below.
-            Some(slot) if slot.is_busy() || slot.now.is_in_doubt => {
+            // The source may have committed the open transaction, so it must not be aborted below.
+            Some(slot) if slot.is_busy() || slot.now.waits_for_source() => {
                 return Err(Error::ConcurrentTransactions);
             }
             Some(slot) if slot.now.state == State::Ongoing => {
@@ -112,6 +114,53 @@ impl<R> Coordinator<R> {
             Outcome::Change(next, Ok(request.producer))
         });
         self.apply_outcome(&request.id, outcome, token, now_ms, effects);
+    }
+
+    /// Stores the anchor of the producer's open transaction, which stops its timeout.
+    pub fn set_anchor(
+        &mut self,
+        id: &str,
+        producer: Producer,
+        anchor: Anchor,
+        token: R,
+        now_ms: i64,
+        effects: &mut Effects<R>,
+    ) {
+        let open = self.slots.get(id).filter(|slot| {
+            !slot.is_changing && slot.now.state == State::Ongoing && slot.now.producer == producer
+        });
+        let outcome = open.ok_or(Error::ConcurrentTransactions).map(|slot| {
+            Outcome::Change(Transaction { anchor: Some(Box::new(anchor)), ..slot.now.clone() }, Ok(producer))
+        });
+        if outcome.is_ok() {
+            self.anchored.insert(id.into());
+        }
+        self.apply_outcome(id, outcome, token, now_ms, effects);
+    }
+
+    /// Returns the open transactions that have an anchor.
+    pub fn list_anchored(&self) -> impl Iterator<Item = (&Arc<str>, &Transaction)> {
+        let all = self.anchored.iter().filter_map(|id| Some((id, self.describe(id)?)));
+        all.filter(|(_, transaction)| transaction.anchor.is_some())
+    }
+
+    /// Removes the anchors of the transactional ids that no source coordinates any longer, so that their
+    /// transactions time out again. Returns false if the caller must repeat the call, because a write is
+    /// pending.
+    pub fn release_anchors(
+        &mut self,
+        is_mirrored: impl Fn(&str) -> bool,
+        now_ms: i64,
+        effects: &mut Effects<R>,
+    ) -> bool {
+        let released: Vec<Arc<str>> = self.anchored.iter().filter(|id| !is_mirrored(id)).cloned().collect();
+        for id in &released {
+            let idle = self.slots.get(id).filter(|slot| !slot.is_changing);
+            if let Some(next) = idle.map(|slot| Transaction { anchor: None, ..slot.now.clone() }) {
+                self.change(id, Some(next), None, now_ms, effects);
+            }
+        }
+        released.is_empty()
     }
 
     /// Delays the timeout of an open transaction until at least `until_ms`, because the mirror's source

@@ -1,14 +1,14 @@
 //! The records of `__transaction_state`, as Kafka writes them.
 //!
 //! The key is version 0 followed by the transactional id. The value is `TransactionLogValue`, version 0 or 1.
-//! Version 1 is written, which Kafka 3.8 and later can read. It has Kafka's tagged fields and 3 more.
+//! Version 1 is written, which Kafka 3.8 and later can read. It has Kafka's tagged fields and 4 more.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::transaction::{Generation, Producer, State, Topics, Transaction};
+use super::transaction::{Anchor, Generation, Producer, State, Topics, Transaction};
 use crate::LogRecord;
 use crate::groups::log::codec::{
     Reader, put_compact_string, put_i16, put_i32, put_i64, put_string, put_varint,
@@ -27,6 +27,9 @@ const LAST_EPOCH: u32 = 0x4d4a;
 /// The tag that is present, without a value, if [`Transaction::is_in_doubt`] is set. Earlier releases skip
 /// it.
 const IN_DOUBT: u32 = 0x4d4b;
+/// The tag of [`Transaction::anchor`]: the start time, topic, partition and offset. The topic is empty if the
+/// anchor has no position. Earlier releases skip it.
+const ANCHOR: u32 = 0x4d4c;
 
 /// The first `transaction.version` in which each transaction has its own epoch.
 const EPOCH_PER_TRANSACTION: i16 = 2;
@@ -66,6 +69,7 @@ fn value(transaction: &Transaction) -> Result<Vec<u8>, EncodeError> {
         (MARKER_EPOCH, marker_epoch),
         (LAST_EPOCH, last_epoch),
         (IN_DOUBT, transaction.is_in_doubt.then(Vec::new)),
+        (ANCHOR, transaction.anchor.as_deref().map(encode_anchor).transpose()?),
     ];
     let fields: Vec<(u32, Vec<u8>)> =
         fields.into_iter().filter_map(|(tag, field)| Some((tag, field?))).collect();
@@ -76,6 +80,22 @@ fn value(transaction: &Transaction) -> Result<Vec<u8>, EncodeError> {
         out.extend(field);
     }
     Ok(out)
+}
+
+fn encode_anchor(anchor: &Anchor) -> Result<Vec<u8>, EncodeError> {
+    let (topic, index, offset) = anchor.position.clone().unwrap_or_else(|| ("".into(), -1, -1));
+    let mut out = Vec::new();
+    put_i64(&mut out, anchor.started_ms);
+    put_compact_string(&mut out, &topic)?;
+    put_i32(&mut out, index);
+    put_i64(&mut out, offset);
+    Ok(out)
+}
+
+fn decode_anchor(reader: &mut Reader<'_>) -> Result<Anchor, DecodeError> {
+    let (started_ms, topic) = (reader.i64()?, reader.compact_string()?);
+    let (index, offset) = (reader.i32()?, reader.i64()?);
+    Ok(Anchor { started_ms, position: (!topic.is_empty()).then(|| (topic.into(), index, offset)) })
 }
 
 fn count(length: usize) -> Result<u32, EncodeError> {
@@ -131,6 +151,7 @@ pub(super) fn decode_value(value: &[u8]) -> Result<Transaction, DecodeError> {
             MARKER_EPOCH => read.marker_epoch = field.i32()?,
             LAST_EPOCH => read.last_epoch = field.i16()?,
             IN_DOUBT => read.is_in_doubt = true,
+            ANCHOR => read.anchor = Some(Box::new(decode_anchor(field)?)),
             _ => {}
         }
         Ok(())

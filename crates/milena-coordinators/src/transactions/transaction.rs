@@ -84,6 +84,17 @@ pub enum Generation {
     EpochPerTransaction,
 }
 
+/// Identifies an open transaction at a mirror's source, so that its outcome can be looked up there. The
+/// producer epoch is not enough, because consecutive transactions can share it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Anchor {
+    /// The start time that the source reports for the transaction, or -1. It is only compared for equality.
+    pub started_ms: i64,
+    /// The topic, index and offset of a mirrored partition. The producer's first marker at or after this
+    /// offset ends the transaction. `None` if the transaction has only group offsets at the source.
+    pub position: Option<(Arc<str>, i32, i64)>,
+}
+
 /// The persistent state of a transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transaction {
@@ -113,6 +124,9 @@ pub struct Transaction {
     /// Whether this ongoing transaction's commit was forwarded to a mirror's source cluster and the outcome
     /// is unknown. The transaction is not aborted until the outcome is known.
     pub is_in_doubt: bool,
+    /// Set while the transaction is open at a mirror's source and also has local topics. It then does not time
+    /// out here, because its producer may have committed it directly at the source.
+    pub anchor: Option<Box<Anchor>>,
 }
 
 impl Transaction {
@@ -131,7 +145,13 @@ impl Transaction {
             generation: Generation::First,
             marker_epoch: -1,
             is_in_doubt: false,
+            anchor: None,
         }
+    }
+
+    /// Returns whether only a mirror's source can decide the outcome of the open transaction.
+    pub(super) fn waits_for_source(&self) -> bool {
+        self.is_in_doubt || self.anchor.is_some()
     }
 
     /// Returns whether the producer epoch cannot be bumped further.
@@ -234,6 +254,7 @@ impl Transaction {
             next.started_ms = now_ms;
         }
         next.is_in_doubt = false;
+        next.anchor = None;
         let state = if is_commit { State::PrepareCommit } else { State::PrepareAbort };
         Self { state, previous_id: self.producer.id, updated_ms: now_ms, generation, ..next }
     }

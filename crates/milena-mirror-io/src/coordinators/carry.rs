@@ -19,7 +19,6 @@ use milena_crds::{
     names::RESOLVE_COMMITS,
 };
 use milena_mirror::{
-    coordinators::commit_token,
     records::{Blocker, LogProducer, OpenTransaction, TransactionIndex, check_transactions},
     topics::{blocking_trouble, first_few, warning_trouble},
 };
@@ -49,6 +48,9 @@ const FINDING_LIFETIME: Duration = Duration::from_secs(3);
 const SLOW_END_MS: i64 = 2_000;
 /// Timeout of one attempt to complete the commits whose outcome at the source is unknown.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time in milliseconds after its timeout at which an anchored transaction is reported. Kafka checks for
+/// timeouts every 10 s.
+const OVERDUE_MS: i64 = 15_000;
 
 struct Carrier {
     link: Arc<CoordinatorLink>,
@@ -100,6 +102,9 @@ async fn recover_commits(link: &CoordinatorLink) {
         let attempts: Vec<_> = in_doubt.iter().map(|(id, _)| link.recover_commit(id)).collect();
         // Failures are retried, and are reported once they persist.
         let _ = timeout(RECOVERY_TIMEOUT, join_all(attempts)).await;
+        if link.stage().accepts_source_state() {
+            let _ = timeout(RECOVERY_TIMEOUT, link.follow_anchors(link.anchored_ids(Some(0)))).await;
+        }
         sleep(INTERVAL).await;
     }
 }
@@ -166,14 +171,16 @@ impl Carrier {
     fn report_slow_ends(&self, report: &mut MirrorFindings) {
         let (mut in_doubt, decided): (Vec<_>, Vec<_>) =
             slow_ends(&self.link, SLOW_END_MS).into_iter().partition(|(_, is_in_doubt)| *is_in_doubt);
+        let (anchored, mut overdue) =
+            (self.link.anchored_ids(None), self.link.anchored_ids(Some(OVERDUE_MS)));
         let mut unknown = self.link.unknown_outcomes.lock();
-        unknown.retain(|id, _| in_doubt.iter().any(|(other, _)| other == id));
+        unknown.retain(|id, _| anchored.contains(id) || in_doubt.iter().any(|(other, _)| other == id));
+        overdue.retain(|id| !unknown.contains_key(id));
         in_doubt.retain(|(id, _)| !unknown.contains_key(id));
         if !unknown.is_empty() {
-            let commits =
-                unknown.iter().map(|(id, producer)| format!("{id} (token {})", commit_token(*producer)));
+            let commits = unknown.iter().map(|(id, token)| format!("{id} (token {token})"));
             let message = format!(
-                "the source has fenced these transactional ids and no longer shows whether it committed their transactions, \
+                "the source no longer shows whether it committed the transactions of these transactional ids, \
                  so read_committed consumers wait: {}. Add TOKEN=commit or TOKEN=abort to the annotation {RESOLVE_COMMITS}. \
                  If you are unsure, commit: that may duplicate records, but discards none",
                 first_few(commits)
@@ -181,6 +188,14 @@ impl Carrier {
             report.troubles.push(blocking_trouble("CommitOutcomeUnknown", message));
         }
         drop(unknown);
+        if !overdue.is_empty() {
+            let message = format!(
+                "the transactions of these transactional ids have timed out, but the source has not confirmed their outcome, \
+                 so read_committed consumers wait: {}. Check that the source is reachable, or cut over without it",
+                first_few(&overdue)
+            );
+            report.troubles.push(warning_trouble("TransactionsOverdue", message));
+        }
         let names = |ends: &[(Arc<str>, bool)]| first_few(ends.iter().map(|(id, _)| id));
         if !in_doubt.is_empty() {
             let message = format!(

@@ -19,7 +19,7 @@ use super::{
 };
 
 /// The version of EndTxn that raises the producer epoch (KIP-890).
-const END_WITH_NEW_EPOCH: i16 = 5;
+pub const END_WITH_NEW_EPOCH: i16 = 5;
 /// The EndTxn errors that mean that the transaction is not open at the source.
 const NOT_OPEN: [ResponseError; 5] = [
     ResponseError::InvalidTxnState,
@@ -51,7 +51,7 @@ pub fn is_being_ended(transaction: &Transaction) -> bool {
     transaction.is_in_doubt || (transaction.state.is_ending() && !is_fenced)
 }
 
-fn commit_request(id: &str, producer: Producer, generation: Generation) -> End {
+pub fn commit_request(id: &str, producer: Producer, generation: Generation) -> End {
     End { id: id.to_owned(), producer, is_commit: true, generation, new_id: new_producer_id() }
 }
 
@@ -76,7 +76,16 @@ impl CoordinatorLink {
         .await?;
         match self.commit_at_source(asked).await {
             Ok(next) => self.commit_here(asked.clone(), next).await.map(|()| next),
-            Err(error) if is_not_open(error) => self.abort_here(lock).await.and(Err(error)),
+            Err(error) if is_not_open(error) => {
+                // The producer may have committed an anchored transaction directly at the source.
+                let is_anchored = self.look_up(lock.id).await?.is_some_and(|here| here.anchor.is_some());
+                if is_anchored {
+                    Box::pin(self.resolve_commit(lock)).await?;
+                } else {
+                    self.abort_here(lock).await?;
+                }
+                Err(error)
+            }
             Err(error) => Err(error),
         }
     }
@@ -172,6 +181,12 @@ impl CoordinatorLink {
         source_producer: Producer,
         source_state: Option<State>,
     ) -> Result<(), Unfinished> {
+        if before.anchor.is_some() {
+            let followed = self.follow_anchor(id).await;
+            return followed.map_err(|_| {
+                Unfinished::because(format!("the source may have ended the transaction of {id}"))
+            });
+        }
         let is_committed = matches!(source_state, Some(State::PrepareCommit | State::CompleteCommit));
         let is_aborted = matches!(source_state, Some(State::PrepareAbort | State::CompleteAbort));
         let is_same = source_producer == before.producer;

@@ -42,6 +42,11 @@ impl CoordinatorLink {
     /// this fails while a proxied transaction is decided but its markers are not written yet. In the
     /// `Holding` stage, it copies all of the source's ids.
     pub async fn follow_transactional_ids(&self, stage: Stage) -> Result<(), Unfinished> {
+        if stage != Stage::Following
+            && let Some(id) = self.follow_anchors(self.anchored_ids(None)).await
+        {
+            return Err(Unfinished::because(format!("the source may have ended the transaction of {id}")));
+        }
         // Read the count of in-flight requests before the transactional ids. A request that is no longer
         // counted has already updated its id.
         let is_in_flight = self.transactions_in_flight.load(Ordering::SeqCst) > 0;

@@ -17,10 +17,7 @@ use kafka_protocol::{
 };
 use milena_admin::{Connection, Error, KafkaError};
 use milena_control::cluster::{ClusterImage, Topic};
-use milena_coordinators::{
-    groups::{self, Response},
-    transactions::Producer,
-};
+use milena_coordinators::groups::{self, Response};
 use milena_crds::mirror::{MirrorIssue, Phase};
 use milena_mirror::coordinators::Stage;
 use milena_node::coordinators::{GroupCoordinator, show_topics};
@@ -62,9 +59,9 @@ pub struct CoordinatorLink {
     pub transactions_in_flight: AtomicUsize,
     /// Transactional ids whose transaction a task is ending.
     pub ending: Mutex<HashSet<String>>,
-    /// The producers of the commits in doubt that only the user can resolve, by transactional id. A new
+    /// The tokens of the transactions that only the user can resolve, by transactional id. A new
     /// coordinator finds them again when it retries the commits.
-    pub unknown_outcomes: Mutex<BTreeMap<Arc<str>, Producer>>,
+    pub unknown_outcomes: Mutex<BTreeMap<Arc<str>, String>>,
     /// The number of the last failback attempt in which this broker began to write offsets to the source.
     pub offsets_frozen_in: AtomicI64,
     coordinators: Mutex<HashMap<(CoordinatorKind, String), i32>>,

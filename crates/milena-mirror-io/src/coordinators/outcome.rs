@@ -3,15 +3,19 @@
 use kafka_protocol::{ResponseError, messages::DescribeTransactionsRequest};
 use milena_admin::{Error, Topics};
 use milena_coordinators::transactions::{self, Producer, State, Transaction};
-use milena_mirror::{coordinators::decide_commit, topics::Listing, write_back::is_commit_marker};
+use milena_mirror::{
+    coordinators::{SourceOutcome, SourceTransaction, commit_token, decide_commit},
+    topics::Listing,
+    write_back::is_commit_marker,
+};
 use milena_records::Batches;
 use tracing::debug;
 
 use super::{CoordinatorKind, NotProxied, UNAVAILABLE, link::CoordinatorLink, text};
 use crate::topics::logs::Log;
 
-/// Number of offsets per read when searching the source's log backward for a transaction marker.
-const SEARCH_OFFSETS: i64 = 4096;
+/// Number of offsets per read when searching the source's log for a transaction marker.
+pub const SEARCH_OFFSETS: i64 = 4096;
 
 impl CoordinatorLink {
     /// Returns whether the source committed a transaction that is no longer open there. `rejection` is its
@@ -23,14 +27,26 @@ impl CoordinatorLink {
         here: &Transaction,
         rejection: NotProxied,
     ) -> Result<bool, NotProxied> {
-        let was_searched = self.unknown_outcomes.lock().get(id) == Some(&here.producer);
-        let in_logs = if was_searched { Ok(None) } else { self.outcome_in_logs(here).await };
+        let token = commit_token(here.producer);
+        let was_searched = self.unknown_outcomes.lock().get(id) == Some(&token);
+        let in_logs = match self.anchored_outcome(id, here).await? {
+            SourceOutcome::Committed => Ok(Some(true)),
+            SourceOutcome::Aborted | SourceOutcome::Fenced => Ok(Some(false)),
+            SourceOutcome::Open => return Err(UNAVAILABLE),
+            // The producer's last marker may belong to a later transaction than the anchored one.
+            SourceOutcome::Unknown if was_searched || here.anchor.is_some() => Ok(None),
+            SourceOutcome::Unknown => self.outcome_in_logs(here).await,
+        };
         let outcome = match in_logs {
             Ok(Some(is_committed)) => Some(is_committed),
             // The source still knows this transaction, and would have confirmed its commit.
-            Ok(None) if rejection == NotProxied::from(ResponseError::InvalidTxnState) => Some(false),
+            Ok(None)
+                if here.anchor.is_none() && rejection == NotProxied::from(ResponseError::InvalidTxnState) =>
+            {
+                Some(false)
+            }
             Ok(None) => {
-                let there = self.producer_at_source(id).await?;
+                let there = self.transaction_at_source(id).await?.map(|there| (there.producer, there.state));
                 decide_commit(here, there, &self.mirror.plan().resolved_commits)
             }
             Err(error) => {
@@ -41,7 +57,7 @@ impl CoordinatorLink {
         if outcome.is_some() {
             self.unknown_outcomes.lock().remove(id);
         } else {
-            self.unknown_outcomes.lock().insert(id.into(), here.producer);
+            self.unknown_outcomes.lock().insert(id.into(), token);
         }
         outcome.ok_or(UNAVAILABLE)
     }
@@ -69,7 +85,7 @@ impl CoordinatorLink {
 
     /// Returns the current producer and state of a transactional id at the source. Returns `None` if the id
     /// has expired there, or if the source cannot describe it (before Kafka 3.0).
-    async fn producer_at_source(&self, id: &str) -> Result<Option<(Producer, State)>, NotProxied> {
+    pub async fn transaction_at_source(&self, id: &str) -> Result<Option<SourceTransaction>, NotProxied> {
         let mut call = self.call(CoordinatorKind::Transaction, id).await?;
         if call.version::<DescribeTransactionsRequest>(i16::MAX) < 0 {
             return Ok(None);
@@ -82,7 +98,11 @@ impl CoordinatorLink {
         call.check(there.error_code)?;
         let producer = Producer { id: there.producer_id.0, epoch: there.producer_epoch };
         let state = State::ALL.into_iter().find(|state| *there.transaction_state == *state.name());
-        Ok(state.map(|state| (producer, state)))
+        Ok(state.map(|state| SourceTransaction {
+            producer,
+            state,
+            started_ms: there.transaction_start_time_ms,
+        }))
     }
 }
 

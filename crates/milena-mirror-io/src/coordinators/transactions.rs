@@ -95,7 +95,10 @@ impl CoordinatorProxy {
         let timeout_ms = asked.timeout_ms.ok_or(ResponseError::UnsupportedVersion)?;
         // Resolve a commit with an unknown outcome first, because the new producer epoch would erase that
         // outcome at the source.
-        link.resolve_commit(&link.lock_ending(&asked.id)?).await?;
+        let ending = link.lock_ending(&asked.id)?;
+        link.resolve_commit(&ending).await?;
+        link.prepare_init(&ending, &asked.id, asked.producer).await?;
+        drop(ending);
         let mut call = link.call(CoordinatorKind::Transaction, &asked.id).await?;
         let mut request = InitProducerIdRequest::default()
             .with_transactional_id(Some(text(&asked.id).into()))
@@ -118,6 +121,8 @@ impl CoordinatorProxy {
         call.check(answer.error_code)?;
         let producer = Producer { id: answer.producer_id.0, epoch: answer.producer_epoch };
         let last_epoch = asked.producer.map(|last| last.epoch);
+        // Ignore errors, because the adoption waits until an anchored transaction has ended.
+        let _ = link.follow_anchor(&asked.id).await;
         link.adopt(Adopt { last_epoch, timeout_ms: Some(timeout_ms), ..adoption(&asked.id, producer) })
             .await?;
         Ok(producer)
@@ -137,6 +142,7 @@ impl CoordinatorProxy {
         let (link, here, _counted) = loop {
             let link = self.route(CoordinatorKind::Transaction, id).await?;
             if !link.concerns_source(&link.image(), &asked.partitions) {
+                link.anchor(asked).await?;
                 return Err(NotProxied::Here);
             }
             if link.is_aborting(id, asked.producer).await? {
@@ -176,6 +182,7 @@ impl CoordinatorProxy {
             return Err(NotProxied::Here);
         }
         if known != Some(asked.producer) {
+            link.follow_anchor(id).await?;
             link.adopt(adoption(id, asked.producer)).await?;
         }
         let add = asked.clone();
@@ -184,7 +191,7 @@ impl CoordinatorProxy {
             Box::new(|here, token, now_ms, effects| here.add_partitions(add, token, now_ms, effects)),
         )
         .await?;
-        Ok(())
+        link.anchor(asked).await
     }
 
     /// Rejects mirrored partitions if the transactional id is not mirrored, because the source would not know
@@ -279,7 +286,7 @@ pub fn adoption(id: &str, producer: Producer) -> Adopt {
     }
 }
 
-async fn add_partitions(
+pub async fn add_partitions(
     call: &mut Call<'_>,
     version: i16,
     asked: &Add,
@@ -322,6 +329,10 @@ impl CoordinatorLink {
         let id = asked.id.clone();
         let ending = self.lock_ending(&id)?;
         self.resolve_commit(&ending).await?;
+        if !asked.is_commit {
+            // The source would accept this abort for a later transaction, after it committed the anchored one.
+            self.follow_anchor(&id).await?;
+        }
         if self.is_aborting(&id, asked.producer).await? {
             self.abort_at_source(&ending, asked.producer, version).await?;
         }
@@ -371,7 +382,7 @@ impl CoordinatorLink {
         partitions.keys().any(|name| **name == *OFFSETS_TOPIC || self.topic(image, name).is_some())
     }
 
-    fn is_open_at_source(&self, here: &Transaction, producer: Producer) -> bool {
+    pub fn is_open_at_source(&self, here: &Transaction, producer: Producer) -> bool {
         here.state == State::Ongoing
             && here.producer == producer
             && self.concerns_source(&self.image(), &here.partitions)

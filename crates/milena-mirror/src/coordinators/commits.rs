@@ -28,7 +28,13 @@ pub fn decide_commit(
     if here.partitions.keys().all(|name| names::is_internal(name)) {
         return Some(false);
     }
-    let token = commit_token(here.producer);
+    requested_outcome(&commit_token(here.producer), resolutions)
+}
+
+/// Returns whether the annotation `milena.dev/resolve-commits` commits or aborts the transaction with this
+/// token, or `None` if it does neither or both.
+#[must_use]
+pub fn requested_outcome(token: &str, resolutions: &str) -> Option<bool> {
     let is_requested = |outcome: &str| {
         let mut entries = resolutions.split(',').filter_map(|entry| entry.split_once('='));
         entries.any(|(key, value)| key.trim() == token && value.trim() == outcome)
@@ -72,6 +78,7 @@ mod tests {
             generation: Generation::First,
             marker_epoch: -1,
             is_in_doubt: true,
+            anchor: None,
         }
     }
 

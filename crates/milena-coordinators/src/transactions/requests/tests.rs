@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::transactions::{Config, LAST_EPOCH, Replay, record};
+use crate::transactions::{Anchor, Config, LAST_EPOCH, Replay, record};
 use crate::{LogRecord, Machine, Replay as _};
 
 const ID: &str = "id";
@@ -265,4 +265,40 @@ fn adopted_producer_waits_for_a_commit_in_doubt() {
     server.call(|coordinator, now_ms, effects| coordinator.end(&end, (), now_ms, effects));
     assert!(server.coordinator.markers().next().unwrap().marker.is_commit);
     assert_eq!(server.write_markers(), Some(Ok(next(producer))));
+}
+
+#[test]
+fn anchored_transaction_is_not_aborted_until_it_is_released() {
+    for position in [None, Some((Arc::<str>::from("t"), 0, 12))] {
+        let (mut server, producer) = Server::with(3);
+        server.add(producer).unwrap().unwrap();
+        let anchor = Anchor { started_ms: 5, position };
+        let stored = server.call(|coordinator, now_ms, effects| {
+            coordinator.set_anchor(ID, producer, anchor.clone(), (), now_ms, effects);
+        });
+        assert_eq!(stored, Some(Ok(producer)));
+        server.coordinator = load(&server.log);
+        server.call(|coordinator, now_ms, effects| {
+            assert!(coordinator.release_anchors(|_| true, now_ms, effects))
+        });
+        let adopt = Adopt {
+            id: ID.to_owned(),
+            producer: next(producer),
+            last_epoch: None,
+            timeout_ms: None,
+            is_committed: None,
+            replaces: None,
+        };
+        server.call(|coordinator, now_ms, effects| coordinator.adopt(adopt, (), now_ms, effects));
+        server.time_out();
+        let known = server.coordinator.describe(ID).unwrap();
+        assert_eq!((known.state, known.anchor.as_deref()), (State::Ongoing, Some(&anchor)));
+
+        server.call(|coordinator, now_ms, effects| {
+            assert!(!coordinator.release_anchors(|_| false, now_ms, effects))
+        });
+        assert_eq!(server.coordinator.list_anchored().count(), 0);
+        server.time_out();
+        assert_eq!(server.coordinator.describe(ID).unwrap().state, State::CompleteAbort);
+    }
 }

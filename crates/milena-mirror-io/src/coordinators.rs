@@ -75,7 +75,7 @@ type FollowingByMirror = BTreeMap<Arc<str>, bool>;
 /// Why a request has no response from the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotProxied {
-    /// This cluster must handle the request itself.
+    /// The request is not sent to the source. This cluster's own coordinator must handle it.
     Here,
     /// The client gets this error code.
     Failed(i16),
@@ -152,8 +152,9 @@ impl CoordinatorProxy {
         relay
     }
 
-    /// Returns the link to the source's coordinators for a request that this broker coordinates. Waits while
-    /// a cutover is in progress.
+    /// Returns the connections to the source's coordinators through which to proxy a request. Fails unless
+    /// this broker is the local coordinator of the group or transactional id. Waits while a cutover is in
+    /// progress.
     async fn route(&self, kind: CoordinatorKind, key: &str) -> Result<Arc<CoordinatorLink>, NotProxied> {
         let link = self.find_link(kind, key).await?;
         match kind {
@@ -184,8 +185,9 @@ impl CoordinatorProxy {
         if let Some(plan) = plan_of(image, kind, key) {
             return Some((self.stage(image, plan), self.link(&plan.name)));
         }
-        // A broker that starts without the control plane may know which partitions are mirrored, but not
-        // which groups.
+        // A broker that started while the control plane was unreachable may know which partitions are
+        // mirrored, but not which groups and transactional ids are. Requests must then wait, because they may
+        // belong to the source.
         let lacks_plans = image.from_memory && image.mirrors.is_empty();
         let is_unsure =
             lacks_plans && self.with_partition_states(image, |all| all.values().any(|follows| *follows));

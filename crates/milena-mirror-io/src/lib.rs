@@ -104,7 +104,6 @@ impl Mirrors {
     fn start_tasks(&self, mirror: &Arc<Mirror>) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
 
-        // Records.
         records::start(mirror, &mut tasks);
 
         // Groups and transactions.

@@ -120,10 +120,10 @@ impl Preflight {
             let config = self.mirror.node.config();
             report.blockers.extend(limits.blockers(|key| config.values.text(key), self.checks_acls()));
             if !limits.knows(MAX_TRANSACTION_TIMEOUT) {
-                let cause = self
-                    .config_error
-                    .as_ref()
-                    .map_or("the source omits some of them".to_owned(), Error::to_string);
+                let cause = self.config_error.as_ref().map_or(
+                    "the source's DescribeConfigs response omits some configs".to_owned(),
+                    Error::to_string,
+                );
                 let message = format!(
                     "cannot compare the source's broker configs with this cluster's: {cause}. Grant the mirror's principal \
                      DescribeConfigs on the cluster, or compare {MAX_TRANSACTION_TIMEOUT}, message.max.bytes and \

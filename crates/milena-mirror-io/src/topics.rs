@@ -25,7 +25,7 @@ const PART: &str = "topics";
 const PAUSE_PER_TOPIC: Duration = Duration::from_millis(2);
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// Pause between comparisons while a cutover or failback waits.
+/// Pause between two comparisons of the local topics with the source's during a cutover or failback.
 const PAUSE_IN_ROUND: Duration = Duration::from_millis(20);
 
 /// Starts the tasks that keep topics in sync, in both directions.
@@ -49,7 +49,8 @@ async fn run(mirror: Arc<Mirror>, peers: Arc<Peers>) {
     };
     loop {
         let plan = plans.borrow_and_update().clone();
-        // Canceling a comparison is safe, because the next one finds the same differences.
+        // A change of the mirror's configuration or phase cancels the running comparison of topics. That is
+        // safe, because the next comparison finds the same differences.
         tokio::select! {
             () = comparer.act_on(&plan) => {}
             Ok(()) = plans.changed() => {}
@@ -61,7 +62,7 @@ struct Comparer {
     mirror: Arc<Mirror>,
     follower: follow::Follower,
     topic_sync: write_back::topics::TopicSync,
-    /// The result of the last comparison.
+    /// The result of the last comparison of the local topics with the source's.
     found: MirrorFindings,
 }
 
@@ -69,8 +70,9 @@ impl Comparer {
     /// Compares topics with the source as the mirror's current phase requires. Never returns.
     async fn act_on(&mut self, plan: &MirrorPlan) {
         match plan.phase {
-            // Transactions are blocked in this phase, so report the previous result at once. The `Holding`
-            // phase compares the topics again.
+            // Clients' transactions are blocked in this cutover phase, so do not prolong it: report the
+            // result of the previous topic comparison at once. The next phase, `Holding`, compares the topics
+            // again.
             Phase::Draining => self.mirror.note(PART, plan, self.found.clone()),
             Phase::Holding => drop(self.mirror.proxied_topic_changes.write().await),
             Phase::Following | Phase::Here | Phase::Returning => {}

@@ -42,7 +42,7 @@ async fn run(mirror: Arc<Mirror>) {
         if !plan.keep_source_in_step || !matches!(plan.phase, Phase::Here | Phase::Returning) {
             writers = None;
             mirror.note(PART, &plan, MirrorFindings::default());
-            // The sender lives as long as the mirror.
+            // This cannot fail, because the mirror owns the sender of the watch channel.
             let _ = plans.changed().await;
             continue;
         }
@@ -115,8 +115,8 @@ impl Writers {
                 report.ready.push(ReadyPartition(*id, *index, replica.state().leader_epoch));
             }
         }
-        // A failback blocks clients, so it must not start before every partition has been compared with the
-        // source.
+        // Keep a failback from starting until every partition has been compared with the source's, because
+        // clients cannot write while a failback is in progress.
         if self.running.values().any(|(writer, _)| writer.status().end.is_none()) {
             report
                 .waits_for

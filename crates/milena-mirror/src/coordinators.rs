@@ -39,9 +39,10 @@ pub enum Stage {
 }
 
 impl Stage {
-    /// Returns how requests are handled in a mirror phase. `is_cut` is true if the mirror has partitions and
-    /// none follows the source. Both inputs are needed, because the phase and the partition states reach a
-    /// broker separately, and either may be stale.
+    /// Returns how group and transaction requests are handled in a mirror phase. `is_cut` is true if the
+    /// partitions look cut over: the mirror has partitions, and none of them copies from the source. Both
+    /// inputs are needed, because the phase and the partition states reach a broker separately, and either
+    /// may be stale.
     pub fn of(phase: Phase, is_cut: bool) -> Stage {
         match phase {
             Phase::Here => Stage::Here,
@@ -53,7 +54,8 @@ impl Stage {
         }
     }
 
-    /// Returns whether state from the source may be written to the local coordinators.
+    /// Returns whether group and transaction state from the source may be written to the local coordinators.
+    /// That ends with the cutover.
     pub fn accepts_source_state(self) -> bool {
         matches!(self, Stage::Following | Stage::Draining | Stage::Holding)
     }
@@ -75,22 +77,24 @@ impl fmt::Display for Stage {
 /// How to update a local transactional id, given its producer at the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProducerAction {
-    /// Leave it unchanged.
+    /// Keep the local producer id and epoch.
     Keep,
     /// Use the source's producer id and epoch.
     Adopt,
-    /// Assign an unused producer id. That fences all current producers, and the next producer cannot find a
-    /// higher epoch in a log.
+    /// Assign an unused producer id to the transactional id. That fences all of its current producers. Unlike
+    /// an epoch bump, it also ensures that no partition log has a higher epoch that would fence the next
+    /// producer.
     Release,
 }
 
 impl ProducerAction {
-    /// Returns the action for a transactional id. `is_final` is true during cutover, when the source's
-    /// producer epoch can no longer increase.
+    /// Returns how to update a transactional id, given its producer id and epoch in this cluster (`here`) and
+    /// at the source (`there`). `is_final` is true during cutover, when the source's producer epoch can no
+    /// longer increase.
     pub fn of(here: Option<Producer>, there: Producer, is_final: bool) -> ProducerAction {
         match here {
-            // A transaction may time out locally just before it does at the source, which bumps the local
-            // epoch.
+            // The local epoch can be ahead of the source's: a transaction timeout bumps the epoch, and may
+            // occur here just before it does at the source.
             Some(here) if here.id == there.id && here.epoch >= there.epoch => ProducerAction::Keep,
             _ if is_final => ProducerAction::Adopt,
             Some(here) if here.id == there.id => ProducerAction::Release,

@@ -53,8 +53,8 @@ pub struct SourceLimits {
     /// The longest transaction timeout in use, in milliseconds, and its transactional id. Read only if the
     /// source's `transaction.max.timeout.ms` is unknown.
     pub longest_transaction: Option<(i32, String)>,
-    /// Whether the source's ACLs or a probe request showed that resources without ACLs are inaccessible,
-    /// although the source hides the value of [`ALLOW_EVERYONE`].
+    /// Whether the source is known to deny access to resources that have no ACLs. It is inferred from the
+    /// source's ACLs or a probe request if the source hides the value of [`ALLOW_EVERYONE`].
     pub requires_acls: bool,
 }
 
@@ -127,8 +127,9 @@ impl SourceLimits {
     }
 }
 
-/// Returns a resource type for which no ACL covers [`PROBE_NAME`], so that [`ALLOW_EVERYONE`] alone decides a request for it.
-/// Returns `None` if wildcard ACLs cover every type, in which case that config has no effect.
+/// Returns a resource type with which to test the source's [`ALLOW_EVERYONE`] config. No ACL of that type
+/// covers [`PROBE_NAME`], so the config alone decides whether a request for that name is allowed. Returns
+/// `None` if wildcard ACLs cover every type, in which case the config has no effect.
 #[must_use]
 pub fn type_to_probe(acls: &[Binding]) -> Option<AclResourceType> {
     let covers = |acl: &Binding| match acl.pattern {

@@ -71,7 +71,8 @@ impl SourceTopic {
             id: Some(topic.topic_id).filter(|id| !id.is_nil()),
             leaders: partitions.iter().map(|partition| partition.leader_id.0).collect(),
             replicas,
-            // Some sources mark `_schemas` as internal, but applications need it.
+            // Treat a topic as internal only if its name starts with two underscores. Some sources also mark
+            // `_schemas` as internal, but it must be mirrored because applications need it.
             is_internal: topic.is_internal && name.starts_with("__"),
         })
     }
@@ -101,7 +102,8 @@ impl Listing {
     #[must_use]
     pub fn origin_of(&self, topic: &Topic) -> Option<&SourceTopic> {
         let (origin, there) = (topic.origin.as_ref()?, self.topic(&topic.name)?);
-        // An upgrade can add topic ids to the source, and old and new brokers both respond while it runs.
+        // Compare topic ids only if both are known. During a rolling upgrade that adds topic ids to the
+        // source, some of its brokers report an id and others do not.
         let is_same = origin.id.zip(there.id).is_none_or(|(known, listed)| known == listed);
         (origin.cluster == self.cluster && is_same).then_some(there)
     }
@@ -134,7 +136,8 @@ pub enum Difference<'a> {
     /// The source does not list the topic, or lists a different topic with the same name. This alone does not
     /// delete it.
     Unlisted(&'a Topic),
-    /// The topic is still being created in either cluster, or the mirror is still taking it over.
+    /// The topic is still being created in either cluster, or the mirror is still turning an existing local
+    /// topic into a copy of the source's.
     Unsettled(&'a str),
 }
 
@@ -147,17 +150,19 @@ pub fn selects_topic(plan: &MirrorPlan, name: &str) -> bool {
     !is_kafkas && is_wanted && plan.topics.matches(name)
 }
 
-/// Returns whether this KafkaMirror, identified by its uid, created a topic or took it over. A topic of an
-/// earlier KafkaMirror with the same name may have been served locally in the meantime.
+/// Returns whether this KafkaMirror created a topic or took it over. The mirror's uid must match too, because
+/// a topic of an earlier KafkaMirror with the same name may have accepted local writes in the meantime.
 #[must_use]
 pub fn belongs_to(plan: &MirrorPlan, topic: &Topic) -> bool {
     topic.mirror.as_deref() == Some(&plan.name)
         && topic.origin.as_ref().is_some_and(|origin| *origin.mirror_uid == *plan.uid)
 }
 
-/// Returns whether a topic was cut over and no user asked this mirror to take it over again. The annotation
-/// that requests a takeover is ignored for the mirror's own topics, which only a failback returns to the
-/// source. Otherwise a leftover annotation would undo the next cutover.
+/// Returns whether a topic was cut over and no user asked this mirror to mirror it again.
+///
+/// Users ask with the annotation [`names::RECLAIM_TOPICS`]. It is ignored for topics that this mirror itself
+/// cut over, because a leftover annotation would undo the next cutover. Only a failback returns those topics
+/// to the source.
 #[must_use]
 pub fn stays_local(plan: &MirrorPlan, topic: &Topic) -> bool {
     topic.is_cut_over() && (topic.mirror.as_deref() == Some(&plan.name) || !plan.reclaim.matches(&topic.name))
@@ -176,15 +181,16 @@ pub fn skipped_after_cutover(differences: &[Difference<'_>]) -> Option<MirrorIss
     Some(warning_trouble("TopicsCutOver", message))
 }
 
-/// Returns the report for a mirror that has topics, none of which is known to follow the source. The mirror's
-/// state may come from a backup that predates the cutover, so the mirror must not create or change anything.
+/// Returns a "waiting" status report if the mirror has topics, but none of their partitions is known to copy
+/// from the source. The mirror's phase may then have been restored from a backup that predates the cutover,
+/// so the mirror must not create or change anything.
 #[must_use]
 pub fn outdated_plan(plan: &MirrorPlan, image: &ClusterImage) -> Option<MirrorFindings> {
     let own = || image.topics.values().filter(|topic| topic.mirror.as_deref() == Some(&plan.name));
     let is_following =
         own().flat_map(|topic| topic.partitions.iter().flatten()).any(|it| it.mirror.is_some());
     (!is_following && own().any(|topic| topic.origin.is_some())).then(|| MirrorFindings {
-        waits_for: vec!["waiting for a partition that follows the source".to_owned()],
+        waits_for: vec!["waiting for at least one partition to be mirrored from the source".to_owned()],
         topics: TopicsReport { all_cut_over: own().any(|topic| topic.is_cut_over()), ..Default::default() },
         ..MirrorFindings::default()
     })
@@ -242,8 +248,8 @@ pub fn compare<'a>(
             return None;
         }
         match topic.origin {
-            // The source does not list the topic, so the mirror cannot finish taking it over, and nothing is
-            // fetched for it.
+            // The mirror began to take over this existing local topic, but cannot finish because the source
+            // does not list the topic. No records are fetched for it meanwhile.
             None => topic.mirror.is_some().then_some(Difference::Unsettled(&topic.name)),
             Some(_) => (is_taken && belongs_to(plan, topic)).then_some(Difference::Unlisted(topic)),
         }

@@ -46,18 +46,19 @@ const MAX_HOLE: i64 = 1000;
 /// Local records below the last stable offset, starting with the batch that contains the source's end offset.
 #[derive(Clone, Copy, Debug)]
 pub struct LogSlice<'a> {
-    /// Complete batches.
+    /// The encoded record batches. None of them is truncated.
     pub batches: &'a [u8],
     /// The producer id and offset range of each aborted transaction in the batches, excluding its marker.
     pub aborted: &'a [(i64, Range<i64>)],
-    /// The last stable offset.
+    /// The last stable offset of the local log.
     pub end: i64,
 }
 
 /// The next write-back action.
 #[derive(Debug)]
 pub enum Step {
-    /// Read the source's log from this offset to its end, and pass it to [`SourceLog::note_batches`].
+    /// Read the source's log from this offset to its end, and pass it to [`SourceLog::note_batches`]. This
+    /// finds the mirror's own last batch there, whose sequence number the next batch continues.
     LookBack(i64),
     /// Produce these batches in order, without waiting between them.
     Produce(Vec<Outgoing>),
@@ -92,8 +93,9 @@ pub struct SourceLog {
     seen_from: i64,
     /// The last batch of the mirror's own producer.
     own: Option<BatchHeader>,
-    /// The next id, epoch and sequence of the producer whose batch the source just accepted. The source knows
-    /// that producer, so it rejects any of its batches that arrive out of order.
+    /// The producer id, epoch and next sequence number of the producer whose batch the source just accepted.
+    /// Its next batches can be pipelined safely, because the source knows the producer and rejects batches
+    /// that arrive out of order.
     expected: Option<Producer>,
     /// The id and epoch of each producer whose sequence numbers the source rejects.
     refused: BTreeSet<(i64, i16)>,
@@ -115,8 +117,9 @@ impl SourceLog {
         self.expected = None;
     }
 
-    /// Records batches of the source's log. The calls together must cover the log from `from` to its end, in
-    /// order.
+    /// Scans batches read from the source's log for the last batch that the mirror wrote under its own
+    /// producer id. The batches may be passed in several calls, which together must cover the log from `from`
+    /// to its end, in order.
     pub fn note_batches(&mut self, from: i64, batches: &[u8]) {
         self.seen_from = self.seen_from.min(from);
         for batch in Batches::new(batches).flatten() {
@@ -138,9 +141,10 @@ impl SourceLog {
         self.end = offset.saturating_add(1);
     }
 
-    /// Records that the source rejected a batch's sequence number although no other leader wrote. The source
-    /// has either expired the producer or kept it longer than this cluster did. The producer's records are
-    /// then written under another producer id. Returns false if the producer was already rejected.
+    /// Records that the source rejected a batch's sequence number, although no other leader of this partition
+    /// wrote to the source. The source has either expired the producer's state or kept it longer than this
+    /// cluster did. From now on, the producer's records are written back under another producer id. Returns
+    /// false if this was already recorded for the producer.
     pub fn note_refused(&mut self, batch: &Outgoing) -> bool {
         self.refused.insert((batch.header.producer_id, batch.header.producer_epoch))
     }
@@ -164,7 +168,8 @@ impl SourceLog {
         let next = match runs.peek() {
             Some(Err(_)) => return runs.next().transpose().map(|_| None).map_err(WriteBackError::from),
             Some(Ok(run)) => run.offsets.start,
-            // Only empty batches were read. More records may follow them.
+            // The slice has only batches without records. The gap to fill ends after the last of them,
+            // because more records may follow.
             None => {
                 Batches::new(piece.batches).flatten().last().map_or(piece.end, |it| it.header.next_offset())
             }
@@ -190,8 +195,8 @@ impl SourceLog {
     fn produce<'a>(&self, runs: impl Iterator<Item = Run<'a>>) -> Result<Option<Step>, WriteBackError> {
         let (mut batches, mut own) = (Vec::<Outgoing>::new(), self.own);
         let (mut expected, mut is_one_sequence) = (self.expected, true);
-        // After an interruption the first batch is sent alone, so that the source reports the reason for a
-        // rejection.
+        // When write-back starts or resumes, send the first batch alone. If the source rejects it, the
+        // response then gives the reason.
         let most = if self.expected.is_some() { MAX_BATCHES } else { 1 };
         for run in runs.take_while(|run| run.kind == RunKind::Visible).take(most) {
             let producer = self.original_producer(&run);
@@ -238,7 +243,8 @@ impl SourceLog {
         Ok(Some(Step::Abort { batches, marker }))
     }
 
-    /// Returns the batch's original producer, if the source can accept the batch under that producer id.
+    /// Returns the producer id, epoch and sequence with which a client wrote a local batch, if the batch can
+    /// be written back to the source with the same ones.
     fn original_producer(&self, run: &Run<'_>) -> Option<Producer> {
         let header = &run.batch.header;
         let (id, epoch, sequence) = (header.producer_id, header.producer_epoch, header.base_sequence);
@@ -246,9 +252,9 @@ impl SourceLog {
         (is_fit && !self.refused.contains(&(id, epoch))).then_some(Producer { id, epoch, sequence })
     }
 
-    /// Returns the producer id, epoch and sequence under which the mirror itself writes a batch at `offset`.
-    /// `last` is the mirror's previous batch at the source. If that batch has to be found first, returns
-    /// `Err` with the offset from which to read the source's log.
+    /// Returns the producer id, epoch and sequence for a batch at `offset` that is written back under the
+    /// mirror's own producer id. `last` is the previous such batch at the source. If `last` is not known yet,
+    /// returns `Err` with the offset from which to search the source's log for it.
     fn own_producer(&self, last: Option<BatchHeader>, offset: i64) -> Result<Producer, i64> {
         let reach = (offset - OWN_PRODUCER_REACH).max(0);
         let is_usable =

@@ -44,7 +44,7 @@ const SOURCE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a transaction that cannot stay open across a cutover keeps delaying the cutover after it was last
 /// seen. A producer with short transactions is not seen by every check.
 const FINDING_LIFETIME: Duration = Duration::from_secs(3);
-/// Age in milliseconds at which a transaction that is being ended delays a cutover.
+/// Time in milliseconds after which a commit or abort that has not completed delays a cutover.
 const SLOW_END_MS: i64 = 2_000;
 /// Timeout of one attempt to complete the commits whose outcome at the source is unknown.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -54,7 +54,8 @@ const OVERDUE_MS: i64 = 15_000;
 
 struct Carrier {
     link: Arc<CoordinatorLink>,
-    /// Why a cutover attempt would fail, and when that reason was last seen.
+    /// The status message about the open transactions that would make a cutover attempt fail, and when they
+    /// were last seen.
     finding: Option<(String, Instant)>,
     source_asked: Option<Instant>,
     /// The partitions and log end offsets that were checked in the current phase of this cutover attempt.
@@ -100,7 +101,8 @@ async fn recover_commits(link: &CoordinatorLink) {
         let mut in_doubt = slow_ends(link, 0);
         in_doubt.retain(|(_, is_in_doubt)| *is_in_doubt);
         let attempts: Vec<_> = in_doubt.iter().map(|(id, _)| link.recover_commit(id)).collect();
-        // Failures are retried, and are reported once they persist.
+        // Ignore the results. The next iteration retries a failed commit, and the mirror's status reports a
+        // commit whose outcome stays unknown.
         let _ = timeout(RECOVERY_TIMEOUT, join_all(attempts)).await;
         if link.stage().accepts_source_state() {
             let _ = timeout(RECOVERY_TIMEOUT, link.follow_anchors(link.anchored_ids(Some(0)))).await;
@@ -138,8 +140,8 @@ impl Carrier {
         }
         self.report(plan, Some("open transactions are being checked".to_owned()));
         loop {
-            // Limit the wait, so that commits with an unknown outcome are reported even if the source is
-            // unresponsive.
+            // Time out the check of open transactions. Otherwise an unresponsive source would hold up the
+            // status report, which lists the commits whose outcome is unknown.
             let limit = if plan.phase == Phase::Following { SOURCE_INTERVAL } else { Duration::MAX };
             let unfinished =
                 timeout(limit, self.check(plan)).await.ok().and_then(Result::err).map(|why| why.reason);
@@ -208,7 +210,7 @@ impl Carrier {
         }
         if !decided.is_empty() {
             report.waits_for.push(format!(
-                "the markers of these transactional ids are not written yet: {}",
+                "waiting for the commit or abort markers of these transactional ids: {}",
                 names(&decided)
             ));
         }
@@ -239,8 +241,9 @@ impl Carrier {
             return Ok(());
         }
         let here = link.open_here().await?;
-        // Outside `Holding`, transactions can begin and end at the source between two requests, so the
-        // source's list of open transactions proves nothing about a partition.
+        // Check partitions against the source's list of open transactions only in the cutover's `Holding`
+        // phase. In earlier phases, transactions can begin and end at the source between two requests, so the
+        // list proves nothing about a partition.
         let is_final = plan.phase == Phase::Holding && !plan.without_source;
         let mut source = if is_final { Some(link.open_at_source().await) } else { None };
         let listed = source.as_ref().and_then(|source| source.as_ref().ok()?.as_deref());
@@ -251,7 +254,8 @@ impl Carrier {
             let at_source = source_index.as_ref().map(|source| source.get(topic, index));
             match check_transactions(producers, here_index.get(topic, index), at_source) {
                 Ok(mut placeholders) => {
-                    // Only the source can confirm that a transaction without records here is still open.
+                    // This transaction has no records in the local log, so only the source can confirm that
+                    // it is still open. If the request to the source failed, the check must be repeated.
                     if let Some(Err(error)) = &source
                         && placeholders.iter().any(|one| one.kind == PlaceholderKind::Empty)
                     {
@@ -266,7 +270,8 @@ impl Carrier {
                     }
                 }
                 Err(found) => {
-                    // A transaction may have ended between the snapshot and the coordinator's response.
+                    // Read the log's producers again. A transaction that ended after the first read is no
+                    // longer known to its coordinator, but does not block the cutover.
                     let now = log_producers(&slot.replica);
                     let remains =
                         |blocker: &Blocker| !matches!(blocker, Blocker::Direct(one) if !now.contains(one));
@@ -289,7 +294,8 @@ impl Carrier {
         Ok(())
     }
 
-    /// Describes the transactions that cannot stay open across the cutover, if there are any.
+    /// Returns a status message that names the transactions that cannot stay open across the cutover, or
+    /// `None` if there are none.
     async fn explain(
         &self,
         blockers: &[Blocker],
@@ -313,7 +319,8 @@ impl Carrier {
             };
         }
         if !direct.is_empty() {
-            // The status shows one broker's message, so it also names the transactions in other brokers' partitions.
+            // The mirror's status shows the message of only one broker, so also name the blocking
+            // transactions in partitions that other brokers lead.
             let is_mirrored = |one: &&OpenTransaction| {
                 one.partitions.keys().any(|name| self.link.topic(&image, name).is_some())
             };
@@ -328,8 +335,8 @@ impl Carrier {
         }
         if !direct.is_empty() {
             return Some(format!(
-                "cutover cannot carry the open transactions of producers that are connected to the source: {}. Point them at \
-                 this cluster, or stop them",
+                "cutover cannot carry over the open transactions of producers that are connected directly to the \
+                 source: {}. Point those producers at this cluster, or stop them",
                 first_few(&direct)
             ));
         }

@@ -83,9 +83,11 @@ struct Follower {
     /// The persistent error that keeps offsets from being mirrored.
     refusal: Option<String>,
     surveyed: Option<Instant>,
-    /// The coordinator partitions that are ready for the current phase of this cutover or failback attempt.
+    /// The partitions of the internal offsets and transaction state topics for which this broker has finished
+    /// the work of the current cutover or failback phase.
     ready: Option<Vec<ReadyPartition>>,
-    /// The message that names long transactions, and when they were last seen.
+    /// The status message about long-running transactions that would make a failback fail, and when they were
+    /// last seen.
     long_transactions: Option<(String, Instant)>,
 }
 
@@ -245,15 +247,16 @@ impl Follower {
         keep_first_error(&mut followed, self.shares.follow(&self.link, &groups, false).await);
         if self.is_survey_due(SURVEY_INTERVAL) {
             self.groups_with_source_members = self.link.survey_members(&groups).await?;
-            // Ignore errors. A cutover repeats this sync and reports its failure. Only a cutover without the
-            // source depends on the result of this earlier sync.
+            // Ignore a failure to sync transactional ids. A normal cutover syncs them again and reports any
+            // failure. Only a cutover with `--without-source` relies on this periodic sync.
             let _ = self.link.follow_transactional_ids(Stage::Following).await;
         }
         followed.and(groups.complete)
     }
 
-    /// Does the work of a cutover or failback phase. The result is valid for the coordinator partitions that
-    /// were loaded before it began, until their leader epochs change.
+    /// Prepares this broker's coordinators for the next phase of a cutover or failback. They count as ready
+    /// only for the internal topic partitions that were loaded before this call, and only until the leader
+    /// epochs of those partitions change.
     async fn get_ready(&mut self, plan: &MirrorPlan, stage: Stage) -> Result<(), Unfinished> {
         let link = self.link.clone();
         let coordinators = &link.relay.coordinators;
@@ -293,8 +296,9 @@ impl Follower {
         Ok(())
     }
 
-    /// Succeeds when no transaction delays the failback. Other brokers' transactions count too, because they may still commit
-    /// offsets here. A broker that does not respond reports its own transactions.
+    /// Succeeds if no open transaction delays the failback. Transactions that other brokers coordinate count
+    /// too, because they may still commit offsets to this broker's groups. A broker that does not respond is
+    /// ignored, because it reports its own transactions.
     async fn check_transactions_ended(&self) -> Result<(), Unfinished> {
         let (link, image) = (&self.link, self.link.image());
         let mut ids = link.ids_delaying_failback(|_| true);
@@ -311,7 +315,8 @@ impl Follower {
         }
     }
 
-    /// Does the periodic work after cutover.
+    /// Does the periodic work for groups and transactions after cutover, while this cluster serves the
+    /// clients.
     async fn serve(&mut self, plan: &MirrorPlan) -> Result<(), Unfinished> {
         let link = self.link.clone();
         let coordinators = &link.relay.coordinators;

@@ -56,7 +56,7 @@ pub struct Group {
 /// A member of a group at the source.
 pub struct Member {
     pub id: String,
-    /// Whether the member is, or was, connected through this cluster.
+    /// Whether the member joined the source's group through this cluster's proxy, rather than directly.
     pub is_proxied: bool,
     pub protocol: Protocol,
 }
@@ -69,7 +69,8 @@ pub enum Protocol {
     Streams,
 }
 
-/// Keeps the first error, unless a later one is the first that needs user action.
+/// Stores the error of `next` in `kept`, unless `kept` already has an error. An error that needs user action
+/// replaces an error that does not.
 pub fn keep_first_error(kept: &mut Result<(), Unfinished>, next: Result<(), Unfinished>) {
     if let Err(next) = next
         && kept.as_ref().err().is_none_or(|kept| next.needs_user_action && !kept.needs_user_action)
@@ -148,8 +149,9 @@ impl CoordinatorLink {
         Ok(found)
     }
 
-    /// Handles a group that the source's ListGroups omits: forgets the group if it has no offsets at the
-    /// source, and warns if it has.
+    /// Handles a group that the source's ListGroups response omits. If the group has no offsets at the
+    /// source, the mirror stops tracking it. Otherwise the mirror's status may warn that a wildcard can miss
+    /// idle groups.
     fn track_unlisted(&self, group_id: &str, theirs: &SourceOffsets) {
         let mut unlisted = self.unlisted.lock();
         if theirs.values().all(|there| there.error.is_none() && there.offset < 0) {
@@ -158,7 +160,8 @@ impl CoordinatorLink {
         }
         let sightings = unlisted.entry(group_id.to_owned()).or_default();
         *sightings = sightings.saturating_add(1);
-        // Do not warn the first time, because the group may have been created just after ListGroups.
+        // Warn only when the group is missing from ListGroups for the second time. The first time, it may
+        // have been created just after that request.
         if *sightings > 1 && self.mirror.plan().groups.has_wildcard() {
             let message = format!(
                 "the source has offsets for group {group_id} but does not list it, so a wildcard may miss other idle groups: \
@@ -252,9 +255,11 @@ impl CoordinatorLink {
         Ok(answers)
     }
 
-    /// Copies the source's committed offsets to the local groups. During cutover, `follower` is `None` and
-    /// all offsets are copied unchanged. At that point, offsets may be pending only in transactions that stay
-    /// open across the cutover.
+    /// Copies the source's committed offsets to the local groups.
+    ///
+    /// Before cutover, `follower` limits the changes to those that are safe if the source is lost. During
+    /// cutover, `follower` is `None` and all offsets are copied unchanged. The copy then fails on an
+    /// uncommitted transactional offset, unless its transaction stays open across the cutover.
     pub async fn follow_offsets(
         &self,
         groups: &Groups,
@@ -344,8 +349,8 @@ impl CoordinatorLink {
         Ok(same.collect())
     }
 
-    /// Removes members that the source has dropped from the local group copies. Returns the groups that have
-    /// members connected directly to the source.
+    /// Updates the local copies of the source's groups by removing members that have left at the source.
+    /// Returns the groups that have members connected directly to the source.
     pub async fn survey_members(&self, groups: &Groups) -> Result<Vec<String>, Unfinished> {
         let mut groups_with_source_members = Vec::new();
         for (broker, groups) in &groups.by_broker {

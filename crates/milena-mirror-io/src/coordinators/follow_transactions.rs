@@ -32,7 +32,7 @@ const IDS_AT_A_TIME: usize = 500;
 /// A version of EndTxn that every source supports.
 const PROBE_VERSION: i16 = 0;
 
-/// The local producer of each id, read before the request to the source.
+/// The producer id and epoch of each transactional id in this cluster, read before the source is queried.
 type Producers = BTreeMap<Arc<str>, Producer>;
 /// The local transactions that involve the source, read before the request to the source.
 type OpenTransactions = BTreeMap<Arc<str>, Transaction>;
@@ -65,11 +65,13 @@ impl CoordinatorLink {
         match open.iter().find(|(_, transaction)| is_being_ended(transaction)) {
             _ if stage == Stage::Following => {}
             Some((id, _)) => {
-                return Err(Unfinished::because(format!("the transaction of {id} is being ended")));
+                return Err(Unfinished::because(format!(
+                    "transactional id {id} is still committing or aborting"
+                )));
             }
             None if is_in_flight => {
                 return Err(Unfinished::because(
-                    "waiting for the source to respond to a transactional producer",
+                    "waiting for the source to respond to a proxied transaction request",
                 ));
             }
             None => {}
@@ -94,8 +96,9 @@ impl CoordinatorLink {
             };
             let mut ids: Vec<_> =
                 listed.transaction_states.into_iter().map(|one| one.transactional_id).collect();
-            // In `Holding`, skip open transactions. The partition leaders check them, because the mirror
-            // stores no more of the source's markers in that phase.
+            // In the cutover's `Holding` phase, skip the ids that have an open transaction. The mirror stores
+            // no more transaction markers from the source in that phase, so the partition leaders check those
+            // transactions instead.
             ids.retain(|id| match open.contains_key(id.as_str()) {
                 true => stage != Stage::Holding,
                 false => here.contains_key(id.as_str()) || (takes_over && is_new_here(id)),
@@ -133,10 +136,12 @@ impl CoordinatorLink {
                 keep_first_error(&mut outcome, self.follow_outcome(id, transaction, producer, state).await);
                 continue;
             }
-            // The cutover must wait, or else the markers would reach the source's partitions after their
-            // final end offsets were read.
+            // The source has not written this transaction's markers yet. The cutover must wait, or else the
+            // markers would reach the source's partitions after their final end offsets were read.
             if known == Some(producer) && state.is_some_and(State::is_ending) {
-                outcome = Err(Unfinished::because(format!("the source is ending the transaction of {id}")));
+                outcome = Err(Unfinished::because(format!(
+                    "transactional id {id} is still committing or aborting at the source"
+                )));
             }
             let producer = match ProducerAction::of(known, producer, stage == Stage::Holding) {
                 ProducerAction::Adopt if producer.epoch >= 0 => producer,
@@ -177,9 +182,9 @@ impl CoordinatorLink {
             Ok(Some(ResponseError::InvalidProducerEpoch)) => {
                 self.replace(adoption(id, Producer { id: new_producer_id(), epoch: 0 }), Some(producer)).await
             }
-            Ok(Some(ResponseError::ConcurrentTransactions)) => {
-                Err(Unfinished::because(format!("the source is ending the transaction of {id}")))
-            }
+            Ok(Some(ResponseError::ConcurrentTransactions)) => Err(Unfinished::because(format!(
+                "transactional id {id} is still committing or aborting at the source"
+            ))),
             other => {
                 self.forget_coordinator(CoordinatorKind::Transaction, id);
                 Ok(check(other?.map_or(0, |error| error.code()), id)?)
@@ -202,7 +207,8 @@ impl CoordinatorLink {
             || (partitions.contains_key(OFFSETS_TOPIC) && self.owns(image, CoordinatorKind::Transaction, id))
     }
 
-    /// Returns the sorted ids of this broker's transactions that delay a failback and match `filter`.
+    /// Returns the sorted transactional ids that this broker coordinates, whose transaction delays a failback
+    /// and matches `filter`.
     pub fn ids_delaying_failback(&self, filter: impl Fn(&Transaction) -> bool) -> Vec<Arc<str>> {
         let (image, mut ids) = (self.image(), Vec::new());
         self.relay.coordinators.transactions.act_on_each(&mut |here, _, _| {

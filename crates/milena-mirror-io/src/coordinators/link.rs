@@ -52,17 +52,20 @@ pub struct CoordinatorLink {
     pub mirror: Arc<Mirror>,
     /// The source's latest listing of the groups that this broker coordinates locally.
     pub listed: Mutex<BTreeMap<String, ListedGroup>>,
-    /// Groups that the source no longer lists but that may still have offsets there, each with the number of
-    /// comparisons that found offsets. Azure Event Hubs lists only groups that have members.
+    /// Groups that the source's ListGroups omits but that may still have offsets there, as on Azure Event
+    /// Hubs, which lists only groups with members. The value counts how often the mirror has found offsets
+    /// for the group.
     pub unlisted: Mutex<BTreeMap<String, u8>>,
     /// Number of transaction requests that may have reached the source but are not in the local log yet.
     pub transactions_in_flight: AtomicUsize,
     /// Transactional ids whose transaction a task is ending.
     pub ending: Mutex<HashSet<String>>,
-    /// The tokens of the transactions that only the user can resolve, by transactional id. A new
-    /// coordinator finds them again when it retries the commits.
+    /// Commits whose outcome at the source is unknown and that only the user can resolve: the producer id and
+    /// epoch, by transactional id. This is not persisted, because a new coordinator finds these commits again
+    /// when it retries them.
     pub unknown_outcomes: Mutex<BTreeMap<Arc<str>, String>>,
-    /// The number of the last failback attempt in which this broker began to write offsets to the source.
+    /// The number of the last failback attempt in which this broker began to write group offsets to the
+    /// source. From then on, that attempt admits no more transactional offset commits.
     pub offsets_frozen_in: AtomicI64,
     coordinators: Mutex<HashMap<(CoordinatorKind, String), i32>>,
     idle: Mutex<HashMap<i32, Vec<Connection>>>,
@@ -227,8 +230,9 @@ impl CoordinatorLink {
         }
     }
 
-    /// Reports an authorization error in the mirror's status, and returns whether `code` is one. Clients
-    /// would otherwise blame their own ACLs.
+    /// Returns whether `code` is an authorization error, and if so reports it in the mirror's status. Without
+    /// the report, users would suspect their client's ACLs, although the source denied the mirror's
+    /// principal.
     fn report_if_unauthorized(&self, code: i16, key: &str) -> bool {
         let lacks = [
             (ResponseError::GroupAuthorizationFailed, "group"),
@@ -273,8 +277,8 @@ impl CoordinatorLink {
     }
 
     /// Applies a result from the source to a local group, and waits until the change is committed. Nothing is
-    /// applied after cutover. The mirroring stage is read under the coordinator's lock, so the change can
-    /// never be applied after a request that this cluster has handled itself.
+    /// applied after cutover. Whether the cutover has happened is checked under the coordinator's lock, so a
+    /// late result from the source cannot overwrite a request that this cluster has since handled itself.
     pub fn change_group<'a>(
         &'a self,
         group_id: &'a str,

@@ -29,7 +29,8 @@ use super::{
     text,
 };
 
-/// The JoinGroup version for older clients, which would not understand the responses of newer versions.
+/// The JoinGroup version that is sent to the source on behalf of older clients, which would not understand
+/// the responses of newer versions.
 const PLAIN_JOIN: i16 = 3;
 /// The first JoinGroup version with static membership. An older source treats static members as dynamic ones.
 const STATIC_JOIN: i16 = 5;
@@ -94,7 +95,8 @@ impl CoordinatorProxy {
         let mut request = asked.clone();
         request.group_instance_id.take_if(|_| call.version::<SyncGroupRequest>(i16::MAX) < STATIC_MEMBER);
         call.response_timeout = REBALANCE_TIMEOUT;
-        // The newest version requires the protocol type and name, which an older client does not send.
+        // The newest SyncGroup version requires the protocol type and name. Use an older version if the
+        // client did not send them.
         let newest = if asked.protocol_type.is_some() { i16::MAX } else { STATIC_MEMBER };
         let answer = call.ask(&request, newest).await?;
         call.check(answer.error_code)?;
@@ -355,8 +357,8 @@ pub async fn leave_consumer_group(
 }
 
 impl CoordinatorLink {
-    /// Records the source's response to a member in the local copy of the group, and writes the copy to the
-    /// log.
+    /// Applies the response that the source sent to a group member to the local copy of that group, and
+    /// persists the copy in `__consumer_offsets`.
     pub async fn copy_members(&self, group_id: &str, told: SourceResponse) -> Result<(), NotProxied> {
         let gathers = matches!(told, SourceResponse::Joined(_) | SourceResponse::Assigned { .. });
         self.change_group(
@@ -375,8 +377,8 @@ impl CoordinatorLink {
                 group_id,
                 Box::new(|coordinator, token, now_ms, effects| match coordinator.is_copy(group_id) {
                     true => coordinator.write_copy(group_id, token, now_ms, effects),
-                    // The local copy of the source's group is gone, because the coordinator was reloaded
-                    // during the delay.
+                    // The coordinator was reloaded during `WRITE_DELAY` and lost its copy of the source's
+                    // group. `NOT_COORDINATOR` makes the member retry.
                     false => effects.replies.push((token, Response::Copied(Err(Error::NotCoordinator)))),
                 }),
             )
@@ -393,7 +395,8 @@ impl CoordinatorLink {
             .unwrap_or_default()
     }
 
-    /// Returns the local id of a source topic. The two ids differ only for a few topics.
+    /// Converts a topic id of the source to the id of the local topic that mirrors it. For most topics, the
+    /// ids are equal.
     fn own_topic_id(&self, image: &ClusterImage, source_id: Uuid) -> Uuid {
         if image.topic_by_id(source_id).is_some() {
             return source_id;

@@ -57,7 +57,7 @@ pub struct InTransaction<'a> {
     pub id: &'a str,
     /// The producer id and epoch.
     pub producer: Producer,
-    /// The proof that the transaction is still open, which the local append checks.
+    /// The check with which the append to the local offsets topic ensures that the transaction is still open.
     pub guard: Guard,
     /// The version of the client's request.
     pub version: i16,
@@ -114,7 +114,9 @@ impl CoordinatorProxy {
                     return Err(ResponseError::PolicyViolation.into());
                 }
                 Some(transaction) => {
-                    // An old source cannot fence a former member, so the local copy of the group does it.
+                    // Before TxnOffsetCommit v3, the request does not identify the member, so the source
+                    // cannot reject a member that has left the group. Validate the member against the local
+                    // copy of the group instead.
                     if call.version::<TxnOffsetCommitRequest>(i16::MAX) < FENCED_TXN_COMMIT {
                         validate().await??;
                     }
@@ -134,20 +136,21 @@ impl CoordinatorProxy {
         }
         let is_taken = |topic: &CommitTopic| topic.topic_id.is_none() && !topic.partitions.is_empty();
         if let Some(code) = codes.values().next().filter(|_| !taken.topics.iter().any(is_taken)) {
-            // The source may have rejected the member itself, so its offsets for local topics are rejected
-            // too.
+            // The source accepted none of the offsets, possibly because it rejects the group member itself.
+            // So also reject the request's offsets for topics that are not mirrored.
             if taken.topics.iter().any(|topic| !topic.partitions.is_empty()) {
                 return Err(NotProxied::Failed(*code));
             }
             return Ok(codes);
         }
-        // The local log would reject a write by a fenced producer, and a rejected write fails all of the
-        // coordinator's later writes.
+        // Do not write the offsets of a fenced producer. The local offsets log would reject the write, and
+        // that would also fail all of the coordinator's later writes.
         if let Some(InTransaction { producer, .. }) = transaction
             && let Some(partition) = groups.replica_of(group_id)
             && partition.check_producer(producer, None).is_err()
         {
-            // The next periodic comparison with the source copies the offsets that the source accepted.
+            // The offsets that the source accepted are not lost: the next periodic sync copies them to this
+            // cluster.
             let has_own = mirrored.topics.len() < asked.topics.len();
             return if has_own { Err(Error::InvalidProducerEpoch.into()) } else { Ok(codes) };
         }
@@ -162,8 +165,9 @@ impl CoordinatorProxy {
         Ok(codes)
     }
 
-    /// Commits the offsets of an open transaction that a failback is waiting for. Returns `None` if no
-    /// failback is in progress, or if the failback has begun to write offsets to the source.
+    /// Handles TxnOffsetCommit locally during a failback, so that an open transaction that the failback waits
+    /// for can finish. Returns `None` if no failback is in progress, or if the failback has already begun to
+    /// write group offsets to the source.
     async fn commit_during_failback(
         &self,
         asked: &CommitRequest,
@@ -180,8 +184,9 @@ impl CoordinatorProxy {
             return Ok(None);
         }
         let mut is_admitted = false;
-        // The failback reads offsets under the same lock, so it either sees this commit or has already
-        // blocked it.
+        // The failback reads the group's offsets under the same coordinator lock. So either it writes this
+        // commit back to the source, or it has already set `offsets_frozen_in` and the commit is not
+        // admitted.
         let committed = groups.ask(group_id, |here, token, now_ms, effects| {
             let (image, frozen_in) = (link.image(), link.offsets_frozen_in.load(Ordering::SeqCst));
             let plan = image.mirrors.get(&*link.mirror.name);
@@ -206,16 +211,16 @@ impl CoordinatorProxy {
     ) -> Result<Vec<FetchedTopic>, NotProxied> {
         let link = self.route(CoordinatorKind::Group, group_id).await?;
         let (image, plan) = (link.image(), link.mirror.plan());
-        // A member may be assigned a topic just before it exists locally. Without its offset, the member
-        // would reset its position.
+        // The source may assign a topic to a group member just before the mirror creates it locally. Fetch
+        // that topic's offsets from the source too, or else the member would apply `auto.offset.reset`.
         let is_mirrored = |name: &str| match image.topic(name) {
             Some(_) => link.topic(&image, name).is_some(),
             None => selects_topic(&plan, name),
         };
         let mirrored: Option<Vec<FetchTopic>> =
             topics.map(|topics| topics.iter().filter(|topic| is_mirrored(&topic.name)).cloned().collect());
-        // Read the local offsets first: a transaction that ends here in the meantime has ended at the source
-        // too.
+        // Read the local offsets before the source's. If a transaction ends here between the two reads, it
+        // has ended at the source too, so the source's response reflects it.
         let found = self.coordinators.groups.with(group_id, |here, _, _| match topics {
             Some(topics) => here.fetch(group_id, topics, stable),
             None => here.fetch_all(group_id, stable),

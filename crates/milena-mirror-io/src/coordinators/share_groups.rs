@@ -52,7 +52,7 @@ const SET_ON_GROUP: i8 = 8;
 
 /// A share group that the source lists.
 pub struct SourceShareGroup {
-    /// Its coordinator at the source.
+    /// Id of the source broker that coordinates the group.
     pub broker: i32,
     /// Whether it has members at the source.
     pub has_members: bool,
@@ -71,7 +71,8 @@ struct FollowedGroup {
 }
 
 impl ShareGroups {
-    /// Copies the start offsets of all listed share groups. Configs are copied once, and again if `is_cutover` is set.
+    /// Copies the start offsets of the source's share groups to this cluster. A group's configs are copied
+    /// only the first time, and again if `is_cutover` is set.
     pub async fn follow(
         &mut self,
         link: &CoordinatorLink,
@@ -100,8 +101,9 @@ impl ShareGroups {
             let gaps =
                 followed.gaps.iter().map(|((topic, index), offset)| format!("{topic}-{index}: {offset}"));
             let message = format!(
-                "The share group may skip records that it has not processed at the source, where it starts at {}: stop its \
-                 consumers here and delete the group here, so that the mirror copies these offsets",
+                "The share group may skip records, because its start offsets here are ahead of those at the \
+                 source ({}): stop its consumers here and delete the group here, so that the mirror copies \
+                 the source's offsets",
                 first_few(gaps)
             );
             Blocker::new("ShareGroupSkipsRecords", &format!("group/{id}"), message)
@@ -133,7 +135,9 @@ impl CoordinatorLink {
         broker: i32,
         followed: &mut FollowedGroup,
     ) -> Result<(), Unfinished> {
-        let unsupported = || cannot_copy(id, "the source cannot describe them. Upgrade it to Kafka 4.1");
+        let unsupported = || {
+            cannot_copy(id, "the source cannot describe share group offsets. Upgrade the source to Kafka 4.1")
+        };
         let mut source = self.source_start_offsets(broker, id).await?.ok_or_else(unsupported)?;
         if !followed.has_configs {
             self.copy_delivery_configs(broker, id).await?;
@@ -144,7 +148,10 @@ impl CoordinatorLink {
             return Ok(());
         }
         if self.relay.node.feature_level(SHARE_VERSION) == 0 {
-            return Err(cannot_copy(id, "share.version is 0 on this cluster. Raise it"));
+            return Err(cannot_copy(
+                id,
+                "share groups are disabled on this cluster. Raise share.version above 0",
+            ));
         }
         let topics: BTreeSet<&str> = source.keys().map(|(topic, _)| &**topic).collect();
         let same = self.same_topics(topics).await?;
@@ -152,8 +159,8 @@ impl CoordinatorLink {
         let (local, has_members) = self.local_start_offsets(id).await?;
         let places: Vec<TopicPartition> = source.keys().cloned().collect();
         let ends = log_ends(&self.relay.coordinators, places.iter()).await;
-        // If the local log end offset is unknown, the start offset is capped at 0. That may deliver records
-        // again, but skips none.
+        // A copied start offset is capped at the local log end offset, or at 0 if that is unknown. The share
+        // group may then receive records again, but skips none.
         let log_end = |place: &TopicPartition| ends.get(place).copied().unwrap_or(0);
         let found = followed.offsets.compare((&local, &source), has_members, &log_end);
         followed.gaps = found.gaps;
@@ -164,7 +171,8 @@ impl CoordinatorLink {
         Ok(())
     }
 
-    /// Copies the delivery configs that the group sets at the source and not here. A source that denies the request is ignored.
+    /// Copies the share group's [`DELIVERY_CONFIGS`] that are set at the source but not in this cluster. Does
+    /// nothing if the source denies the DescribeConfigs request.
     async fn copy_delivery_configs(&self, broker: i32, id: &str) -> Result<(), Unfinished> {
         let resource = DescribeConfigsResource::default()
             .with_resource_type(GROUP)
@@ -263,7 +271,10 @@ impl CoordinatorLink {
         match altered.await {
             Ok(Response::ShareOffsets(Ok(failures))) if failures.is_empty() => Ok(()),
             Ok(Response::ShareOffsets(Err(refusal))) if refusal.error == Error::GroupIdNotFound => {
-                Err(cannot_copy(id, "a group of another type has that name here. Delete it"))
+                Err(cannot_copy(
+                    id,
+                    "this cluster has a group of another type with the same id. Delete that group",
+                ))
             }
             _ => Err(Unfinished::because(format!("the offsets of share group {id} are being written"))),
         }
@@ -272,7 +283,7 @@ impl CoordinatorLink {
     /// Returns the local start offsets that are ahead of the source's.
     async fn share_offsets_to_write_back(&self, broker: i32, id: &str) -> Result<StartOffsets, Unfinished> {
         let (mut local, _) = self.local_start_offsets(id).await?;
-        // Consumers cannot move to a source that has no share groups.
+        // The source does not support share groups, so there are no start offsets to write back.
         let Some(source) = self.source_start_offsets(broker, id).await? else {
             return Ok(StartOffsets::new());
         };
@@ -302,7 +313,8 @@ impl CoordinatorLink {
                 && groups.shares.get(id).is_none_or(|listed| !listed.has_members)
         });
         for id in &ids {
-            // The cached coordinator may be stale, and nothing else would notice.
+            // Look up the group's coordinator at the source again, because no other request would detect that
+            // the cached one is stale.
             self.forget_coordinator(CoordinatorKind::Group, id);
             let broker = self.find_coordinator(CoordinatorKind::Group, id).await?;
             let mut topics = BTreeMap::<Arc<str>, Vec<_>>::new();

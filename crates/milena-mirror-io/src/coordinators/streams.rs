@@ -1,5 +1,6 @@
-//! Proxies Streams groups. Tasks are the same in both clusters, so requests and responses are not translated.
-//! No local copy of the group is kept: its members rejoin after cutover and resume from its offsets.
+//! Proxies the requests of Kafka Streams groups to the source. Streams task ids are the same in both
+//! clusters, so requests and responses need no translation. This cluster keeps no copy of the group's
+//! membership: the members rejoin after cutover and resume from the mirrored offsets.
 
 use kafka_protocol::protocol::StrBytes;
 use milena_admin::Connection;

@@ -93,8 +93,8 @@ impl CoordinatorProxy {
         let counted = self.admit_ending(&asked.id).await?;
         let link = &counted.0;
         let timeout_ms = asked.timeout_ms.ok_or(ResponseError::UnsupportedVersion)?;
-        // Resolve a commit with an unknown outcome first, because the new producer epoch would erase that
-        // outcome at the source.
+        // If the outcome of this id's last commit is unknown, resolve it first. InitProducerId bumps the
+        // producer epoch, after which the source no longer shows whether it committed.
         let ending = link.lock_ending(&asked.id)?;
         link.resolve_commit(&ending).await?;
         link.prepare_init(&ending, &asked.id, asked.producer).await?;
@@ -107,8 +107,9 @@ impl CoordinatorProxy {
             Some(producer) if call.version::<InitProducerIdRequest>(version) >= RESUMING_INIT => {
                 (request.producer_id, request.producer_epoch) = (producer.id.into(), producer.epoch);
             }
-            // An old source would give the next epoch even to a fenced producer, so first check whether the
-            // producer is fenced.
+            // Before InitProducerId v3, the request does not carry the current epoch, so the source would
+            // give the next epoch even to a fenced producer. First check with EndTxn whether the producer is
+            // fenced.
             Some(producer) => {
                 let code = call.ask(&probe(&asked.id, producer), PLAIN_END).await?.error_code;
                 if code != Error::InvalidTxnState.code() {
@@ -132,8 +133,8 @@ impl CoordinatorProxy {
     pub async fn add(&self, version: i16, asked: &Add, group_id: Option<&str>) -> Result<(), NotProxied> {
         self.check_partitions(asked)?;
         let (id, deadline) = (asked.id.as_str(), Instant::now() + MAX_HOLD);
-        // Do not hold this request until the failback ends. The failback waits for this transaction to end,
-        // so the two would wait for each other.
+        // During a failback, handle the request of an open transaction locally instead of delaying it. The
+        // failback waits for the transaction to end, so a delay would deadlock.
         if let Some((Stage::Returning, Some(link))) = self.stage_of(CoordinatorKind::Transaction, id)
             && link.look_up(id).await?.is_some_and(|here| link.is_open_at_source(&here, asked.producer))
         {
@@ -178,7 +179,8 @@ impl CoordinatorProxy {
             let mut call = link.call(CoordinatorKind::Transaction, id).await?;
             add_partitions(&mut call, version, asked, topics).await?;
         } else if open.is_none() {
-            // The group's coordinator sends the request to the source, once the transaction is open locally.
+            // The request adds only the offsets topic, so handle it locally. Once the transaction is open
+            // here, the group's coordinator sends AddOffsetsToTxn to the source.
             return Err(NotProxied::Here);
         }
         if known != Some(asked.producer) {
@@ -232,7 +234,8 @@ impl CoordinatorProxy {
             return Err(NotProxied::Here);
         }
         let (counted, asked) = (self.admit_ending(&asked.id).await?, asked.clone());
-        // Spawn a task, so that the source's decision is recorded locally even if the client disconnects.
+        // Spawn a task, so that the transaction's outcome at the source is recorded locally even if the
+        // client disconnects.
         tokio::spawn(async move { counted.0.end(version, asked).await }).await.unwrap_or(Err(UNAVAILABLE))
     }
 
@@ -266,8 +269,9 @@ impl PartitionRelay for CoordinatorProxy {
     }
 }
 
-/// Builds an EndTxn abort request. It also tests whether a producer is fenced on a source that cannot
-/// describe transactions, because an abort changes nothing while no transaction is open.
+/// Builds an EndTxn request that aborts the producer's transaction. While no transaction is open, an abort
+/// changes nothing. The request therefore also serves to test whether a producer is fenced, on a source that
+/// cannot describe transactions.
 pub fn probe(id: &str, producer: Producer) -> EndTxnRequest {
     let request = EndTxnRequest::default().with_transactional_id(text(id).into());
     request.with_producer_id(producer.id.into()).with_producer_epoch(producer.epoch)
@@ -300,7 +304,8 @@ pub async fn add_partitions(
     let topics = call.ask(&request, version.min(CLIENT_ADD)).await?.results_by_topic_v3_and_below;
     let codes =
         topics.iter().flat_map(|topic| &topic.results_by_partition).map(|one| one.partition_error_code);
-    // The source adds all partitions or none, and only one error code gives the cause.
+    // AddPartitionsToTxn adds all partitions or none. Prefer the error code that gives the cause over the
+    // `OPERATION_NOT_ATTEMPTED` of the other partitions.
     let code = codes
         .filter(|code| *code != 0)
         .min_by_key(|code| *code == ResponseError::OperationNotAttempted.code());
@@ -338,7 +343,8 @@ impl CoordinatorLink {
         }
         let here = self.look_up_settled(&id).await?.filter(|here| here.producer.id == asked.producer.id);
         let is_open = here.as_ref().is_some_and(|here| self.is_open_at_source(here, asked.producer));
-        // Handled locally: a transaction on local topics only, a retried request, or a fenced producer.
+        // Do not proxy EndTxn if the transaction has only local topics, if the request is a retry, or if the
+        // producer is fenced. The local coordinator responds in those cases.
         let is_answered_here = |here: Transaction| {
             let is_same = here.producer == asked.producer;
             here.producer.epoch > asked.producer.epoch
@@ -388,9 +394,9 @@ impl CoordinatorLink {
             && self.concerns_source(&self.image(), &here.partitions)
     }
 
-    /// Returns whether this cluster has fenced the producer, usually by a timeout, and waits for the source's abort markers.
-    /// The producer's requests must not wait for those markers: the source writes them only when it is asked to, or when it
-    /// notices the timeout itself.
+    /// Returns whether this cluster has fenced the producer, usually after a transaction timeout, and is
+    /// waiting for the source's abort markers. The producer's requests must then not wait for the abort to
+    /// complete, because the source writes the markers only after an EndTxn request or its own timeout.
     async fn is_aborting(&self, id: &str, producer: Producer) -> Result<bool, Error> {
         Ok(self.look_up(id).await?.is_some_and(|here| {
             here.state == State::PrepareAbort

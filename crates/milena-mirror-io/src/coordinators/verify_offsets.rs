@@ -48,7 +48,8 @@ impl CoordinatorLink {
         }
         rewound.first().map_or(Ok(()), |(topic, index)| {
             Err(Unfinished::because(format!(
-                "offsets of {topic}-{index} moved back at the source, and its log could not be verified"
+                "committed offsets for {topic}-{index} moved back at the source. They are not copied, \
+                 because the source's log could not be verified to match the local log"
             )))
         })
     }

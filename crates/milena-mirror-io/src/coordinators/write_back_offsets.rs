@@ -19,8 +19,8 @@ use super::{
 
 /// Returns the failback blocker for a group whose offsets the source would reject.
 pub fn members_at_source(group_id: &str) -> Blocker {
-    let message = "The group is further along here, and its offsets cannot be written back while it has members at the source: \
-                   stop those members, or wait until they catch up";
+    let message = "The group's offsets here are ahead of the source's, and cannot be written back while the \
+     group has members at the source: stop those members, or wait until they catch up";
     Blocker::new("MembersAtSource", &format!("group/{group_id}"), message.to_owned())
 }
 
@@ -58,7 +58,8 @@ impl CoordinatorLink {
                 Ok(false) if is_source_behind(&group.offsets, &theirs) => {
                     blockers.push(members_at_source(&group.id))
                 }
-                // If the group's members at the source are further along, they keep their offsets.
+                // Either the offsets were written back, or the group has members at the source that are not
+                // behind this cluster's offsets. Neither case blocks the failback.
                 Ok(_) => {}
                 Err(why) => keep_first_error(&mut outcome, Err(why)),
             }

@@ -95,8 +95,8 @@ async fn read_final_offsets(mirror: &Mirror, round: i64) {
     }
 }
 
-/// Reads the final end offsets from one source broker. Failures are retried, and the fetchers report their
-/// cause.
+/// Reads the end offsets that one source broker has after proxying stopped for a cutover. Errors are ignored,
+/// because the caller retries and the fetch tasks report the cause.
 async fn read_final_offsets_from_leader(link: &FetchLink, slots: &[(Arc<Slot>, u64, i32)], round: i64) {
     let asked: Vec<_> = slots.iter().map(|(slot, _, epoch)| (key_of(&slot.replica), *epoch)).collect();
     let Ok(connection) = link.cluster.broker(link.broker).await else { return };
@@ -185,7 +185,8 @@ pub(super) async fn list_offsets(
 #[derive(Default)]
 struct SourceWatcher {
     seen: HashMap<PartitionKey, SourceWriteCheck>,
-    /// Whether records were written back to the source since the cutover.
+    /// Whether the mirror has written local records back to the source (`keepSourceInStep`) since the
+    /// cutover.
     was_in_step: bool,
 }
 

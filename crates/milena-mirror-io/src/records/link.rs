@@ -121,7 +121,7 @@ impl FetchLink {
         Some(self.requested_at.load(Ordering::Relaxed)).filter(|at| *at != NEVER).map_or(0, |at| now - at)
     }
 
-    /// Returns the last time at which a response was well below its size limit.
+    /// Returns the last time at which a fetch response from this source broker was well below its size limit.
     pub fn had_spare_capacity_at(&self) -> i64 {
         self.had_spare_capacity_at.load(Ordering::Relaxed)
     }
@@ -153,7 +153,8 @@ impl Fetcher {
             let ended = self.fetch().await;
             self.link.requested_at.store(NEVER, Ordering::Relaxed);
             if let Err(error) = ended {
-                // Queued partitions were routed with metadata from before the failure, so they fail too.
+                // Also fail the partitions that are still queued for this fetch task, because they were
+                // assigned to it based on metadata from before the failure.
                 self.apply_route_changes();
                 let fault = fault_of(&error);
                 self.session.entries().for_each(|(_, entry)| entry.slot.fail(entry.ticket, fault.clone()));
@@ -332,10 +333,12 @@ impl Fetcher {
         if status.ticket != *ticket {
             return false;
         }
-        // Reject a transaction marker that arrives during the cutover. The transaction's other partitions may
-        // already be ready without their markers, and this cluster could then choose a different outcome
-        // (rule 15). The phase is read under the status lock, so an accepted marker counts in the source's
-        // end offset before the partition can be reported ready.
+        // Do not store a transaction marker that arrives during the cutover. The transaction's other
+        // partitions may already have been reported ready for cutover without their markers, so this cluster
+        // could give them a different outcome (rule 15).
+        //
+        // The mirror's phase is read under the partition's status lock. A marker that passes this check is
+        // therefore included in the source's end offset before the partition can be reported ready.
         if let Some((records, _)) = &taken
             && let plan = self.mirror.plan()
             && plan.phase == Phase::Holding
@@ -438,7 +441,7 @@ fn skip(entry: &mut Entry, start: i64, end: i64) -> Result<(), Fault> {
         Step::SkipTo(start) => {
             let skipped = replica.skip_mirrored(start, own_end, replica.state().leader_epoch);
             skipped.map_err(|error| Fault::Storage(error.to_string()))?;
-            // A log that never had a record has missed nothing.
+            // Report the skipped offsets as missed, unless the mirror is only starting on a new, empty log.
             if own_end > 0 {
                 entry.slot.note_missed(own_end, start);
             }

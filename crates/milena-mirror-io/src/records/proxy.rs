@@ -56,7 +56,7 @@ const PROGRESS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 pub struct ProxiedBatch {
     /// The batch's position in the request.
     pub place: usize,
-    /// The partition.
+    /// This broker's replica of the partition that the batch is for.
     pub replica: Arc<Partition>,
     /// One validated batch.
     pub records: Bytes,
@@ -153,12 +153,13 @@ impl ProduceProxy {
             Ok(link) => link,
             Err(otherwise) => return otherwise,
         };
-        // This batch may have overtaken an earlier batch of its producer. The source would accept it as the
-        // first batch of an expired producer, and then reject the earlier batch forever.
+        // The producer is unknown here but its sequence number is not 0, so this batch may have overtaken an
+        // earlier batch. The source would assume that the producer had expired and accept this batch, and
+        // would then reject the earlier batch forever.
         if replica.begins_later(header) {
             if !self.is_idle() {
                 return Admission::Wait(
-                    "the producer's first records have not been mirrored from the source yet".into(),
+                    "the producer's earlier batches have not been mirrored from the source yet".into(),
                 );
             }
             if replica.sends_back(header) {
@@ -272,8 +273,9 @@ fn request(batches: &[(ProxiedBatch, ProxyRoute)], terms: &ProduceParams<'_>) ->
 struct InFlightGuard(Arc<Mirror>);
 
 impl InFlightGuard {
-    /// Returns `None` if proxying has stopped. The count is incremented before the phase is read, so either
-    /// the cutover sees this request or this request sees the cutover.
+    /// Counts a proxied Produce request as in flight, or returns `None` if a cutover has stopped proxying.
+    /// The count is incremented before the mirror's phase is read, so either the cutover waits for this
+    /// request or the request is not proxied.
     fn count(mirror: &Arc<Mirror>) -> Option<InFlightGuard> {
         mirror.records.in_flight.fetch_add(1, Ordering::SeqCst);
         Some(InFlightGuard(mirror.clone())).filter(|_| is_proxying(mirror.plan().phase))
@@ -337,8 +339,8 @@ impl InFlightBatch {
                 return Err(lost());
             }
         }
-        // These offsets may hold other records if the source lost the batch, or after a cutover without the
-        // source.
+        // Verify that the local log has this batch at the offsets that the source acknowledged. Other records
+        // may be there if the source lost the batch, or after a cutover with `--without-source`.
         let sent = Batch { header: *header, bytes: records };
         let is_here = response.base_offset >= 0
             && is_stored(&sent, response.base_offset, &ReplicaLog(replica)) == Ok(true);

@@ -99,8 +99,8 @@ impl Links {
                         let status = slot.status.lock();
                         (status.ticket, status.route.is_some())
                     };
-                    // Keep a working route after a transient fault, because the broker that was asked may
-                    // have stale metadata.
+                    // After a transient fault, keep fetching from the partition's known leader at the source,
+                    // because the broker that sent the Metadata response may be out of date.
                     if !has_route || !fault.is_transient() {
                         slot.fail(ticket, fault);
                     }

@@ -31,8 +31,8 @@ pub(super) struct Entry {
     pub ticket: u64,
     pub place: SourcePartition,
     pub cursor: Cursor,
-    /// The number of the last request that returned records. The partitions that have waited longest are
-    /// listed first, because responses have a size limit.
+    /// The number of the last fetch request that moved this partition's fetch offset. Requests list the
+    /// partitions that have waited longest first, so that the response size limit starves no partition.
     served: u64,
 }
 
@@ -59,8 +59,9 @@ impl Session {
     pub fn add(&mut self, slot: Arc<Slot>, ticket: u64, place: SourcePartition, cursor: Cursor) {
         let key = (slot.replica.topic.clone(), slot.replica.index);
         let is_first_without_id = place.topic_id.is_nil() && !self.has_topic_without_id;
-        // A fetch session omits unchanged partitions from responses, but the comparison of the local log with
-        // the source's needs a response for this partition.
+        // Start a new session with a full fetch. An incremental fetch omits unchanged partitions from the
+        // response, but this partition needs a response so that its local log can be compared with the
+        // source's.
         if is_first_without_id || self.forgotten.contains_key(&key) || self.entries.contains_key(&key) {
             self.epoch = 0;
         }

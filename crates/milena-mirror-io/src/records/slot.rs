@@ -50,29 +50,32 @@ pub(super) struct Status {
     pub unverified_since: Option<i64>,
     /// The last fault that interrupted fetching.
     pub fault: Option<Fault>,
-    /// The fault that says that the source lost records. It is kept separately, so that other faults cannot
-    /// hide it.
+    /// Set if the source has lost records that the local log has. It is separate from `fault`, so that a
+    /// later fault cannot hide the loss.
     pub loss: Option<Fault>,
     /// The records that the source deleted before they were fetched, and the time of detection.
     pub missed: Option<(Fault, i64)>,
     /// Whether the source may have removed tombstones before they were fetched.
     pub has_missed_tombstones: bool,
-    /// Estimated time at which the log was last complete before this broker became its leader.
+    /// Estimated time at which the local log last had all of the source's records, before this broker became
+    /// the leader.
     pub resumed_from: Option<i64>,
     pub lag: LagClock,
     /// The source's log start offset and last stable offset, or -1 if it does not report them.
     pub source_start: i64,
     pub source_stable: i64,
-    /// The first offset of a transaction whose marker seems to be missing, and the time of detection.
+    /// The first offset of a transaction that has ended at the source but has no marker in the local log, and
+    /// the time at which that was detected.
     pub undecided: Option<(i64, i64)>,
     /// Batches that were proxied to the source and that the mirror has not fetched back yet.
     pub proxied: Vec<Fingerprint>,
-    /// The end offset of the last fetched batch that this broker did not proxy, and its arrival time.
+    /// The end offset and arrival time of the last fetched batch that this broker did not proxy. Such a batch
+    /// may come from a client that writes directly to the source.
     pub of_others: Option<(i64, i64)>,
     /// The number of a cutover attempt, and the source's end offset after proxying stopped in that attempt.
     pub asked_end: Option<(i64, i64)>,
-    /// The number of a cutover attempt, and the log end offset at which that attempt checked the partition.
-    /// The check found that all open transactions can stay open across the cutover.
+    /// The number of a cutover attempt, and the log end offset up to which that attempt verified that all
+    /// open transactions can stay open across the cutover.
     pub checked_end: Option<(i64, i64)>,
 }
 
@@ -102,8 +105,9 @@ impl Slot {
         Slot { leader_epoch: replica.state().leader_epoch, replica, status: Mutex::new(status) }
     }
 
-    /// Adopts an earlier leader's finding that the source lacks records of this log. The fault clears only
-    /// when a comparison finds equal records in both logs.
+    /// Marks the local log as diverged from the source's, because an earlier leader of the partition found
+    /// that the source lacks some of its records. The fault clears only when a comparison finds equal records
+    /// in both logs.
     pub fn assume_diverged(&self) {
         let log = ReplicaLog(&self.replica);
         if log.start() < log.end() {

@@ -29,8 +29,8 @@ pub(super) const PART: &str = "records";
 const INTERVAL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(10));
 /// Delay after a metadata change, so that a burst of changes is handled at once.
 const DEBOUNCE: Duration = Duration::from_millis(2);
-/// Time in milliseconds during which open transactions may still add partitions after a failback attempt
-/// starts.
+/// Time in milliseconds between the start of a failback attempt and the blocking of all writes. During this
+/// time, open transactions may still add partitions.
 const LAST_PARTITIONS_MS: i64 = 500;
 /// Grace period in milliseconds before reporting a fault that may be caused by a leader election at the
 /// source.
@@ -142,9 +142,10 @@ impl Supervisor {
         self.mirror.records.throttle.set_rate(share.unwrap_or(UNLIMITED));
     }
 
-    /// Blocks writes to the mirror's partitions during a failback. Followers block writes too, because they
-    /// may lead next. The block outlasts the failback phase, because this broker may learn that the mirror is
-    /// `Following` before it learns that the partition follows the source.
+    /// Blocks writes to the mirror's partitions during a failback. Follower replicas block writes too,
+    /// because they may become leaders. Writes stay blocked when the failback phase ends, because this broker
+    /// may learn of the mirror's new phase before it learns that the partition is mirrored from the source
+    /// again.
     fn hold_writes(&mut self, plan: &MirrorPlan, view: &View) {
         // A topic that leaves the mirror during a failback never starts to follow the source, so nothing else
         // would unblock its writes.
@@ -213,8 +214,8 @@ impl Supervisor {
             report.blockers.extend(status.has_missed_tombstones.then(|| slot.missed_tombstones_blocker()));
             let source_start = status.verified_route().map(|_| status.source_start);
             drop(status);
-            // Apply the source's log start offset again, because followers may not have reached it when it
-            // was reported.
+            // Raise the local log start offset to the source's again. It cannot pass the high watermark,
+            // which may have been lower when the source reported its start offset.
             source_start.into_iter().for_each(|start| replica.follow_log_start(start));
         }
         if has_silent_link {

@@ -12,7 +12,9 @@ use super::{
 };
 
 impl Slot {
-    /// Checks fetched batches that continue the log at `log_end`. Call this before the response updates the lag.
+    /// Marks a compacted partition as having missed tombstones if the fetched batches, which continue the
+    /// local log at `log_end`, have an offset gap that may hide one. Call this before the fetch response
+    /// updates the partition's lag.
     ///
     /// The source keeps a tombstone for `delete.retention.ms`. An offset gap can therefore hide a removed
     /// tombstone only if the mirror has been behind for longer than that.
@@ -37,8 +39,8 @@ impl Slot {
         }
     }
 
-    /// Estimates when the log last had all of the source's records, from its newest batch. A new leader has
-    /// no other information.
+    /// Estimates when the local log last had all of the source's records, using the timestamp of its newest
+    /// batch. A newly elected leader has no lag history to use instead.
     fn estimate_complete_at(&self, log_end: i64) -> i64 {
         let log = ReplicaLog(&self.replica);
         let newest = (log_end > log.start()).then(|| log.batch_at(log_end.saturating_sub(1)).ok()).flatten();

@@ -64,7 +64,8 @@ impl AclSync {
             )];
         }
         let users = node.view().image.users.clone();
-        // A cluster without authorization needs no ACLs.
+        // Warn that the source refuses to list its ACLs only if this cluster has authorization enabled.
+        // Otherwise the ACLs are not needed.
         if let Some(error) = rules.as_ref().err().filter(|it| users.authorization.is_some() && is_refusal(it))
         {
             troubles

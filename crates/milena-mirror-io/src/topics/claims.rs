@@ -79,7 +79,7 @@ impl Claimer {
             }
             let compared = if pending.is_empty() { Ok(()) } else { self.compare(&pending).await };
             if let Err(error) = &compared {
-                debug!(mirror = plan.name, %error, "cannot compare logs for a claim; retrying");
+                debug!(mirror = plan.name, %error, "cannot compare an existing local topic with the source's in order to mirror it; retrying");
             }
             sleep(if compared.is_ok() { INTERVAL } else { RETRY_DELAY }).await;
         }
@@ -102,7 +102,7 @@ impl Claimer {
                 let outcome = if replica.is_mirrored() && state.mirror.as_deref() == Some(&plan.name) {
                     Some(ClaimOutcome::Follows)
                 } else if is_allowed {
-                    // Followers are blocked too, because they may lead next.
+                    // Block writes on follower replicas too, because they may become leaders.
                     let known = released.remove(&key).filter(|known| Arc::ptr_eq(&known.replica, replica));
                     let blocked =
                         known.unwrap_or_else(|| BlockedReplica { replica: replica.clone(), compared: None });
@@ -115,8 +115,9 @@ impl Claimer {
                 };
                 let shown_epoch = topic.partition(key.partition).map(|shown| shown.partition_epoch);
                 match outcome {
-                    // Skip a replica whose state differs from the metadata image, because `is_allowed` was
-                    // computed from the image.
+                    // Skip followers. Also skip a replica whose partition epoch differs from the cluster
+                    // metadata, because the decision to take over the topic (`is_allowed`) was based on that
+                    // metadata.
                     _ if !replica.is_leader() || shown_epoch != Some(state.partition_epoch) => {}
                     Some(outcome) => {
                         outcomes.push((

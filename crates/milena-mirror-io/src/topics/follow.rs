@@ -66,14 +66,14 @@ pub struct Follower {
     acls: AclSync,
 }
 
-/// A position in the topic list, so that successive comparisons with the source each cover the next batch of
-/// topics.
+/// A position in the list of local topics. It lets each periodic sync of topic configs handle the next batch
+/// of topics instead of all of them.
 #[derive(Default)]
 pub struct Rotation(Option<Arc<str>>);
 
 impl Rotation {
-    /// Returns the next batch of topics that match `is_wanted`. Returns all matching topics for the last
-    /// comparison of a cutover or a failback.
+    /// Returns the next batch of topics that match `is_wanted`. During the final sync of a cutover or a
+    /// failback, it returns all matching topics at once.
     pub fn next<'a>(
         &mut self,
         phase: Phase,
@@ -168,8 +168,8 @@ impl Follower {
                 | Difference::CutOver(_) => {}
             }
         }
-        // Check for deleted topics first. If the source looks wiped, the mirror must stop before it changes
-        // any local topics, configs or ACLs.
+        // Handle topics that were deleted at the source first. If the source seems to have lost all its data,
+        // the mirror must stop before it changes any local topics, configs or ACLs.
         if self.delete(&pass, &unlisted, &mut troubles).await?.is_break() {
             return Ok(report(&differences, troubles));
         }
@@ -319,8 +319,8 @@ impl Follower {
             let mut described = requests::describe_configs(pass.source, &names, None).await?;
             for &topic in some {
                 let theirs = match described.remove(&*topic.name) {
-                    // Fail, because this is the last comparison before the cutover and no later one would
-                    // pick up a config change.
+                    // Fail instead of skipping the topic's configs. This is the final sync before the
+                    // cutover, so no later sync would copy a changed config.
                     Some(Err(error)) if error.is_retriable() && pass.plan.phase == Phase::Holding => {
                         return Err(error);
                     }

@@ -42,11 +42,11 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The log of one partition.
 #[derive(Clone, Copy)]
 pub enum Log<'a> {
-    /// On a source broker.
+    /// A log on a broker of the source cluster.
     Source(&'a Cluster, PartitionLeader<'a>),
-    /// On another broker of this cluster.
+    /// A log on another broker of this cluster.
     Peer(&'a Peers, PartitionLeader<'a>),
-    /// On this broker.
+    /// A log on this broker.
     Local(&'a Partition),
 }
 

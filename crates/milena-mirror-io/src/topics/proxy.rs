@@ -100,8 +100,8 @@ impl TopicProxy {
             let view = mirrors.node.view();
             let Some(wanted) = owning_mirror(&view.image, name) else { return Ok(None) };
             if let Some(mirror) = mirrors.get(&wanted.name) {
-                // Lock before reading the phase, so that either the cutover's last comparison waits for this
-                // change or the change is not made.
+                // Take the lock before reading the mirror's phase. Then either a cutover waits for this topic
+                // change before its final sync of topics, or the change is not proxied.
                 let _delays_cutover = mirror.proxied_topic_changes.clone().read_owned().await;
                 let plan = mirror.plan();
                 if matches!(plan.phase, Phase::Following | Phase::Draining) {
@@ -270,7 +270,8 @@ impl TopicProxy {
                 check(answer.error_code, answer.error_message.as_deref(), &self.name)
                     .map_err(client_error)?;
             }
-            // While a source broker still lists the topic, the mirror would re-create it locally.
+            // Wait until the source stops listing the topic before deleting it locally. Otherwise the mirror
+            // would re-create the local topic.
             while self.listing().await?.origin_of(topic).is_some() && !self.time_left().is_zero() {
                 sleep(POLL_INTERVAL).await;
             }

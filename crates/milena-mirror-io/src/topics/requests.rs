@@ -111,7 +111,7 @@ pub async fn mirrors_this_cluster(source: &Cluster, name: &str, our_id: &str) ->
     Ok(peers.any(|peer| peer.value.contains(our_id)))
 }
 
-/// Changes a topic's configs. `now` holds its current configs.
+/// Changes a topic's configs at the source. `now` holds the topic's current configs there.
 pub async fn alter_configs(
     source: &Cluster,
     name: &str,

@@ -1,9 +1,10 @@
 //! Ends the transactions that were open at the source at cutover, giving them the same outcome there as in
 //! this cluster.
 //!
-//! The local log has one placeholder batch for each such transaction, right after the source's last record.
-//! So the source's markers get offsets that no record needs. All state is read from the two logs, so a new
-//! leader can continue at any point.
+//! Ending such a transaction writes a marker at the source, which takes an offset. The local log reserves
+//! that offset with one placeholder batch per transaction, right after the source's last record, so later
+//! records keep equal offsets in both clusters. All state is read from the two logs, so a new leader can
+//! continue at any point.
 
 use std::{ops::Range, time::Duration};
 
@@ -48,7 +49,7 @@ pub struct ReservedOffsets {
 
 struct Carried {
     placeholder: Placeholder,
-    /// The outcome in this cluster, once it is known.
+    /// Whether this cluster committed or aborted the transaction, or `None` until that is known.
     is_commit: Option<bool>,
     /// Whether the transaction needs no more requests to the source.
     is_ended: bool,
@@ -115,8 +116,8 @@ impl ReservedOffsets {
         }
     }
 
-    /// Checks that the source has only markers at the reserved offsets, and that they agree with the local
-    /// outcomes.
+    /// Checks that the source's log has only transaction markers at the offsets reserved for them, and that
+    /// each marker has the same outcome (commit or abort) as in this cluster.
     pub async fn check_outcomes(&self, source: Log<'_>) -> std::result::Result<(), WriterError> {
         let (filled, mut batches) =
             (self.offsets.start..self.offsets.end.min(source.end().await?), Vec::new());
@@ -177,9 +178,9 @@ async fn markers_in(log: Log<'_>, offsets: Range<i64>) -> Result<Vec<(i64, bool)
     Ok(markers)
 }
 
-/// Asks the source to end a transaction, and waits for its markers. It is not an error if the source has
-/// already ended it differently, or if the mirror may not end a transaction that has records. The source's
-/// log reveals both cases later.
+/// Asks the source to commit or abort a transaction, and waits for its markers. Also succeeds if the source
+/// has already ended the transaction with the other outcome, or if the mirror's principal is not authorized
+/// to end a transaction that has records. Later checks of the source's log detect both cases.
 async fn end_transaction(source: &Cluster, placeholder: &Placeholder, is_commit: bool) -> Result<()> {
     use ResponseError::{
         InvalidProducerEpoch, InvalidProducerIdMapping, InvalidTxnState, ProducerFenced,
@@ -230,7 +231,8 @@ async fn transactional_id(source: &Cluster, placeholder: &Placeholder) -> Result
 
 /// Returns the first offset of the oldest transaction that is open in a partition of the source.
 pub async fn first_open_offset(source: &Cluster, place: PartitionLeader<'_>) -> Result<Option<i64>> {
-    // The end is read first, because a marker may arrive between the two requests.
+    // Read the end offset before the last stable offset. In the opposite order, a transaction marker that
+    // arrives between the two requests would make it seem that a transaction is open.
     let end = Log::Source(source, place).end().await?;
     let partition = ListOffsetsPartition::default().with_partition_index(place.index).with_timestamp(LATEST);
     let topic =

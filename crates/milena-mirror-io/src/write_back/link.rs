@@ -29,7 +29,7 @@ use crate::{
     },
 };
 
-/// Maximum number of partitions that hold records in memory at the same time.
+/// Maximum number of partitions that write back at the same time. It bounds the memory for records in flight.
 const MAX_CONCURRENT_STEPS: usize = 256;
 /// Target size in bytes of all requests to one broker in one round trip.
 const ROUND_BYTES: usize = 8 << 20;
@@ -41,7 +41,7 @@ pub const PRODUCE_VERSION: i16 = 11;
 
 /// The access to the source that the write-back tasks of all partitions share.
 pub struct WriteBackLink {
-    /// The mirror.
+    /// The mirror whose source the records are written back to.
     pub mirror: Arc<Mirror>,
     /// Limits how many partitions write back at once. A partition's writer holds a permit while it reads and
     /// sends a set of batches.
@@ -58,10 +58,10 @@ type LoopCheck = (Instant, Arc<OnceCell<bool>>);
 /// How the batches of one partition are kept in order on their way to the source.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Delivery {
-    /// By their sequence numbers. The source acknowledges each batch.
+    /// The batches' sequence numbers keep them in order. The source acknowledges each batch.
     Sequenced,
-    /// By the connection. All batches but the last use `acks=0`, and a broker that rejects such a batch closes the connection
-    /// without reading the next request.
+    /// The connection keeps the batches in order. All but the last use `acks=0`, and a broker that rejects an
+    /// `acks=0` batch closes the connection without reading the next request.
     Chained,
 }
 
@@ -185,7 +185,8 @@ async fn send_jobs(
             bytes += size(&job);
             jobs.push(job);
         }
-        // Drop the jobs of stopped writers, because their successors may have jobs in the same round trip.
+        // Drop the batches of writers that have stopped. A partition's new writer may have queued batches for
+        // the same Produce request.
         jobs.retain(|job| !job.answer.is_closed());
         let responses = match delivery {
             Delivery::Sequenced => send_round(&mirror, broker, &jobs).await,
@@ -217,9 +218,9 @@ async fn send_round(mirror: &Mirror, broker: i32, jobs: &[Job]) -> Vec<Result<Pr
     join_all(asked).await
 }
 
-/// Sends the batches of all jobs such that the last request, the only acknowledged one, has the last batch of
-/// each job. These requests use a separate connection, because a rejected `acks=0` batch closes the
-/// connection.
+/// Sends each partition's batches in a series of Produce requests, of which only the last is acknowledged.
+/// The last request therefore has the last batch of every partition. The requests use a separate connection,
+/// because the source closes the connection if it rejects an `acks=0` batch.
 async fn send_chains(
     mirror: &Mirror,
     broker: i32,

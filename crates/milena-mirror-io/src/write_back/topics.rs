@@ -58,7 +58,8 @@ impl TopicSync {
             let Some(origin) = topic.origin.clone() else { continue };
             report.waits_for.push(format!("waiting for topic {} to be removed from the mirror", topic.name));
             let none = Mirrored { mirror: String::new(), id: None, origin };
-            // The next comparison retries a failure.
+            // Ignore a failure to detach the topic from the mirror, because the next sync of topics tries
+            // again.
             let _ = self.mirror.node.control.give_to_mirror(topic.id, none).await;
         }
         for topic in &differing {
@@ -84,8 +85,8 @@ impl TopicSync {
         let next = self.settings.next(plan.phase, &image, &|topic| is_kept(topic) && is_in_step(topic));
         for some in next.chunks(TOPICS_PER_REQUEST) {
             match write_configs(&source, some).await {
-                // The failback must wait, or else the source's outdated configs would overwrite the local
-                // ones afterward.
+                // Delay the failback until the topic configs are written to the source. Otherwise mirroring
+                // would afterward overwrite the local configs with the source's outdated ones.
                 Err(error) if requests::is_transient(&error) && plan.phase == Phase::Returning => {
                     return Err(error);
                 }
@@ -112,7 +113,8 @@ impl TopicSync {
             for index in 0..count {
                 let own = view.hosted.partition(topic.id, index).map(|own| &**own);
                 if Log::in_this_cluster(&self.peers, topic, index, own)?.start().await? > 0 {
-                    let why = "the source lacks the topic, and its first records are already deleted here. Exclude it from spec.topics";
+                    let why = "the topic does not exist at the source, and cannot be written there from offset 0 \
+                     because its first records are already deleted here. Exclude it from spec.topics";
                     return Ok(Some(why.to_owned()));
                 }
             }
@@ -154,8 +156,8 @@ impl TopicSync {
     }
 }
 
-/// Returns whether a change failed because it was just made, and the source's topic list does not show it
-/// yet.
+/// Returns whether CreateTopics or CreatePartitions failed because the topic or partitions already exist.
+/// That happens if the source's topic list does not show a recent change yet.
 fn is_done_already(error: &Error) -> bool {
     use kafka_protocol::ResponseError::{InvalidPartitions, TopicAlreadyExists};
     error.kafka().is_some_and(|error| error.is(TopicAlreadyExists) || error.is(InvalidPartitions))

@@ -20,8 +20,8 @@ use crate::topics::{
     requests::{check, only, text, topic_name},
 };
 
-/// The last version of these requests in which a producer epoch spans many transactions, and FindCoordinator
-/// takes a single key.
+/// The version for transaction requests and FindCoordinator. Up to this version, a producer epoch spans many
+/// transactions, and FindCoordinator takes a single key.
 pub const CLASSIC_VERSION: i16 = 3;
 const TRANSACTION_KEY: i8 = 1;
 const TRANSACTION_TIMEOUT_MS: i32 = 60_000;

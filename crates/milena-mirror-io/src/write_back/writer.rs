@@ -88,8 +88,8 @@ pub struct Writer {
     link: Arc<WriteBackLink>,
     topic: Arc<Topic>,
     epoch: i32,
-    /// The offset at the source that another client's write took from a written-back batch, or `i64::MAX` if
-    /// that has not happened.
+    /// The offset that a written-back batch should have received at the source but that another client's
+    /// write took, or `i64::MAX` if that has not happened.
     conflict_offset: AtomicI64,
     status: Mutex<WriterStatus>,
 }
@@ -198,14 +198,16 @@ impl Writer {
                 Ok(()) = plans.changed() => {}
                 () = sleep(HELD_PAUSE), if waits => {}
                 () = sleep(IDLE_CHECK_INTERVAL) => {
-                    // A topic that was re-created at the source is a different topic.
+                    // Check that the source's topic is still the mirrored one, and was not deleted or
+                    // re-created.
                     if self.link.listing(&source, IDLE_CHECK_INTERVAL).await?.origin_of(&self.topic).is_none() {
                         return Err(Error::Missing(format!("mirrored topic {name} at the source")).into());
                     }
                     self.refresh_source_end(&mut session).await?;
                 }
             }
-            // There was nothing to write until now, so the source was in sync.
+            // The writer was idle because the source had every local record, so the source counts as in sync
+            // up to now.
             session.known.note_end(session.known.end());
             self.status.lock().in_sync_at = Instant::now();
         }
@@ -220,7 +222,8 @@ impl Writer {
             reserved.end_at_source(&self.replica, source, place).await?;
         }
         if first_open_offset(source, place).await?.is_some() {
-            // A former leader may have left its own transaction open.
+            // A former leader of this partition may have left a write-back transaction open at the source.
+            // Initializing the transactional producer aborts it.
             session.aborter = Some(Aborter::begin(source, &self.link.mirror.name, place).await?);
             if let Some(offset) = first_open_offset(source, place).await? {
                 return Err(WriterError::Waits(format!(
@@ -274,7 +277,9 @@ impl Writer {
         for offset in own_end..end {
             let skipped = self.replica.skip_offset(self.epoch, offset);
             skipped.map_err(|error| {
-                WriterError::Waits(format!("cannot skip offset {offset} in the local log: {error}"))
+                WriterError::Waits(format!(
+                    "cannot skip local offset {offset}, which holds an abort marker at the source: {error}"
+                ))
             })?;
         }
         Ok(())
@@ -352,9 +357,9 @@ impl Writer {
                 Ok(got) if got == batch.offset() => session.known.note_written(batch),
                 Ok(got) => return Err(WriterError::Misplaced { wanted: batch.offset(), got }),
                 Err(error) if error.kafka().is_some_and(|error| codes.iter().any(|code| error.is(*code))) => {
-                    // Another leader of this partition may have written these batches already. Pause before
-                    // reading the source's end offset, because such writes become visible only once the
-                    // source has committed them.
+                    // A former or newer leader of this partition may already have written these batches to
+                    // the source. Pause before reading the source's end offset, which includes such writes
+                    // only once the source has committed them.
                     sleep(SHORTEST_PAUSE).await;
                     self.refresh_source_end(session).await?;
                     if session.known.end() == batch.offset() && !session.known.note_refused(batch) {
@@ -378,8 +383,9 @@ impl Writer {
             Ok(got) if got == wanted => batches.iter().for_each(|batch| session.known.note_written(batch)),
             Ok(got) => return Err(WriterError::Misplaced { wanted, got }),
             Err(error) => {
-                // The next step sends the first missing batch alone, and so learns why the source rejects it.
-                debug!(partition = self.replica.name(), %error, "the source did not accept all batches of a step");
+                // The error does not say which batch was rejected or why. The writer next sends the first
+                // missing batch alone, and so gets the source's error for it.
+                debug!(partition = self.replica.name(), %error, "the source did not accept all written-back batches; retrying");
                 sleep(SHORTEST_PAUSE).await;
                 self.refresh_source_end(session).await?;
             }

@@ -1,19 +1,23 @@
-//! Decides the outcome of a commit that is in doubt, if the source has fenced its producer and has no marker
-//! of it in a mirrored partition. This is the case for a transaction that has only group offsets there.
+//! Decides whether to commit or abort a local transaction whose commit was sent to the source with an unknown
+//! outcome. This is needed if the source has since fenced the producer, and no mirrored partition has a
+//! marker that shows the outcome. That happens if the transaction has only group offsets at the source.
 
 use milena_coordinators::transactions::{Generation, Producer, State, Transaction};
 use milena_crds::names;
 
-/// Returns the name of a commit in the annotation `milena.dev/resolve-commits`. The source has fenced this
-/// producer epoch, so a leftover annotation cannot apply to a later transaction.
+/// Returns the token with which a user refers to a commit with an unknown outcome in the annotation
+/// `milena.dev/resolve-commits`: the producer id and epoch. The source has fenced that epoch, so a leftover
+/// annotation cannot apply to a later transaction.
 #[must_use]
 pub fn commit_token(producer: Producer) -> String {
     format!("{}-{}", producer.id, producer.epoch)
 }
 
-/// Returns whether to commit the local transaction, or `None` if it must stay in doubt. `there` is the
-/// current producer and state of its transactional id at the source, if the source reveals them.
-/// `resolutions` is the value of the annotation `milena.dev/resolve-commits`.
+/// Decides the outcome of a local transaction whose commit the source has not confirmed. Returns true to
+/// commit, false to abort, or `None` if the outcome is still unknown.
+///
+/// `there` is the current producer and state of the transactional id at the source, if the source reveals
+/// them. `resolutions` is the value of the annotation `milena.dev/resolve-commits`.
 #[must_use]
 pub fn decide_commit(
     here: &Transaction,
@@ -23,8 +27,8 @@ pub fn decide_commit(
     if there.is_some_and(|(producer, state)| epoch_proves_commit(here, producer, state)) {
         return Some(true);
     }
-    // A transaction without records has no output to discard. The mirror copies the source's offsets again,
-    // whatever the outcome was there.
+    // Aborting a transaction that has only group offsets is safe, because it discards no records. If the
+    // source did commit those offsets, the mirror copies them again.
     if here.partitions.keys().all(|name| names::is_internal(name)) {
         return Some(false);
     }
@@ -100,7 +104,8 @@ mod tests {
                     ],
                     State::PrepareCommit => vec![(epoch, State::CompleteCommit)],
                     State::PrepareAbort => vec![(epoch, State::CompleteAbort)],
-                    // No producer holds the epoch that fenced the transaction in doubt.
+                    // The abort bumped the epoch to fence the producer. No producer has the new epoch, so
+                    // only InitProducerId can follow.
                     State::CompleteAbort if !all.contains(&(epoch, State::Empty)) => {
                         vec![(epoch + 1, State::Empty)]
                     }

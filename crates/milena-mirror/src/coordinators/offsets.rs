@@ -28,8 +28,9 @@ pub type SourceOffsets = BTreeMap<TopicPartition, FetchedOffset>;
 /// Tracks committed offsets across periodic comparisons with the source.
 #[derive(Debug, Default)]
 pub struct OffsetFollower {
-    /// Local offset commits that the source has rewound or deleted, as found by the previous comparison and
-    /// by the current comparison. A commit is identified by its group id and the offset of its record.
+    /// Committed offsets of this cluster that are lower or missing at the source: first those found by the
+    /// previous comparison with the source, then those found by the current one. Each is identified by its
+    /// group id and the offset of its commit record.
     rewound: [HashSet<(String, i64)>; 2],
 }
 
@@ -76,9 +77,12 @@ impl OffsetFollower {
     /// Reduces `changes` to the offset changes that are safe even if the source is lost now. This applies
     /// before cutover.
     ///
-    /// An offset is capped at the local log end (`end`). Otherwise consumers would skip records that are
-    /// written after a cutover without the source. An offset moves back only if two consecutive comparisons
-    /// agree, because a transaction that ended at the source may not have reached its groups yet.
+    /// A committed offset is capped at the local log end offset (`end`). Otherwise, after a cutover without
+    /// the source, consumers would skip newly written records.
+    ///
+    /// A committed offset moves back only if two consecutive comparisons with the source agree. The source
+    /// may briefly report an older offset, because a transaction's marker has not reached the group's
+    /// coordinator yet.
     pub fn keep_safe(
         &mut self,
         group_id: &str,
@@ -124,7 +128,8 @@ pub fn offsets_to_write_back<'a>(
     })
 }
 
-/// Returns whether an offset committed here is ahead of the source's, so that a failback without it would replay records.
+/// Returns whether a group has committed an offset here that is ahead of the source's. Its consumers would
+/// then read records again after a failback, unless the offset is written back.
 pub fn is_source_behind(known: &LocalOffsets, theirs: &SourceOffsets) -> bool {
     offsets_to_write_back(known, theirs)
         .any(|(place, own)| theirs.get(place).is_none_or(|there| there.offset < own.offset))

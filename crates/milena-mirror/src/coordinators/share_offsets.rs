@@ -13,7 +13,9 @@ pub type StartOffsets = BTreeMap<TopicPartition, i64>;
 /// Tracks one share group across comparisons with the source.
 #[derive(Debug, Default)]
 pub struct ShareFollower {
-    /// The latest local start offset that did not exceed the source's. Local consumers processed the records after it.
+    /// For each partition, the latest local start offset that was not ahead of the source's. If the local
+    /// start offset has advanced since, local consumers processed the records in between, so none was
+    /// skipped.
     verified: StartOffsets,
 }
 
@@ -27,9 +29,12 @@ pub struct ShareComparison {
 }
 
 impl ShareFollower {
-    /// Compares a share group's local start offsets with the source's. `has_members` refers to the local
-    /// group, whose offsets can be set only while it is empty. `log_end` returns a partition's local log end
-    /// offset. Copied offsets are capped at that offset, in case the source is lost.
+    /// Compares a share group's local start offsets with the source's. Returns the offsets to copy, and the
+    /// partitions in which records may be skipped.
+    ///
+    /// `has_members` is whether the local group has members, in which case its offsets cannot be set.
+    /// `log_end` returns a partition's local log end offset. Copied offsets are capped at it, so that no new
+    /// record is skipped if the source is lost.
     pub fn compare(
         &mut self,
         (local, source): (&StartOffsets, &StartOffsets),
@@ -46,10 +51,12 @@ impl ShareFollower {
                     (ours < target && !has_members, false)
                 }
                 (Some(_), Some(verified)) if verified <= theirs => (false, false),
-                // The local group may have started at the end of the log. Report the gap instead of rewinding
-                // the group, which could replay weeks of records.
+                // The local group is ahead of the source's, possibly because it started at the end of the
+                // log. Report that it may skip records instead of rewinding it, which could replay weeks of
+                // records.
                 (Some(_), None) => (false, true),
-                // The group is new here, or it was rewound at the source.
+                // The share group has no local start offset yet, or it was rewound at the source. Copy the
+                // source's offset, or report a gap if local members prevent that.
                 (None, _) | (Some(_), Some(_)) => (!has_members, has_members),
             };
             found.copies.extend(is_copied.then(|| (place.clone(), target)));

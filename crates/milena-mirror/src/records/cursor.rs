@@ -14,8 +14,8 @@ use super::{
     compare::{LogMatch, compare},
 };
 
-/// Factor by which a comparison with the source's log extends its range backward if compaction left nothing
-/// to compare.
+/// Factor by which to enlarge the range of last offsets that is compared with the source's log, if compaction
+/// left no record to compare in the range.
 const STEP_BACK: i64 = 16;
 
 /// One partition of a fetch response from the source.
@@ -36,7 +36,7 @@ pub enum Step {
     Nothing,
     /// Append these batches.
     Store(NewBatches),
-    /// Empty the log and start it at this offset, because the source has deleted all earlier records.
+    /// Empty the local log and restart it at this offset, because the source has deleted all earlier records.
     SkipTo(i64),
     /// Leave the log unchanged and stop fetching.
     Stop(Fault),
@@ -45,9 +45,9 @@ pub enum Step {
 /// The batches of a fetch response that continue the local log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewBatches {
-    /// Their byte range in the response.
+    /// The byte range of the batches in [`FetchedPartition::records`].
     pub bytes: Range<usize>,
-    /// The log end offset before the append.
+    /// The local log end offset before the batches are appended.
     pub from: i64,
     /// The maximum timestamp of the last batch.
     pub timestamp: i64,
@@ -62,7 +62,8 @@ pub struct Cursor {
     source_start: i64,
     /// The source's leader epoch in the last batch received.
     source_epoch: Option<i32>,
-    /// Whether the source's log may have been replaced unnoticed since the last response.
+    /// Whether the local log must be compared with the source's again, because the source's log may have been
+    /// replaced since the last fetch response.
     needs_check: bool,
     /// Whether any batch was stored since the last comparison with the source's log. While this is false,
     /// `needs_check` starts no new comparison. Otherwise a slow connection would only repeat comparisons and
@@ -145,12 +146,13 @@ impl Cursor {
             self.check_last_batch(log);
             return Step::Nothing;
         }
-        // The local log may be the only copy of the records that the source lost.
+        // Do not empty the local log if the source has lost records, because it may be their only copy.
         if let Some(loss) = &self.loss {
             return Step::Stop(loss.clone());
         }
-        // After an interruption, this gap has two possible causes that look the same: the source's retention
-        // deleted records before the mirror fetched them, or the source was wiped and refilled.
+        // The source's log starts after the local log ends. If fetching was interrupted, only a topic id can
+        // tell the two possible causes apart: retention deleted records before the mirror fetched them, or
+        // the source was wiped and refilled.
         let had_break = self.check.is_some() || self.needs_check;
         if !self.has_topic_id && had_break && log.start() < log.end() {
             return Step::Stop(Fault::Disjoint { there: start, here: log.end() });
@@ -181,7 +183,8 @@ impl Cursor {
         for batch in whole_batches(answer.records) {
             let batch = batch.map_err(|error| unreadable(self.next, &error))?;
             let header = &batch.header;
-            // An empty log accepts a batch that spans its start offset.
+            // Stop comparing at the first batch beyond the local log. If the local log is empty, a batch that
+            // begins before its start offset and ends after it counts as new too.
             if header.base_offset >= end || (header.next_offset() > end && log.start() == end) {
                 self.next = end;
                 break;

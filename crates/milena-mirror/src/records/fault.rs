@@ -27,16 +27,16 @@ pub enum Fault {
     },
     /// The source's cluster id has changed.
     OtherCluster {
-        /// The previous cluster id.
+        /// The source's previous cluster id.
         before: String,
-        /// The current cluster id.
+        /// The source's current cluster id.
         now: String,
     },
     /// The topic's id at the source has changed.
     OtherTopic,
     /// The source has a different record than the local log.
     Differs {
-        /// The offset of that record. Earlier records may differ too.
+        /// The offset at which the two logs differ. They may differ at earlier offsets too.
         offset: i64,
     },
     /// The source's log ends before the local log does.
@@ -56,14 +56,14 @@ pub enum Fault {
     },
     /// The source deleted records before they were fetched. Mirroring continues.
     Missed {
-        /// The first missed offset.
+        /// The first offset that the source deleted before it was fetched.
         from: i64,
         /// The source's log start offset.
         to: i64,
     },
     /// The source compacted away a transaction marker before it was fetched.
     Undecided {
-        /// The first offset of the transaction.
+        /// The first offset of the transaction whose marker is missing.
         offset: i64,
     },
     /// The source returns corrupt batches.
@@ -81,7 +81,7 @@ pub enum Fault {
     EndedDuringCutover,
     /// A client wrote to the source after the cutover.
     WrittenAfterCut {
-        /// The first offset that it wrote.
+        /// The first offset that the client wrote at the source.
         offset: i64,
     },
 }

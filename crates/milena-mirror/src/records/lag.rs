@@ -12,7 +12,8 @@ pub struct LagClock {
     /// `is_estimate` is set, it is derived from the timestamp of the newest record.
     caught_up_at: i64,
     is_estimate: bool,
-    /// A source end offset that the local log has yet to reach, and the time at which it was reported.
+    /// An end offset that the source reported and the local log has yet to reach, and the time of that
+    /// report. Once the log reaches the offset, it has every record that the source had at that time.
     goal: (i64, i64),
     moved_at: i64,
 }
@@ -115,7 +116,8 @@ mod tests {
         clock.on_response(10, 100, Some(3_600_000), 0, 1_000);
         assert_eq!(lag(&clock, Some(1_000), 1_000), (90, 3_600));
         assert!(!clock.is_within(i64::MAX, 1_000, 1_000));
-        // Regardless of timestamps, the log now has every record that the source had at the first response.
+        // The log reaches offset 100, which the source reported at 1,000 ms. The lag is now measured from
+        // that time, and no longer estimated from record timestamps.
         clock.on_response(100, 120, Some(3_600_000), 4_000, 5_000);
         assert_eq!(lag(&clock, Some(5_000), 5_000), (20, 4));
         assert!(clock.is_within(10, 5_000, 5_000));

@@ -17,13 +17,13 @@ pub struct OpenTransaction {
     pub producer: Producer,
     /// Ongoing, or decided and waiting for its markers.
     pub state: State,
-    /// The partitions that were added to it.
+    /// The partitions that were added to the transaction.
     pub partitions: Topics,
 }
 
 impl OpenTransaction {
-    /// Returns whether this transaction's marker ends the records of `writer`. The decision to commit or
-    /// abort may have raised the producer epoch by one.
+    /// Returns whether records with the producer id and epoch of `writer` belong to this transaction. The
+    /// transaction's epoch may be higher by one, because the decision to commit or abort can bump it.
     pub fn ends_records_of(&self, writer: Producer) -> bool {
         let is_raised = self.state.is_ending() && writer.epoch.checked_add(1) == Some(self.producer.epoch);
         writer.id == self.producer.id && (writer.epoch == self.producer.epoch || is_raised)
@@ -59,7 +59,7 @@ impl<'a> TransactionIndex<'a> {
 pub struct LogProducer {
     /// The producer id and its latest epoch.
     pub producer: Producer,
-    /// The first offset of its open transaction.
+    /// The first offset of the producer's open transaction, or `None` if it has none in this partition.
     pub open_from: Option<i64>,
 }
 
@@ -68,7 +68,7 @@ pub struct LogProducer {
 pub enum Blocker {
     /// No coordinator of this cluster knows this open transaction, so its producer is connected to the source.
     Direct(LogProducer),
-    /// The source has ended the transaction with this id, and the coordinator of this cluster has not.
+    /// The source has ended the transaction of this transactional id, but it is still open in this cluster.
     EndedAtSource(String),
 }
 

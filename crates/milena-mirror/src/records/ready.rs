@@ -44,8 +44,8 @@ pub enum SourceWriteCheck {
 }
 
 impl SourceWriteCheck {
-    /// Returns the initial state for a source that ends at `source_end`. `cut_at` is the log end offset at
-    /// cutover, if it is known.
+    /// Starts the search for writes after cutover in a source partition that ends at `source_end`. `cut_at`
+    /// is the log end offset at cutover, if it is known.
     pub fn first(cut_at: Option<i64>, source_end: i64) -> SourceWriteCheck {
         match cut_at {
             Some(end) => SourceWriteCheck::SameBelow(end),
@@ -96,8 +96,8 @@ pub struct EndOffsets {
     pub fetched: i64,
     /// The local log end offset.
     pub log: i64,
-    /// The offset below which the log is committed and every open transaction can stay open across the
-    /// cutover.
+    /// The offset below which all local records are committed, and all open transactions can stay open across
+    /// the cutover.
     pub stable: i64,
     /// The end offset of the last batch that this broker did not proxy, and the time since it was stored, in
     /// milliseconds.

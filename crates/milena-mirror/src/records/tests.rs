@@ -143,8 +143,8 @@ fn simulate(seed: u64) -> bool {
                 }
             }
             17 => source.start = source.end.min(source.start + i64::try_from(random.below(12)).unwrap()),
-            // Compaction can remove the evidence of a truncation, so a simulation run uses either compaction
-            // or truncation.
+            // Each simulation run either compacts or truncates the source's log, never both. Compaction could
+            // remove the differing records by which the mirror detects a truncation.
             18 | 19 if !seed.is_multiple_of(2) && source.batches.len() > 1 => {
                 source.batches.remove(random.below(source.batches.len() - 1));
             }

@@ -2,8 +2,8 @@
 
 use milena_records::Batches;
 
-/// Returns the offset at or after which records are first missing, in batches that continue a log ending at
-/// `log_end`.
+/// Looks for missing offsets in fetched batches that continue a log ending at `log_end`. Returns a lower
+/// bound of the first missing offset, or `None` if there is no gap.
 #[must_use]
 pub fn first_gap(records: &[u8], log_end: i64) -> Option<i64> {
     let mut expected = log_end;

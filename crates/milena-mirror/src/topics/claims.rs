@@ -15,7 +15,7 @@ pub struct LogEnds {
     pub our_end: i64,
     /// The source's log end offset.
     pub their_end: i64,
-    /// The result of comparing the last records before the lower of the two offsets.
+    /// Whether both logs have the same last records before the lower of `our_end` and `their_end`.
     pub likeness: LogMatch,
 }
 
@@ -87,7 +87,8 @@ pub fn partition_matches(here: &Topic, there: &SourceTopic, index: i32, found: &
     (is_copy || !would_be_emptied) && check_claim(here, there, &[logs]).is_ok()
 }
 
-/// Treats a mirrored log that the source's retention has emptied as one that never had a record.
+/// Returns the log ends with which to check whether taking over a partition would lose local records. A
+/// mirrored log that the source's retention has emptied has nothing to lose, so its end counts as 0.
 fn logs_at_risk(here: &Topic, index: i32, found: &Comparison) -> LogEnds {
     let logs = found.logs;
     let is_emptied = is_mirrored(here, index) && found.our_start == logs.our_end && logs.may_be_prefix();

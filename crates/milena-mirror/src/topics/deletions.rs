@@ -17,10 +17,12 @@ use uuid::Uuid;
 use super::{Listing, blocking_trouble, first_few};
 pub use crate::deprecated::deletions::*;
 
-/// Minimum time between the two reports from the source that confirm a deletion.
+/// Minimum time between two checks that must both find a topic gone from the source before it is deleted
+/// locally.
 const CONFIRMATION_DELAY: Duration = Duration::from_secs(1);
-/// Minimum time between the two reports that confirm a deletion, if the source lists no topics at all. A
-/// ZooKeeper-mode broker that has just started learns about brokers before it learns about topics.
+/// Replaces [`CONFIRMATION_DELAY`] if the source lists no topics at all. It is longer because a
+/// ZooKeeper-mode broker that has just started responds with an empty topic list until it has learned about
+/// topics.
 const EMPTY_LIST_CONFIRMATION_DELAY: Duration = Duration::from_secs(5);
 
 /// The state of a topic at the source, according to a Metadata request for it to every source broker.
@@ -32,7 +34,8 @@ pub enum SourceTopicState {
     MadeAnew,
     /// The mirror's principal is not authorized to describe the topic.
     Hidden,
-    /// A broker still has the topic, does not respond, or belongs to a different cluster.
+    /// The topic cannot be assumed to be deleted: a source broker still has it, does not respond, or belongs
+    /// to a different cluster.
     Unclear,
 }
 
@@ -50,7 +53,8 @@ pub fn source_topic_state(topic: &Topic, answers: &[Option<MetadataResponse>]) -
         .iter()
         .map(|answer| answer.as_ref().map_or(SourceTopicState::Unclear, |it| state_in_response(topic, it)))
         .collect();
-    // A broker that is listed but was not queried may be the only one with current metadata.
+    // Trust a deletion only if every broker that the responses list was queried. A broker that was left out
+    // may be the only one with current metadata.
     let are_all_asked = answers.iter().flatten().all(|answer| answer.brokers.len() == answers.len());
     match () {
         () if fates.contains(&SourceTopicState::Hidden) => SourceTopicState::Hidden,
@@ -105,7 +109,8 @@ impl Deletions {
 pub enum Review {
     /// Soft-delete the topics with these ids, if any, and continue.
     Proceed(Vec<Uuid>),
-    /// Change nothing. The condition is `None` until the source has confirmed that the topics are gone.
+    /// Stop the mirror and delete nothing. The issue for the mirror's status is `None` until the source has
+    /// confirmed that the topics are gone.
     Stop(Option<MirrorIssue>),
 }
 
@@ -119,8 +124,10 @@ pub struct DeletionGuard {
 }
 
 impl DeletionGuard {
-    /// Reviews all unlisted topics. `due` comes from [`Deletions::decide`]. `is_restorable` says whether this cluster keeps
-    /// deleted topics; if it does not, even a single deletion needs confirmation.
+    /// Decides whether to delete the topics that the source no longer lists, or to stop the mirror until the
+    /// user confirms. `due` holds the topics that [`Deletions::decide`] found ready for deletion.
+    /// `is_restorable` is whether this cluster keeps deleted topics. If it does not, even a single deletion
+    /// needs confirmation.
     pub fn review(
         &mut self,
         plan: &MirrorPlan,

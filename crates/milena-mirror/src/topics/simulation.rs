@@ -159,7 +159,8 @@ impl Run {
                 topic.name
             );
         }
-        // Only the broker can remember a cutover whose annotations a restore removes.
+        // Also ask the broker which topics were cut over. Restoring a backup can remove the annotations that
+        // show a cutover, and then only the broker remembers it.
         self.cut_over.extend(self.broker.cut_over_topics());
         let mut phases = self.store.records.values().map(|record| record.plan.phase);
         assert!(!phases.any(|phase| phase == Phase::Returning), "seed {seed}: unrequested failback");

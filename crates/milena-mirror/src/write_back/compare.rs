@@ -14,7 +14,7 @@ enum OffsetContent {
     Marker,
     Record {
         content: u64,
-        /// `None` if the broker assigned the timestamp.
+        /// The record's timestamp, or `None` if the broker assigned it (`LogAppendTime`).
         timestamp: Option<i64>,
         is_transactional: bool,
     },

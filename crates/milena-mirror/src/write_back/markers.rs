@@ -1,4 +1,5 @@
-//! Inspects transaction markers at the source that write-back did not write.
+//! Inspects transaction markers in the source's log that the mirror did not write, and the placeholder
+//! batches that reserve their offsets in the local log.
 
 use milena_coordinators::transactions::Placeholder;
 use milena_records::{Batch, Batches};
@@ -19,7 +20,8 @@ pub fn is_commit_marker(batch: &Batch<'_>) -> Option<bool> {
     }
 }
 
-/// Returns the transaction for which this batch reserves its offset, if any.
+/// Decodes a placeholder batch, which reserves a local offset for the source's marker of a transaction that
+/// was open at cutover. Returns `None` for any other batch.
 #[must_use]
 pub fn placeholder_in(batch: &Batch<'_>) -> Option<Placeholder> {
     let is_placeholder = batch.header.is_control() && batch.header.producer_id == Placeholder::PRODUCER.id;

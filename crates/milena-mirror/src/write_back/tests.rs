@@ -191,7 +191,8 @@ impl Leader {
         }
         let Some(request) = self.requests.pop_front() else { return self.plan(ours, source, random) };
         match request {
-            // Requests that are in flight behind a failed request still arrive.
+            // Simulate a lost Produce request. The requests that were pipelined behind it still reach the
+            // source.
             Request::Produce(_) if random.random_bool(0.05) => {
                 for later in self.requests.drain(..) {
                     let Request::Produce(batch) = later else { continue };

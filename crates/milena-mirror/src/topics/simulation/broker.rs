@@ -114,7 +114,8 @@ impl Broker {
         }
     }
 
-    /// Loads the latest topics. Like a real broker, it remembers the origin of a topic that it saw cut over.
+    /// Loads the latest topic metadata. Like a real broker, this one remembers which source a cut-over topic
+    /// came from, even if the new metadata no longer says so.
     pub fn see_topics(&mut self, store: &Store) {
         let mut image =
             ClusterImage { mirrors: self.image.mirrors.clone(), ..store.image().as_ref().clone() };
@@ -154,7 +155,8 @@ impl Broker {
         compare_logs(&ours, &source_log(source, topic, index))
     }
 
-    /// Returns whether the leader fetches the partition. Like the real cursor, it stops only at evidence of a difference.
+    /// Returns whether the leader fetches the partition from the source. Like the real `Cursor`, it keeps
+    /// fetching unless the logs are proven to differ.
     fn is_fetching(&self, source: &Source, topic: &Topic, index: i32) -> bool {
         let mirror = topic.partition(index).and_then(|state| state.mirror.as_deref());
         let origin_id = topic.origin.as_ref().and_then(|origin| origin.id);

@@ -33,7 +33,8 @@ pub struct Store {
     controller: Controller,
     rounds: Mirrors,
     assembler: Assembler,
-    /// Partition writes that some operator has decided on and not carried out yet.
+    /// Pending changes that start or stop the mirroring of partitions, grouped by the operator decision that
+    /// made them. They may come from an operator that has since restarted.
     switches: Vec<Vec<Switch>>,
     keeps_source_in_step: bool,
     counter: u32,
@@ -165,8 +166,8 @@ impl Store {
         Backup { topics: self.topics.clone(), mirrors: self.mirrors.clone(), records: self.records.clone() }
     }
 
-    /// Restores mirrors, their records and the topics' annotations. Pending writes to the former API server
-    /// are dropped.
+    /// Restores the KafkaMirrors, their stored state and the KafkaTopics' annotations from a backup. Pending
+    /// writes are dropped, because they were addressed to the former API server.
     pub fn restore(&mut self, backup: &Backup) {
         (self.mirrors, self.records) = (backup.mirrors.clone(), backup.records.clone());
         for old in backup.topics.values() {
@@ -195,7 +196,8 @@ impl Store {
         self.show_records();
     }
 
-    /// Carries out the newest decision's partition writes, or one write of the oldest decision.
+    /// Applies pending changes to which partitions are mirrored: all changes of the operator's newest
+    /// decision if `is_prompt` is set, or else one change of its oldest decision.
     pub fn write_switches(&mut self, is_prompt: bool) {
         let switches = if is_prompt {
             self.switches.pop().unwrap_or_default()

@@ -26,7 +26,7 @@ const PAUSE_PER_TOPIC: Duration = Duration::from_millis(2);
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// Pause between two comparisons of the local topics with the source's during a cutover or failback.
-const PAUSE_IN_ROUND: Duration = Duration::from_millis(20);
+const PAUSE_DURING_CUTOVER_OR_FAILBACK: Duration = Duration::from_millis(20);
 
 /// Starts the tasks that keep topics in sync, in both directions.
 pub(super) fn start(mirror: &Arc<Mirror>, peers: &Arc<Peers>, tasks: &mut JoinSet<()>) {
@@ -91,7 +91,7 @@ impl Comparer {
             let is_stopped = self.found.troubles.iter().any(|trouble| trouble.stops_cut);
             let pause = match self.found.waits_for.is_empty() || is_stopped {
                 true => usual,
-                false if is_last => PAUSE_IN_ROUND,
+                false if is_last => PAUSE_DURING_CUTOVER_OR_FAILBACK,
                 // Compare again sooner than usual, because the changes that were just made will be visible
                 // shortly.
                 false => usual / 5,

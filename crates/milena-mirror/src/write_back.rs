@@ -32,7 +32,7 @@ pub use markers::{first_conflicting_marker, is_commit_marker, placeholder_in};
 pub use crate::deprecated::write_back::*;
 
 /// Base of the mirror's own producer ids. An id is this value plus the offset of the producer's first record.
-const OWN_PRODUCERS: i64 = 0x7ffe << 48;
+const OWN_PRODUCER_ID_BASE: i64 = 0x7ffe << 48;
 /// Maximum number of offsets between two batches that the mirror writes under the same producer id of its
 /// own. After a larger gap, it starts a new producer id.
 const OWN_PRODUCER_REACH: i64 = 4096;
@@ -41,7 +41,7 @@ const MAX_IN_FLIGHT: usize = 5;
 /// Maximum number of batches that are written back in one round trip, across all producers.
 const MAX_BATCHES: usize = 256;
 /// Maximum number of consecutive compacted offsets that are filled. Each one costs a transaction.
-const MAX_HOLE: i64 = 1000;
+const MAX_COMPACTED_GAP: i64 = 1000;
 
 /// Local records below the last stable offset, starting with the batch that contains the source's end offset.
 #[derive(Clone, Copy, Debug)]
@@ -151,7 +151,7 @@ impl SourceLog {
 
     fn note_own(&mut self, header: &BatchHeader) {
         let is_newer = self.own.is_none_or(|own| own.base_offset < header.base_offset);
-        if header.producer_id >= OWN_PRODUCERS && !header.is_transactional() && is_newer {
+        if header.producer_id >= OWN_PRODUCER_ID_BASE && !header.is_transactional() && is_newer {
             self.own = Some(*header);
         }
     }
@@ -174,7 +174,7 @@ impl SourceLog {
                 Batches::new(piece.batches).flatten().last().map_or(piece.end, |it| it.header.next_offset())
             }
         };
-        if next - self.end > MAX_HOLE {
+        if next - self.end > MAX_COMPACTED_GAP {
             return Err(WriteBackError::Compacted(self.end..next));
         }
         let mut at = self.end;
@@ -215,7 +215,7 @@ impl SourceLog {
             }
             let batch = Outgoing::new(&run, producer)?;
             is_one_sequence &= expected.replace(batch.next_producer()) == Some(producer);
-            if producer.id >= OWN_PRODUCERS {
+            if producer.id >= OWN_PRODUCER_ID_BASE {
                 own = Some(batch.header);
             }
             batches.push(batch);
@@ -266,7 +266,7 @@ impl SourceLog {
                 sequence: increment_sequence(own.last_sequence(), 1),
             }),
             None if self.seen_from > reach => Err(reach),
-            _ => Ok(Producer { id: OWN_PRODUCERS.saturating_add(offset), epoch: 0, sequence: 0 }),
+            _ => Ok(Producer { id: OWN_PRODUCER_ID_BASE.saturating_add(offset), epoch: 0, sequence: 0 }),
         }
     }
 }

@@ -44,7 +44,7 @@ const MAX_WAIT_MS: i32 = 500;
 const RESPONSE_BYTES: (usize, usize) = (128 << 10, 4 << 20);
 /// Number of fetch tasks (one per source broker) that can each use the maximum response size. Additional
 /// tasks share the same total.
-const FULL_LINKS: usize = 4;
+const FULL_SIZE_FETCHERS: usize = 4;
 /// Response time in milliseconds above which the size limit is halved.
 const SLOW_RESPONSE_MS: i64 = 2_000;
 /// Maximum time between fetch responses, in milliseconds, for which the source's topic is assumed to be
@@ -247,8 +247,8 @@ impl Fetcher {
         version: i16,
     ) -> milena_admin::Result<(Pending<FetchRequest>, usize)> {
         let records = &self.mirror.records;
-        let share = memory::budgets().answer_bytes().min(RESPONSE_BYTES.1) * FULL_LINKS
-            / records.links.load(Ordering::Relaxed).max(FULL_LINKS);
+        let share = memory::budgets().answer_bytes().min(RESPONSE_BYTES.1) * FULL_SIZE_FETCHERS
+            / records.links.load(Ordering::Relaxed).max(FULL_SIZE_FETCHERS);
         let limit = self.max_bytes.min(share.max(RESPONSE_BYTES.0)).min(records.throttle.piece());
         let bytes = |bytes: usize| i32::try_from(bytes).unwrap_or(i32::MAX);
         let request = self.session.request(version, bytes(RESPONSE_BYTES.1));

@@ -31,17 +31,17 @@ const INTERVAL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_m
 const DEBOUNCE: Duration = Duration::from_millis(2);
 /// Time in milliseconds between the start of a failback attempt and the blocking of all writes. During this
 /// time, open transactions may still add partitions.
-const LAST_PARTITIONS_MS: i64 = 500;
+const ADD_PARTITIONS_GRACE_MS: i64 = 500;
 /// Grace period in milliseconds before reporting a fault that may be caused by a leader election at the
 /// source.
 const GRACE_MS: i64 = 3_000;
 /// Time in milliseconds before a fetch without a response is reported.
-const SILENT_MS: i64 = 5_000;
+const NO_RESPONSE_GRACE_MS: i64 = 5_000;
 /// Grace period in milliseconds before reporting a lagging partition that gets no records, although the fetch
 /// responses have room for them.
-const WITHHELD_MS: i64 = 30_000;
+const NO_RECORDS_GRACE_MS: i64 = 30_000;
 /// How long the status reports records that the source deleted before they were fetched, in milliseconds.
-const MISSED_MS: i64 = 3_600_000;
+const MISSED_RECORDS_REPORT_MS: i64 = 3_600_000;
 
 /// Returns this broker's replicas of the mirror's topics, before or after cutover.
 pub(super) fn replicas_of<'a>(
@@ -159,7 +159,7 @@ impl Supervisor {
         if plan.phase == Phase::Returning {
             let now = monotonic_ms();
             let lasts = now - *self.returning_since.get_or_insert(now);
-            let hold = if lasts < LAST_PARTITIONS_MS { Hold::Plain } else { Hold::All };
+            let hold = if lasts < ADD_PARTITIONS_GRACE_MS { Hold::Plain } else { Hold::All };
             self.held = replicas_of(&self.mirror, view).cloned().collect();
             self.held.iter().for_each(|replica| replica.hold_writes(hold));
             return;
@@ -207,7 +207,9 @@ impl Supervisor {
             let (lag, stopped) = topics.entry(replica.topic.clone()).or_default();
             lag.add(status.lag.lag(status.heard(), now));
             *stopped += i64::from(fault.is_some());
-            if let Some((missed, _)) = status.missed.as_ref().filter(|(_, at)| now - at < MISSED_MS) {
+            if let Some((missed, _)) =
+                status.missed.as_ref().filter(|(_, at)| now - at < MISSED_RECORDS_REPORT_MS)
+            {
                 fault.get_or_insert_with(|| missed.clone());
             }
             fault.iter().for_each(|fault| faults.add(&replica.topic, replica.index, fault));
@@ -250,7 +252,7 @@ impl Supervisor {
 fn fault_of(slot: &Slot, status: &Status, now: i64) -> Option<Fault> {
     let (end, link) =
         (slot.replica.reader().log_end_offset(), status.route.as_ref().map(|route| &route.link));
-    let silent = link.filter(|link| link.waits_for(now) > SILENT_MS).map(|link| {
+    let silent = link.filter(|link| link.waits_for(now) > NO_RESPONSE_GRACE_MS).map(|link| {
         Fault::Unreachable(format!("source broker {} does not respond, or is very slow", link.broker))
     });
     if let Some(since) = status.unverified_since {
@@ -265,7 +267,7 @@ fn fault_of(slot: &Slot, status: &Status, now: i64) -> Option<Fault> {
             .or(silent);
     }
     let is_withheld =
-        |since: i64| link.is_some_and(|link| link.had_spare_capacity_at() - since > WITHHELD_MS);
+        |since: i64| link.is_some_and(|link| link.had_spare_capacity_at() - since > NO_RECORDS_GRACE_MS);
     if status.lag.stuck_since().is_some_and(is_withheld) {
         return Some(Fault::Withheld { offset: end });
     }

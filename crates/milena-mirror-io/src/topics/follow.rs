@@ -282,7 +282,7 @@ impl Follower {
                 "soft-deleting a topic that was deleted at the source; `milena topics restore` undoes this"
             );
             if let Err(refusal) = pass.node.control.soft_delete_topic(topic.id).await {
-                troubles.push(not_followed(name, &refusal));
+                troubles.push(cannot_mirror_issue(name, &refusal));
             } else if fate == SourceTopicState::MadeAnew {
                 self.recreated.insert(topic.name.clone(), Instant::now());
             }
@@ -331,7 +331,7 @@ impl Follower {
                 if let Some((changes, _)) = found.as_ref().ok().filter(|(changes, _)| !changes.is_empty()) {
                     let altered = pass.node.control.alter_topic(&topic.name, changes.clone());
                     jobs.push(async move {
-                        altered.await.err().map(|refusal| not_followed(&topic.name, &refusal))
+                        altered.await.err().map(|refusal| cannot_mirror_issue(&topic.name, &refusal))
                     });
                 }
                 self.unmirrored_configs.insert(topic.name.clone(), found.map(|(_, lacking)| lacking));
@@ -406,7 +406,7 @@ impl ComparisonContext<'_> {
         let troubles = outcomes.into_iter().chain(grown).filter_map(|(name, refusal)| {
             // This broker or another one has just created the topic.
             let refusal = refusal.filter(|refusal| refusal.code != ResponseError::TopicAlreadyExists)?;
-            Some(not_followed(name, &refusal))
+            Some(cannot_mirror_issue(name, &refusal))
         });
         Ok(troubles.collect())
     }
@@ -472,7 +472,7 @@ impl ComparisonContext<'_> {
         }
         info!(mirror = self.plan.name, topic = name, "claimed an existing topic; it now follows the source");
         let given = self.node.control.give_to_mirror(here.id, self.listing.mirrored(self.plan, there)).await;
-        Ok(given.map_err(|refusal| not_followed(name, &refusal)))
+        Ok(given.map_err(|refusal| cannot_mirror_issue(name, &refusal)))
     }
 }
 
@@ -496,7 +496,7 @@ fn changes_for(
     theirs.changes_here(ours, Defaults { brokers: config.values.all(), min_in_sync, replicas })
 }
 
-fn not_followed(name: &str, refusal: &Refusal) -> MirrorIssue {
+fn cannot_mirror_issue(name: &str, refusal: &Refusal) -> MirrorIssue {
     blocking_trouble("TopicNotFollowed", format!("cannot mirror topic {name}: {refusal}"))
 }
 

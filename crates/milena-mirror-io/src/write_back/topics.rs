@@ -124,7 +124,7 @@ impl TopicSync {
                 .with_num_partitions(count)
                 .with_replication_factor(i16::try_from(replicas).unwrap_or(1));
             return match requests::create_topic(source, new, false).await {
-                Err(error) if is_done_already(&error) => Ok(None),
+                Err(error) if is_already_created(&error) => Ok(None),
                 made => made.map(|()| None),
             };
         };
@@ -137,7 +137,7 @@ impl TopicSync {
         }
         if topic.mirror.as_deref() == Some(&plan.name) && listing.origin_of(topic).is_some() {
             return match requests::grow_topic(source, name, count, false).await {
-                Err(error) if is_done_already(&error) => Ok(None),
+                Err(error) if is_already_created(&error) => Ok(None),
                 grown => grown.map(|()| None),
             };
         }
@@ -158,7 +158,7 @@ impl TopicSync {
 
 /// Returns whether CreateTopics or CreatePartitions failed because the topic or partitions already exist.
 /// That happens if the source's topic list does not show a recent change yet.
-fn is_done_already(error: &Error) -> bool {
+fn is_already_created(error: &Error) -> bool {
     use kafka_protocol::ResponseError::{InvalidPartitions, TopicAlreadyExists};
     error.kafka().is_some_and(|error| error.is(TopicAlreadyExists) || error.is(InvalidPartitions))
 }

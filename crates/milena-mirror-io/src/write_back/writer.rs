@@ -44,7 +44,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// Interval between checks whether the source has written a marker.
 const MARKER_PAUSE: Duration = Duration::from_millis(2);
 /// Interval between checks whether a failback has blocked writes yet.
-const HELD_PAUSE: Duration = Duration::from_millis(100);
+const WRITES_BLOCKED_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum wait for the source to write an abort marker. After the timeout, the writer restarts with a new
 /// producer epoch, which forces the source to write the marker.
 const MARKER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -196,7 +196,7 @@ impl Writer {
             tokio::select! {
                 () = waiter.woken() => {}
                 Ok(()) = plans.changed() => {}
-                () = sleep(HELD_PAUSE), if waits => {}
+                () = sleep(WRITES_BLOCKED_CHECK_INTERVAL), if waits => {}
                 () = sleep(IDLE_CHECK_INTERVAL) => {
                     // Check that the source's topic is still the mirrored one, and was not deleted or
                     // re-created.

@@ -16,7 +16,7 @@ use super::{
 
 /// Factor by which to enlarge the range of last offsets that is compared with the source's log, if compaction
 /// left no record to compare in the range.
-const STEP_BACK: i64 = 16;
+const COMPARE_RANGE_GROWTH: i64 = 16;
 
 /// One partition of a fetch response from the source.
 #[derive(Clone, Copy, Debug)]
@@ -211,7 +211,7 @@ impl Cursor {
         if !check.found_same {
             let (span, lowest) = (end.saturating_sub(check.from).max(1), self.lowest_common(log));
             if check.from > lowest {
-                self.check_from(end.saturating_sub(span.saturating_mul(STEP_BACK)).max(lowest));
+                self.check_from(end.saturating_sub(span.saturating_mul(COMPARE_RANGE_GROWTH)).max(lowest));
                 return Ok(Step::Nothing);
             }
             if let Some(loss) = &self.loss {

@@ -9,7 +9,7 @@ use super::{
 
 /// Time in milliseconds after a direct write to the source during which a partition is not ready. If that
 /// client is still running, it will write again, and a cutover would lose those records.
-const QUIET_MS: i64 = 500;
+const DIRECT_WRITE_COOLDOWN_MS: i64 = 500;
 
 /// Identifies a proxied batch when the mirror fetches it back from the source, even if the source changed its
 /// compression or timestamps.
@@ -120,7 +120,7 @@ impl EndOffsets {
     pub fn readiness(&self) -> Readiness {
         match self.of_others {
             Some((end, _)) if end > self.asked => Readiness::Written,
-            Some((_, age)) if age < QUIET_MS => Readiness::Waits,
+            Some((_, age)) if age < DIRECT_WRITE_COOLDOWN_MS => Readiness::Waits,
             _ if self.log >= self.asked.max(self.fetched) && self.stable == self.log => Readiness::Ready,
             _ => Readiness::Waits,
         }
@@ -133,8 +133,13 @@ mod tests {
 
     #[test]
     fn cutover_waits_for_all_source_records() {
-        let ready =
-            EndOffsets { asked: 10, fetched: 10, log: 10, stable: 10, of_others: Some((10, QUIET_MS)) };
+        let ready = EndOffsets {
+            asked: 10,
+            fetched: 10,
+            log: 10,
+            stable: 10,
+            of_others: Some((10, DIRECT_WRITE_COOLDOWN_MS)),
+        };
         for (ends, readiness) in [
             (ready, Readiness::Ready),
             (EndOffsets { asked: 11, ..ready }, Readiness::Waits),

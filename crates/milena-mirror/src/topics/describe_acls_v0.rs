@@ -17,7 +17,7 @@ pub use crate::deprecated::describe_acls_v0::*;
 const FIRST_VERSION: VersionRange = VersionRange { min: 0, max: 0 };
 /// The encoded filter that matches all ACLs: any resource type, a null name, principal and host, and any
 /// operation and permission.
-const ANY_RULE: [u8; 9] = [1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 1];
+const MATCH_ALL_FILTER: [u8; 9] = [1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 1];
 
 /// A DescribeAcls v0 request for all ACLs.
 #[derive(Debug)]
@@ -56,19 +56,19 @@ impl HeaderVersion for DescribeAclsV0Response {
 
 impl Encodable for DescribeAllAclsV0 {
     fn encode<B: ByteBufMut>(&self, out: &mut B, _: i16) -> Result<()> {
-        out.put_slice(&ANY_RULE);
+        out.put_slice(&MATCH_ALL_FILTER);
         Ok(())
     }
 
     fn compute_size(&self, _: i16) -> Result<usize> {
-        Ok(ANY_RULE.len())
+        Ok(MATCH_ALL_FILTER.len())
     }
 }
 
 impl Decodable for DescribeAllAclsV0 {
     fn decode<B: ByteBuf>(bytes: &mut B, _: i16) -> Result<DescribeAllAclsV0> {
         ensure!(
-            *bytes.try_get_bytes(ANY_RULE.len())? == ANY_RULE,
+            *bytes.try_get_bytes(MATCH_ALL_FILTER.len())? == MATCH_ALL_FILTER,
             "only a filter that matches all ACLs is supported"
         );
         Ok(DescribeAllAclsV0)

@@ -270,8 +270,8 @@ fn an_idempotent_producer_keeps_its_id_and_sequences() {
 #[test]
 fn large_gap_or_corrupt_batch_stops_write_back() {
     let step = |batches: &[u8]| SourceLog::default().next_step(LogSlice { batches, aborted: &[], end: 9999 });
-    assert!(matches!(step(&plain(MAX_HOLE, 1, "a")), Ok(Some(Step::Abort { marker: 0, .. }))));
-    assert!(matches!(step(&plain(MAX_HOLE + 1, 1, "a")), Err(WriteBackError::Compacted(_))));
+    assert!(matches!(step(&plain(MAX_COMPACTED_GAP, 1, "a")), Ok(Some(Step::Abort { marker: 0, .. }))));
+    assert!(matches!(step(&plain(MAX_COMPACTED_GAP + 1, 1, "a")), Err(WriteBackError::Compacted(_))));
     let mut damaged = plain(0, 1, "abc").to_vec();
     let at = damaged.len() - 2;
     damaged[at] ^= 1;

@@ -46,15 +46,17 @@ impl SourceTransaction {
 }
 
 /// Returns the outcome that a state or marker of `there` implies for a transaction of `producer`. Ending a
-/// transaction bumps the epoch at most once.
+/// transaction bumps the epoch at most once, except that Kafka 4.0.0 bumps it twice when it fences the producer.
 fn outcome(producer: Producer, there: Producer, state: State) -> Option<SourceOutcome> {
     let is_same = there == producer;
     let is_next = there.id == producer.id && producer.epoch.checked_add(1) == Some(there.epoch);
+    let is_fenced =
+        is_next || (there.id == producer.id && producer.epoch.checked_add(2) == Some(there.epoch));
     match state {
         State::Ongoing if is_same => Some(SourceOutcome::Open),
         State::PrepareCommit | State::CompleteCommit if is_same || is_next => Some(SourceOutcome::Committed),
         State::PrepareAbort | State::CompleteAbort if is_same => Some(SourceOutcome::Aborted),
-        State::PrepareAbort | State::CompleteAbort if is_next => Some(SourceOutcome::Fenced),
+        State::PrepareAbort | State::CompleteAbort if is_fenced => Some(SourceOutcome::Fenced),
         _ => None,
     }
 }
@@ -111,7 +113,9 @@ mod tests {
             (4, State::CompleteAbort, 100, Some(SourceOutcome::Fenced)),
             (3, State::Ongoing, 101, None),
             (4, State::CompleteAbort, 101, None),
-            (5, State::CompleteAbort, 100, None),
+            (5, State::CompleteAbort, 100, Some(SourceOutcome::Fenced)),
+            (5, State::CompleteCommit, 100, None),
+            (6, State::CompleteAbort, 100, None),
             (4, State::Empty, -1, None),
         ] {
             let there = SourceTransaction { producer: Producer { epoch, ..PRODUCER }, state, started_ms };

@@ -147,6 +147,8 @@ impl<R> Coordinator<R> {
     /// Removes the anchors of the transactional ids that no source coordinates any longer, so that their
     /// transactions time out again. Returns false if the caller must repeat the call, because a write is
     /// pending.
+    ///
+    /// A transaction whose commit is in doubt never times out. It is committed, as InitProducerId would do.
     pub fn release_anchors(
         &mut self,
         is_mirrored: impl Fn(&str) -> bool,
@@ -156,9 +158,13 @@ impl<R> Coordinator<R> {
         let released: Vec<Arc<str>> = self.anchored.iter().filter(|id| !is_mirrored(id)).cloned().collect();
         for id in &released {
             let idle = self.slots.get(id).filter(|slot| !slot.is_changing);
-            if let Some(next) = idle.map(|slot| Transaction { anchor: None, ..slot.now.clone() }) {
-                self.change(id, Some(next), None, now_ms, effects);
-            }
+            let Some(open) = idle.map(|slot| &slot.now) else { continue };
+            let next = if open.is_in_doubt {
+                open.ended(true, open.generation, -1, self.wall_clock_ms(now_ms))
+            } else {
+                Transaction { anchor: None, ..open.clone() }
+            };
+            self.change(id, Some(next), None, now_ms, effects);
         }
         released.is_empty()
     }

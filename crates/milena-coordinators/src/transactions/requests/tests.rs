@@ -302,3 +302,22 @@ fn anchored_transaction_is_not_aborted_until_it_is_released() {
         assert_eq!(server.coordinator.describe(ID).unwrap().state, State::CompleteAbort);
     }
 }
+
+#[test]
+fn released_commit_in_doubt_is_committed() {
+    let (mut server, producer) = Server::with(3);
+    server.add(producer).unwrap().unwrap();
+    let anchor = Anchor { started_ms: 5, position: None };
+    server.call(|coordinator, now_ms, effects| {
+        coordinator.set_anchor(ID, producer, anchor, (), now_ms, effects)
+    });
+    let end =
+        End { id: ID.to_owned(), producer, is_commit: true, generation: Generation::First, new_id: NEW_ID };
+    server.call(|coordinator, now_ms, effects| coordinator.begin_commit(&end, (), now_ms, effects));
+    server.call(|coordinator, now_ms, effects| {
+        assert!(!coordinator.release_anchors(|_| false, now_ms, effects));
+    });
+    server.write_markers();
+    let known = server.coordinator.describe(ID).unwrap();
+    assert_eq!((known.state, known.producer), (State::CompleteCommit, producer));
+}

@@ -33,7 +33,7 @@ pub const ALTER_OFFSETS: &str = "milena.dev/alter-offsets";
     category = "milena",
     namespaced,
     status = "KafkaConnectorStatus",
-    doc = "A connector of Apache Kafka Connect, with the name of this object, on the workers of a KafkaConnect.",
+    doc = "A Kafka Connect connector that runs on the workers of a KafkaConnect. It is named after this object.",
     selectable = ".spec.connect",
     printcolumn(
         name = "Connect",

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 /// one in another namespace. The value names that other object, as `NAMESPACE/NAME`. Users set the annotation
 /// to hand an existing topic or user over to another namespace.
 pub const DELEGATE_OF: &str = "milena.dev/delegate-of";
-/// Annotation of a delegate (see [`DELEGATE_OF`]): the operator's record, in JSON, of the KafkaTopic or
-/// KafkaUser in another namespace that the delegate represents.
+/// Annotation of a delegate (see [`DELEGATE_OF`]): JSON in which the operator stores what it knows about the
+/// original, the KafkaTopic or KafkaUser in another namespace.
 pub const ORIGINAL: &str = "milena.dev/original";
 /// Label of a delegate (see [`DELEGATE_OF`]): the namespace of the KafkaTopic or KafkaUser that it
 /// represents.

@@ -31,9 +31,9 @@ use crate::error::Error;
 use crate::reconciler;
 use crate::state::Handle;
 
-/// StatefulSet annotation that lists brokers that were restarted to leave a node but were scheduled back onto
-/// it, with the nodes that were free at the time. The operator only tries again when a different node is
-/// free.
+/// StatefulSet annotation that records failed attempts to move a broker off a shared node. It lists each
+/// broker that was restarted but scheduled onto the same node again, with the nodes that were free at the
+/// time. The operator only tries again when a different node is free.
 const ATTEMPTS_ANNOTATION: &str = "milena.dev/tried-to-part";
 /// Interval between checks for brokers that share a node.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
@@ -43,7 +43,8 @@ const MAX_CANDIDATES: usize = 20;
 /// Lets only one cluster at a time list all Nodes in search of a free node, because the list is large.
 static NODE_SCANS: Semaphore = Semaphore::const_new(1);
 
-/// Checks one cluster periodically until the cluster is gone or the operator stops.
+/// Periodically checks whether any of a cluster's brokers share a node, until the cluster is gone or the
+/// operator stops.
 pub async fn run(handle: Arc<Handle>, context: Context) {
     loop {
         if !context.wait_until_active().await || handle.is_closed() {

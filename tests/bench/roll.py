@@ -38,7 +38,7 @@ FIGURES = "late per second on average / in the worst second / longest delay in m
 
 
 class Reading(NamedTuple):
-    """The records of one write to a partition, as received by a pod."""
+    """The records that the producer wrote to one partition at one time, as a consumer received them."""
 
     read_at: float
     written_at: float
@@ -69,11 +69,12 @@ class Deployment:
         consumer = Consumer(self.settings)
         consumer.subscribe([self.topic], on_assign=note(True), on_revoke=note(False), on_lost=note(False))
         while not stop.is_set():
-            # `consume` alone would wait for a full batch.
+            # Wait for the first record with `poll`, because `consume` would wait for a full batch.
             if (first := consumer.poll(0.5)) is not None:
                 self.note_read([first, *consumer.consume(10_000, 0)])
         consumer.close()
-        # A consumer that is closed during an assignment may not report the revocation.
+        # Record that this pod has no partitions now. A consumer that is closed during an assignment may not
+        # report the revocation itself.
         self.changes.put((time.monotonic(), pod, False, None))
 
     def note_read(self, messages):

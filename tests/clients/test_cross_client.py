@@ -6,7 +6,7 @@ from harness.clients import CLIENTS
 from harness.records import Record, contents
 
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
-# One worker runs them all, so that the logs are written once.
+# One xdist worker runs all tests in this file, so that the topics they share are written only once.
 pytestmark = [pytest.mark.long, pytest.mark.xdist_group("cross")]
 
 

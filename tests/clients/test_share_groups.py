@@ -121,7 +121,7 @@ def commit(group):
 
 
 def as_another_kind(group):
-    """Returns the responses that consumers of other protocols get for a share group."""
+    """Sends classic and consumer group requests with a share group's id, and returns the responses."""
     call, name = group.client.call, group.name
     times = {"SessionTimeoutMs": 10_000, "RebalanceTimeoutMs": 10_000}
     protocols = {"ProtocolType": "consumer", "Protocols": [{"Name": "range"}]}

@@ -19,7 +19,7 @@ pytestmark = pytest.mark.own_broker
 # real Kafka, and writes the file if it is missing.
 KAFKA_ANSWERS = Path(__file__).with_name("streams_group_answers.json")
 PLUGIN = "org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin"
-# Assignments are not delayed, and sessions do not expire on a slow machine.
+# Broker configs under which tasks are assigned without delay, and sessions do not expire on a slow machine.
 SETTINGS = {
     "offsets.topic.num.partitions": 3,
     "transaction.state.log.num.partitions": 3,
@@ -117,7 +117,8 @@ def internal_topics(server):
 
 def members(server):
     group = StreamsGroup(server, "app", subtopology(sources=["four"], changelogs=["counts"]))
-    # Kafka returns UNKNOWN_SERVER_ERROR to a first member that has an endpoint and gets its tasks immediately.
+    # Send the endpoint only after joining. Kafka returns UNKNOWN_SERVER_ERROR to a first member that joins
+    # with an endpoint and gets its tasks immediately.
     yield "first member", group.join(A, RackId="r")
     yield "its endpoint", group.beat(A, UserEndpoint={"Host": "a", "Port": 1})
     first = group.told[A]["MemberEpoch"]

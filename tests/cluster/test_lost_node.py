@@ -21,7 +21,8 @@ def test_broker_is_replaced_on_another_node(space, way):
     space.apply(cluster("local", 3), topic("kept", "local", 6, replicas=3))
     space.wait_ready("kafkacluster", "local")
     replicas.await_in_sync(space, "local")
-    # Avoid the nodes of DNS and the volume provisioner, which have one pod each. The operator has two.
+    # Do not stop a node that runs DNS or the volume provisioner, because each has only one pod. The
+    # operator's node may be stopped, because the operator has two pods.
     busy = {pod["spec"]["nodeName"] for one in ("kube-system", "local-path-storage") for pod in Namespace(one).list("pods")}
     name, node = next((name, pod["spec"]["nodeName"]) for name, pod in pods(space, "local").items()
                       if pod["spec"]["nodeName"] not in busy)

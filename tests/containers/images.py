@@ -22,7 +22,7 @@ def load_kafka(engine: docker.DockerClient) -> None:
 
 
 def build_zookeeper(engine: docker.DockerClient, folder: Path) -> None:
-    """Builds an image with a real ZooKeeper, because users replace only Kafka's image in their files."""
+    """Builds an image with a real ZooKeeper, because users who switch to Milena keep their ZooKeeper container."""
     shutil.copytree(HERE / "zookeeper", folder, dirs_exist_ok=True)
     shutil.copytree(os.environ["MILENA_TEST_ZOOKEEPER_JARS"], folder / "jars")
     java = folder / "java"

@@ -132,7 +132,7 @@ impl Issuer {
     pub fn keep_fresh(self: &Arc<Self>) {
         let is_fresh =
             |asked: &Option<Instant>| asked.is_some_and(|asked| asked.elapsed() < REFRESH_INTERVAL);
-        // If the lock is held, a fetch is already in progress.
+        // If the lock is held, the keys are already being fetched, so do not start another fetch.
         if self.asked.try_lock().is_ok_and(|asked| !is_fresh(&asked)) {
             let issuer = self.clone();
             tokio::spawn(async move {
@@ -162,7 +162,7 @@ impl Issuer {
             let file = file.clone();
             let written = spawn_blocking(move || write(&file, &document)).await;
             if let Ok(Err(error)) = written {
-                debug!(%error, "cannot save the API server's keys; caching them in memory only");
+                debug!(%error, "cannot save the API server's JWKS to disk; caching them in memory only");
             }
         }
         Ok(())

@@ -48,8 +48,8 @@ impl StartupConfig {
     pub fn layers(&self, broker: i32, image: &ClusterImage) -> Layers {
         let former = self.former.values();
         if image.cluster_id.is_empty() {
-            // No metadata has been loaded yet. The image's empty configuration does not mean that nothing is
-            // set, so use the startup values.
+            // The cluster metadata has not been loaded yet, so `image` has no configs even if the cluster
+            // sets some. Use the configs that the broker was started with.
             let (start, all) = (self.file.with(&self.given), Values::default());
             return Layers { own: former, all, start, ..Layers::default() };
         }

@@ -14,8 +14,8 @@ use super::{SchemaSnapshot, Schemas, source::Source, unavailable};
 
 /// Maximum decompressed size of a batch in bytes.
 const MAX_DECOMPRESSED_BYTES: usize = 64 * 1024 * 1024;
-/// Size of one read from `_schemas`, in bytes, above which its records are not applied on a thread that also
-/// serves network I/O.
+/// Size in bytes above which a read from `_schemas` counts as large. Its records are then applied on a thread
+/// that serves no network I/O, so that connections do not stall.
 const LONG_READ: usize = 64 * 1024;
 
 /// State for reading `_schemas`, which one task holds at a time. Canceling a read loses nothing.

@@ -20,8 +20,9 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(12);
 
 impl Schemas {
-    /// Commits the outcome of evaluating a request on `snapshot`, or forwards the request for the leader to
-    /// evaluate again.
+    /// Carries out a request that changes the registry. `outcome` is the result of evaluating it on
+    /// `snapshot`. If this broker leads `_schemas`, it commits the change. Otherwise it forwards the request
+    /// to the leader, which evaluates it again.
     pub(super) async fn write(
         &self,
         question: &SchemaRequest,
@@ -93,8 +94,8 @@ impl Schemas {
             committed
                 .map_err(|_| undecided(&"timed out waiting for replication to the followers"))?
                 .map_err(|error| undecided(&error))?;
-            // Refresh the snapshot that producers are validated against. If this fails, the next request
-            // refreshes it.
+            // Refresh the cached schemas, against which produced records are validated. If this fails, the
+            // next request refreshes them.
             let _ = self.catch_up().await;
         }
         Ok(reply)

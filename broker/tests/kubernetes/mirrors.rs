@@ -77,8 +77,8 @@ impl Scene {
             })
             .await;
         }
-        // A quota set by a client gets its own KafkaUser, which outlives the KafkaUser that the mirror
-        // created.
+        // A quota that a Kafka client sets is stored in a separate KafkaUser, so it survives the deletion of
+        // the KafkaUser that the mirror created.
         let alice = QuotaEntity { user: Some(QuotaSubject::Named("CN=alice".to_owned())), client: None };
         broker.alter_quotas(alice, limit(3.0)).await.unwrap();
         broker.put_user(&object, None).await.unwrap();

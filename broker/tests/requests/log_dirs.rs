@@ -72,7 +72,7 @@ fn startup_fails_without_the_resource_directory() {
     create(&mut process.connect(), "t", 2);
     assert!(process.terminate());
     let listen = format!("127.0.0.1:{}", process.port);
-    // Returns the startup message, or the reason why the broker exited.
+    // Starts a broker on `dirs`. Returns its startup message, or its exit code and stderr if it fails.
     let start = |dirs: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_milena-broker"));
         command.args(["--listen", &listen, "--http-listen", "127.0.0.1:0", "--data-dir", dirs]);
@@ -113,7 +113,7 @@ fn describe_and_alter_log_dirs_in_every_version() {
     }
 }
 
-/// Returns each partition's offline replicas, as reported by two APIs.
+/// Returns each partition's offline replicas, as reported by Metadata and by DescribeTopicPartitions.
 fn offline(client: &mut Client) -> [Vec<Vec<BrokerId>>; 2] {
     let asked = MetadataRequestTopic::default().with_name(Some(name("t")));
     let mut by_metadata = client.ask(9, &MetadataRequest::default().with_topics(Some(vec![asked])));

@@ -78,8 +78,8 @@ pub fn attach_bucket(node: &Node, topic: &Topic, replica: Partition, is_new: boo
     replica
 }
 
-/// Makes an empty replica start with the records of the cluster that this one was restored or copied from, if
-/// any. Returns whether it did.
+/// If this cluster was restored or copied from another cluster, makes an empty replica start with the records
+/// that the other cluster stored in its bucket. Returns whether the replica got such an origin.
 fn find_origin(storage: &Storage, replica: &Partition) -> bool {
     if replica.reader().log_end_offset() > 0
         || replica.archived().is_none_or(|archived| archived.has_origin())
@@ -98,8 +98,8 @@ fn find_origin(storage: &Storage, replica: &Partition) -> bool {
     true
 }
 
-/// Spawns the task that records in the control plane which partitions have records in the bucket and, if the
-/// broker has a bucket, tiers its partitions. It runs until `stop`.
+/// Spawns the tiered storage task, which runs until `stop`. The task tells the control plane which partitions
+/// have records in object storage. If the broker has a bucket, the task also tiers the broker's partitions.
 pub fn start(node: &Arc<Node>, mut stop: watch::Receiver<bool>) {
     let node = node.clone();
     tokio::spawn(async move {

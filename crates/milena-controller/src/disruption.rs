@@ -25,8 +25,9 @@ pub enum Evictable {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct BlockingPartition {
     pub(crate) key: PartitionKey,
-    /// Number of replicas on other brokers that are in sync and running. `least` is the required number.
+    /// Number of the partition's replicas on other brokers that are in sync and running.
     pub(crate) others: usize,
+    /// Number of in-sync replicas on other brokers that are required before the broker may restart.
     pub(crate) least: usize,
     /// The brokers, other than the broker to restart, whose replicas of the partition are out of sync or
     /// down.
@@ -55,9 +56,9 @@ impl Controller {
         })
     }
 
-    /// Returns why a partition depends on a broker during a restart. Returns `None` if waiting would change
-    /// nothing: enough other replicas are in sync, there are no others, or the broker itself is out of sync
-    /// or down.
+    /// Checks whether restarting `broker` must wait because a partition would have too few in-sync replicas
+    /// without it. Returns `None` if waiting would change nothing: enough other replicas are in sync, there
+    /// are no others, or the broker itself is out of sync or down.
     pub(crate) fn need(
         &self,
         broker: i32,
@@ -70,8 +71,9 @@ impl Controller {
             return None;
         }
         let asked = state.needed_in_sync(self.min_in_sync(key, state));
-        // Never require more in-sync replicas than the other brokers can provide. If `min.insync.replicas`
-        // equals the replication factor, every restart blocks writes, so waiting would not help.
+        // A restart never waits for more in-sync replicas than the other brokers can provide. If
+        // `min.insync.replicas` equals the replication factor, every restart blocks writes, so waiting would
+        // not help.
         let most = state.replicas.len().saturating_sub(state.adding.len()).saturating_sub(1);
         let (others, least) = (self.others_in_sync(broker, state), asked.min(most));
         if others >= least {

@@ -177,7 +177,8 @@ impl Access {
             host,
             "kubernetes.default" | "kubernetes.default.svc" | "kubernetes.default.svc.cluster.local"
         );
-        // Through a proxy, the same address can lead to another Kubernetes cluster's API server.
+        // With a proxy, the server never counts as this pod's own API server, because the same address can
+        // lead to another Kubernetes cluster.
         self.proxy.is_none() && (is_own_address || is_own_service)
     }
 }

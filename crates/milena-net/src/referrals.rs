@@ -31,7 +31,7 @@ impl Referrals {
         self.counts.get(&partition).is_some_and(|count| *count >= MAX_REFERRALS)
     }
 
-    /// Counts that the consumer was redirected to a preferred read replica of `partition`.
+    /// Counts one redirect of the consumer to a preferred read replica of `partition`.
     pub fn add(&mut self, partition: (u128, i32), now: Instant) {
         self.period_began.get_or_insert(now);
         let count = self.counts.entry(partition).or_default();

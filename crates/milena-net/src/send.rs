@@ -74,8 +74,8 @@ pub fn read_some(frame: &ResponseFrame, into: &mut Buffer, most: usize) -> io::R
         match piece {
             FramePiece::Memory(bytes) => into.extend(bytes.get(..left).unwrap_or(bytes)),
             FramePiece::File(range) => match read_file(range, into, left) {
-                // Return the bytes copied so far and ignore the error. It recurs in the next call, when this
-                // file range is the frame's first piece, which tells the caller which file failed.
+                // Return the bytes copied so far and ignore the read error. The next call starts with this
+                // file range and fails again, so the caller can tell which file failed.
                 Err(_) if !into.filled().is_empty() => break,
                 Ok(read) if read == range.len() => {}
                 read => return read.map(drop),

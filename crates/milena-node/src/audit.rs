@@ -129,7 +129,8 @@ pub fn is_change_stored<T>(done: &Result<T, Refusal>) -> bool {
     done.as_ref().err().is_none_or(|refusal| refusal.code == ResponseError::RequestTimedOut)
 }
 
-/// Returns the audit object name for the config of one broker or all brokers.
+/// Returns the name under which the audit log records a config change of one broker, or of all brokers if
+/// `id` is `None`.
 pub fn broker_object_name(id: Option<i32>) -> String {
     id.map_or_else(|| format!("cluster/{CLUSTER_NAME}"), |id| format!("broker/{id}"))
 }

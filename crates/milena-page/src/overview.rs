@@ -132,7 +132,8 @@ fn without_reassigning<'a>(
     ailing.iter().filter(is_ill).collect()
 }
 
-/// Returns the reasons why partitions are unhealthy, ordered by the number of affected partitions.
+/// Returns the reasons why partitions are unhealthy, starting with the reason that affects the most
+/// partitions.
 fn causes(troubles: &[&UnhealthyPartition]) -> Vec<Cause> {
     let mut causes: BTreeMap<&str, usize> = BTreeMap::new();
     for reason in troubles.iter().flat_map(|ailing| &ailing.reasons) {

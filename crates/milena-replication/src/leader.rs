@@ -33,8 +33,9 @@ pub struct Leader {
     /// The proposed ISR change whose outcome is still unknown.
     pending: Option<Pending>,
     followers: Vec<(i32, Position)>,
-    /// Log end offset when this leadership began. `start_ms` is the time, in milliseconds.
+    /// Log end offset when this broker became the leader.
     start: i64,
+    /// Time at which this broker became the leader, in milliseconds.
     start_ms: i64,
     log_end: i64,
     /// Offset up to which the leader's own log counts toward the high watermark. Below `log_end` while
@@ -50,8 +51,9 @@ struct Position {
     log_end: i64,
     /// Time at which the follower was last fully caught up, in milliseconds.
     caught_up_ms: i64,
-    /// Time of the last fetch, in milliseconds. `leader_end` is the leader's log end offset at that time.
+    /// Time of the follower's last fetch, in milliseconds.
     fetched_ms: i64,
+    /// The leader's log end offset at the follower's last fetch.
     leader_end: i64,
     /// Whether the follower has fetched since its removal from the ISR was last proposed.
     fresh: bool,
@@ -94,7 +96,7 @@ impl Leader {
             start: log_end,
             start_ms: now_ms,
             log_end,
-            // Records that were appended as a follower may not be synced yet.
+            // Records that this broker appended while it was a follower may not be synced to disk yet.
             durable_end: durable_end.min(log_end),
             high_watermark: high_watermark.min(log_end),
         };
@@ -154,7 +156,8 @@ impl Leader {
     /// Records that the leader's log now ends at `log_end` and meets the topic's flush policy up to
     /// `durable_end`. Returns whether the high watermark advanced.
     pub fn appended(&mut self, log_end: i64, durable_end: i64, now_ms: i64) -> bool {
-        // Followers do not fetch idle partitions, so the lag of a caught-up follower starts with this append.
+        // Followers do not fetch idle partitions, so their last fetch may be long ago. A follower that has
+        // every record counts as caught up until this append.
         for (_, position) in &mut self.followers {
             if position.log_end >= self.log_end {
                 position.caught_up_ms = position.caught_up_ms.max(now_ms);
@@ -165,8 +168,8 @@ impl Leader {
         self.advance()
     }
 
-    /// Restarts the leader's log at `offset`, because all earlier records are committed and stored in the
-    /// bucket (rule 20).
+    /// Records that the leader's log now starts and ends at `offset`. All earlier records must be committed
+    /// and stored in the bucket (rule 20).
     pub fn restart_log_at(&mut self, offset: i64) {
         (self.start, self.log_end, self.durable_end, self.high_watermark) = (offset, offset, offset, offset);
     }
@@ -221,8 +224,8 @@ impl Leader {
             self.followers.push((fetch.replica.broker, position));
             return;
         };
-        // A follower that reported a failed append stays marked as stuck while it keeps fetching the same
-        // offset.
+        // A follower that reported that it cannot append stays marked as stuck until its fetch offset
+        // advances or it has caught up.
         position.stuck &= log_end <= position.log_end && log_end < leader_end;
         // Requests may be late or duplicated, so a follower's recorded log end offset never moves backward
         // within an epoch.
@@ -293,7 +296,7 @@ impl Leader {
     /// Returns the lowest log end offset among the followers, or `None` if there are no followers.
     ///
     /// A follower that has not fetched in this epoch may have been down for a long time. It is assumed to be
-    /// at the epoch's start offset, which is the most that it can have.
+    /// at the epoch's start offset, because it cannot have any record that this leader wrote.
     pub fn slowest(&self) -> Option<i64> {
         let others = self.state.replicas.iter().filter(|id| **id != self.me);
         others.map(|id| self.follower_end(*id).unwrap_or(self.start)).min()
@@ -313,9 +316,9 @@ fn check_divergence(fetch: &FollowerFetch, log: &impl LogView) -> Option<LeaderR
         let fits = (log_start..=log_end).contains(&fetch.offset);
         return (!fits).then_some(LeaderResponse::StartsLater { log_start });
     }
-    // The leader cannot verify records below its log start offset. If the follower's log ends exactly there,
-    // its last records may never have been committed. They are safe only if this leader wrote them, or if the
-    // leader's log starts in the same epoch.
+    // The leader cannot compare records below its log start offset. If the follower's log ends exactly there,
+    // the follower's last records may never have been committed. The follower may keep them only if this
+    // leader wrote them, or if they have the same epoch as the leader's first record.
     let vouched = fetch.last_epoch == fetch.leader_epoch || log.epoch_at(log_start) == Some(fetch.last_epoch);
     if fetch.offset < log_start || (fetch.offset == log_start && !vouched) {
         return Some(LeaderResponse::StartsLater { log_start });

@@ -31,13 +31,14 @@ pub struct MirrorPlan {
     pub reclaim: Patterns,
     /// Existing local topics that the mirror is about to take over and keep in sync with the source cluster.
     pub claims: Claims,
-    /// Partitions with records that the source no longer has. The list outlives the leaders that noticed the divergence.
+    /// Partitions with records that the source cluster no longer has. They are listed here so that the
+    /// divergence is not forgotten when the leader changes.
     pub diverged: PartitionSet,
     /// The value of the annotation `milena.dev/confirm-deletions`, with which the user confirmed the deletion
     /// of topics that vanished at the source.
     pub confirmed_deletions: String,
-    /// The value of the annotation `milena.dev/resolve-commits`, with which the user decides commits whose
-    /// outcome the source no longer reveals.
+    /// The value of the annotation `milena.dev/resolve-commits`. With it, the user commits or aborts a
+    /// transaction if the source cluster no longer shows whether that transaction was committed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub resolved_commits: String,
     /// Progress of the cutover or failback.

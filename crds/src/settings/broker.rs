@@ -166,8 +166,8 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "group.consumer.migration.policy",
         SettingType::Enum(&["bidirectional", "upgrade", "downgrade", "disabled"]),
         "bidirectional",
-        "Whether an active group upgrades to the consumer protocol when its first such member joins, and \
-         downgrades when the last one leaves.",
+        "Whether an active group is upgraded when its first consumer protocol member joins, and downgraded \
+         when the last one leaves.",
     )
     .restart(),
     setting(

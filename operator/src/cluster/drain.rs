@@ -71,7 +71,10 @@ fn drain_state(
         return (
             "False",
             "EmptyingBlocked",
-            format!("{left}: remove the annotation {} from the cluster", names::PAUSED),
+            format!(
+                "{left}, but the cluster is paused: remove the annotation {} from the cluster",
+                names::PAUSED
+            ),
         );
     }
     if let Some(why) = blocked_reason(summary) {

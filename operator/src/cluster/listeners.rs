@@ -55,7 +55,7 @@ pub struct ListenersState {
     reviews: token_reviews::BindingState,
     /// Whether the listener config was cleared after `spec.listeners` was removed.
     is_cleared: bool,
-    /// Whether the operator has already tried to obtain access to Secrets.
+    /// Whether the operator has already tried to obtain the RBAC permissions for the cluster's Secrets.
     has_requested_access: bool,
 }
 

@@ -41,7 +41,7 @@ pub struct ResolvedCluster {
     pub upgrade: Upgrade,
     /// The parsed maintenance windows.
     pub windows: Windows,
-    /// The record of the image, config and templates for the cluster's pods.
+    /// The image, broker config and pod templates that the cluster's pods are to use.
     pub record: Record,
     /// Whether the platform assigns user and group ids to pods and rejects other ids.
     pub assigns_users: bool,

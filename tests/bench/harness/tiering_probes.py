@@ -66,8 +66,8 @@ class Fetcher:
         head = struct.pack(">iiiibih", -1, wait_ms, 1, FETCH_BYTES, 0, 1, len(self.topic))
         wire.send(self.sock, FETCH, 4, head + self.topic + struct.pack(">iiqi", 1, 0, offset, FETCH_BYTES))
         answer = self.receive(int.from_bytes(self.receive(4), "big"))
-        # After the partition index: error code, two offsets, empty aborted transactions, and the records'
-        # length.
+        # `at` is the position of the partition's error code. The batches start 26 bytes later, after two
+        # offsets, an empty list of aborted transactions, and the records' length.
         at = 22 + len(self.topic)
         return struct.unpack_from(">h", answer, at)[0], answer[at + 26 :]
 
@@ -84,7 +84,7 @@ class Fetcher:
 
 
 def serves(address, topic, end):
-    """Returns whether the broker accepts a fetch at that offset, without reading any record."""
+    """Returns whether the broker accepts a fetch at the offset `end`, without reading any record."""
     with wire.connect(address) as sock:
         return Fetcher(sock, topic).fetch(end, wait_ms=0)[0] == 0
 

@@ -9,7 +9,8 @@ from .clients import DRIVERS
 RESOURCE_TYPES = {"topic": 2, "group": 32, "broker": 4}
 TYPES = ["UNKNOWN", "BOOLEAN", "STRING", "INT", "SHORT", "LONG", "DOUBLE", "LIST", "CLASS", "PASSWORD"]
 QUORUM = "Milena uses the operator and the Kubernetes API server instead of a metadata quorum"
-# Why Milena lacks these Kafka APIs and features. The test fails if another is missing or an entry is unused.
+# Why Milena lacks these Kafka APIs and features. The test fails if Milena lacks an API or feature that is not
+# listed here, or has one that is.
 MISSING = {
     "UnregisterController": QUORUM,
     **dict.fromkeys(

@@ -24,8 +24,8 @@ const COUNTED_FROM: i64 = 1_767_225_600;
 pub struct StartupEvidence {
     last: LastIncarnation,
     generation: Generation,
-    /// Whether the broker already has a new log generation because an earlier start suspected a restored
-    /// volume snapshot.
+    /// Whether an earlier start already suspected that the volume was restored from a snapshot, and therefore
+    /// gave the broker a new log generation.
     is_distrusted: bool,
     witness: WitnessCheck,
 }
@@ -34,8 +34,8 @@ pub struct StartupEvidence {
 /// broker needs a new log generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// What is known about the broker processes that ran after the volume snapshot was taken. The broker must
-    /// not reuse their epochs and counters.
+    /// The broker epoch and the counters that the broker reached after the volume snapshot was taken, as far
+    /// as they are known. The broker must not reuse these values.
     pub since: SnapshotRestore,
     evidence: Evidence,
 }
@@ -48,8 +48,9 @@ enum Evidence {
     Older,
     /// The volume may have been restored, and no Lease confirms that it has the broker's latest writes.
     Unconfirmed,
-    /// The data matches the Lease, but the Lease was not released and the witness file with the log ends is
-    /// gone. This happens when a killed broker restarts in a new pod.
+    /// The data matches the Lease, but the previous process did not release the Lease, and the witness file
+    /// (a copy of the log end offsets, kept outside the volume) is gone. This happens when a killed broker
+    /// restarts in a new pod.
     Unwitnessed,
 }
 
@@ -82,7 +83,8 @@ impl fmt::Display for Snapshot {
             ),
             Evidence::Unconfirmed => write!(
                 f,
-                "the data may have been restored from a snapshot or copy: no Lease shows that it is the newest"
+                "the data may have been restored from a snapshot or copy: no Lease confirms that it has this \
+                 broker's latest writes"
             ),
         }
     }
@@ -113,7 +115,8 @@ fn annotation<'a>(lease: &'a Lease, name: &str) -> Option<&'a str> {
     lease.metadata.annotations.as_ref()?.get(name).map(String::as_str)
 }
 
-/// Annotates the Lease with the lowest `log-mark` counter that the data directories have persisted.
+/// Annotates the Lease with the log mark, a counter on disk that increases while records are written. A later
+/// start compares the two to detect a restored volume. Uses the lowest mark of all data directories.
 pub fn marked(lease: Lease, dirs: &[Arc<LogDir>]) -> Lease {
     with_mark(lease, dirs.iter().map(|dir| dir.mark()).min().unwrap_or(0))
 }
@@ -129,8 +132,9 @@ impl StartupEvidence {
     pub fn new(dirs: &LogDirs, generation: Generation) -> StartupEvidence {
         let last = dirs.last_incarnation();
         let witness = match dirs.check_witnesses() {
-            // Earlier releases kept no witness file. Assume that the data is complete, so that an upgrade
-            // does not take a killed broker out of the ISR.
+            // Earlier Milena releases kept no witness file (a copy of the log end offsets, outside the
+            // volume). Assume that the data is complete, so that a broker that is killed during an upgrade is
+            // not removed from the ISR.
             WitnessCheck::NeverUsed if !last.clean => WitnessCheck::Complete,
             witness => witness,
         };
@@ -154,8 +158,8 @@ impl StartupEvidence {
         self.last.whereabouts == VolumeContinuity::Copied
     }
 
-    /// Compares the data with the Lease of earlier incarnations, if any. Returns a finding if the data may be
-    /// stale and needs a new log generation.
+    /// Compares the data directories with the Lease that this broker's earlier processes wrote, if there is
+    /// one. Returns `Some` if the data may be stale and needs a new log generation.
     pub fn judge(&self, lease: Option<&Lease>, now: Timestamp) -> Option<Snapshot> {
         let LastIncarnation { epoch: last_epoch, mark: last_mark, clean, whereabouts } = self.last;
         let noted = lease.and_then(LeaseMark::of);
@@ -164,9 +168,10 @@ impl StartupEvidence {
         let later = lease.and_then(|lease| later_incarnation(lease, last_epoch));
         let is_older = later.is_some() || (is_of_last_life && mark > Some(last_mark));
         let own = lease.filter(|_| !noted.as_ref().is_some_and(|noted| noted.is_restored));
-        // The Lease confirms the data if it belongs to the last process that used these directories. After a
-        // clean shutdown, its `log-mark` counter must also equal the counter on disk. A killed process may
-        // have raised the counter on disk without publishing it.
+        // The Lease confirms that the data is current if the Lease belongs to the last process that used
+        // these directories. After a clean shutdown, its `log-mark` counter must also equal the counter on
+        // disk. After a kill they may differ, because the process may have raised the counter on disk without
+        // publishing it.
         let vouches =
             own.is_some() && is_of_last_life && (!clean || mark.is_none_or(|mark| mark == last_mark));
         let is_doubtful = match whereabouts {
@@ -181,13 +186,13 @@ impl StartupEvidence {
         let named = named.filter(|named| named.disk == self.generation.disk);
         let is_current = own.is_some() && is_of_last_life;
         // If the log generation on disk is higher than the Lease's, it was never published, so no ISR or ELR
-        // names it yet. It need not be raised again.
+        // names it yet. The broker can use it as its new generation without raising it again.
         let is_renewed =
             is_current && named.is_some_and(|named| named.unclean_starts < self.generation.unclean_starts);
         // Without a witness file (a copy of the log end offsets, kept outside the volume), two kinds of lost
         // writes would go unnoticed: appends after the last Lease renewal, and all writes of a process that
-        // never reached the API server. Only a released Lease rules out both, because a broker does not
-        // replicate after a release until it has acquired the Lease again.
+        // never reached the API server. Only a released Lease rules out both, because a broker that has
+        // released its Lease does not replicate until it has acquired the Lease again.
         let is_unwitnessed = self.witness != WitnessCheck::Complete
             && !is_renewed
             && if is_current { !(vouches && own.is_some_and(is_released)) } else { !clean };
@@ -228,7 +233,7 @@ mod tests {
 
     const SECONDS: u32 = 30_000_000;
 
-    /// Returns the Lease of an incarnation whose disk had counted 7 unclean starts.
+    /// Returns a broker's Lease whose log generation records 7 unclean starts.
     fn lease(epoch: i32, mark: u64) -> Lease {
         let spec = Some(LeaseSpec { lease_transitions: Some(epoch), ..LeaseSpec::default() });
         let mut lease = Lease { spec, ..Lease::default() };

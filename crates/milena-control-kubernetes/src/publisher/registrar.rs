@@ -19,7 +19,7 @@ use tracing::{debug, info, warn};
 
 use super::super::{MANAGER, broker_identity::BrokerIdentity};
 
-/// Timeout for a write.
+/// Timeout for writing this broker's registration to the API server.
 static WRITE_TIMEOUT: WriteTimeout = WriteTimeout::new(Duration::from_secs(5));
 /// Pause after writing this broker's address and key. It gives the watch time to deliver a successful write,
 /// so that only a failed write is repeated.
@@ -59,9 +59,13 @@ impl Registrar {
             match WRITE_TIMEOUT.wait_for(api.patch_metadata(&object, &parameters, &Patch::Merge(patch))).await
             {
                 Some(Ok(_)) => info!(object, %registration, "registered as a cluster member"),
-                // No warning is needed, because the operator re-creates a missing members object.
+                // No warning is needed, because the operator re-creates the KafkaPartitions object that lists
+                // the cluster's members if it is missing.
                 Some(Err(kube::Error::Api(status))) if status.code == 404 => {
-                    debug!(object, "cannot register as a cluster member: the members object is missing")
+                    debug!(
+                        object,
+                        "cannot register as a cluster member: the KafkaPartitions object is missing"
+                    )
                 }
                 Some(Err(error)) => {
                     warn!(object, %error, "failed to register as a cluster member; retrying");

@@ -22,7 +22,8 @@ const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 pub(super) struct Partition<'a> {
     pub(super) key: PartitionKey,
     pub(super) topic: &'a str,
-    /// The leader. Also `None` while the partition is on hold after a restore.
+    /// The leader's broker id. `None` if there is no leader, or if the partition must not be served because
+    /// its state may be outdated after a restore.
     leader: Option<i32>,
     leader_epoch: i32,
     partition_epoch: i32,
@@ -35,8 +36,8 @@ impl Partition<'_> {
         Switch { key: self.key, partition_epoch: self.partition_epoch, mirror: mirror.cloned() }
     }
 
-    /// Returns the partition's leader, and the key (topic id, partition, partition epoch) under which the
-    /// leader reports whether its log matches the source's.
+    /// Returns the partition's leader, and the key that identifies the partition when that leader reports
+    /// whether its log matches the source cluster's log.
     pub(super) fn leadership(&self) -> Option<(i32, ComparedPartition)> {
         Some((self.leader?, ComparedPartition(self.key.topic_id, self.key.partition, self.partition_epoch)))
     }
@@ -52,7 +53,7 @@ pub(super) struct MirrorSnapshot<'a> {
     pub(super) partitions: Vec<Partition<'a>>,
     /// Partitions of the existing topics that the mirror is about to take over.
     pub(super) claimed: Vec<Partition<'a>>,
-    /// Topics with a partition that does not follow the mirror.
+    /// Topics with at least one partition that this mirror does not copy from the source cluster.
     local_topics: BTreeSet<Uuid>,
     /// Partitions of `__consumer_offsets` and `__transaction_state`.
     coordinators: Vec<Partition<'a>>,
@@ -63,8 +64,8 @@ pub(super) struct MirrorSnapshot<'a> {
     pub(super) has_cluster: bool,
 }
 
-/// The partitions that are reported ready in one phase of one cutover or failback attempt, each with the
-/// reporting broker.
+/// The partitions that brokers report as ready to leave the current phase of a cutover or failback attempt.
+/// Each is paired with the id of the reporting broker.
 pub(super) struct Ready(BTreeSet<(i32, ReadyPartition)>);
 
 impl Ready {
@@ -85,8 +86,8 @@ impl<'a> MirrorSnapshot<'a> {
     ) -> Self {
         let live = controller.brokers.iter().filter(|(_, broker)| broker.liveness != Liveness::Dead);
         let report = |id: &i32| reports.get(id)?.iter().find(|report| report.name == name);
-        // Check the release of brokers that are down too, if they are still in the spec, because they will
-        // come back with the same release.
+        // A broker that is down but still in the spec must support mirrors too, because it will come back
+        // with the same Milena version.
         let counts =
             |id: i32| controller.is_alive(id) || controller.cluster.iter().any(|cluster| cluster.wants(id));
         let too_old =
@@ -105,8 +106,9 @@ impl<'a> MirrorSnapshot<'a> {
     }
 
     /// Collects the mirror's partitions. A partition belongs to the mirror if its state's `mirror=` field
-    /// names the mirror, or if its KafkaTopic names the mirror and no other mirror has the partition. A
-    /// KafkaTopic that loses its annotation is therefore still included in the cutover.
+    /// names the mirror, or if its KafkaTopic names the mirror and no other mirror has the partition. Because
+    /// of the first rule, the cutover still includes a topic whose KafkaTopic has lost the annotation that
+    /// names the mirror.
     fn find_partitions(&mut self, controller: &'a Controller, name: &str, records: &MirrorRecords) {
         let flag = format!(" mirror={name}");
         let claims = records.get(name).map(|record| &record.plan.claims.topics);
@@ -170,8 +172,8 @@ impl<'a> MirrorSnapshot<'a> {
         self.brokers.values().flatten().copied()
     }
 
-    /// Returns whether every broker has received the mirror plan of this cutover or failback attempt, even if
-    /// its tasks are stuck.
+    /// Returns whether every broker has received the mirror plan of this cutover or failback attempt. A
+    /// broker counts even if it has not managed to apply the plan yet.
     pub(super) fn have_all_seen(&self, plan: &MirrorPlan) -> bool {
         self.brokers.values().all(|report| report.is_some_and(|report| report.round == plan.round))
     }
@@ -182,8 +184,8 @@ impl<'a> MirrorSnapshot<'a> {
         self.reports().filter(counts).flat_map(|report| &report.found.troubles)
     }
 
-    /// Returns the failed checks that brokers report against a cutover or failback. After a cutover, reports
-    /// from earlier phases are ignored, so that they do not block a failback.
+    /// Returns the failed checks that block a cutover or failback, as reported by the brokers. After a
+    /// cutover, reports from earlier phases are ignored, so that they do not block a failback.
     pub(super) fn blockers(&self, plan: &MirrorPlan) -> impl Iterator<Item = &'a Blocker> {
         let counts = move |report: &&MirrorReport| plan.phase != Phase::Here || is_current(report, plan);
         self.reports().filter(counts).flat_map(|report| &report.found.blockers)
@@ -208,7 +210,8 @@ impl<'a> MirrorSnapshot<'a> {
         Some(Obstacle::new("WaitingForBrokers", message))
     }
 
-    /// Returns what the next cutover or failback phase has to wait for, according to the brokers.
+    /// Returns a message that says what must happen before a cutover or failback can enter its next phase: a
+    /// step that a broker reports as pending, or the takeover of existing topics.
     pub(super) fn awaited(&self) -> Option<&'a str> {
         let claims = (!self.claimed.is_empty()).then_some("the mirror is still taking over existing topics");
         self.reports().find_map(|report| report.found.waits_for.first()).map(String::as_str).or(claims)

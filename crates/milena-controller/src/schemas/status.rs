@@ -8,8 +8,8 @@ use super::Outcome;
 
 const READY: &str = "Ready";
 const WAITING: &str = "WaitingForRegistry";
-/// Condition reasons that reflect the registry's decision on a spec. They remain valid while the registry is
-/// unavailable.
+/// Condition reasons which say that the schema registry accepted or rejected a KafkaSchema. They remain valid
+/// while the registry is unavailable.
 const VERDICTS: [&str; 3] = [READY, "Incompatible", "InvalidSchema"];
 /// Maximum length of a message, in characters. The registry may quote whole schemas.
 const MAX_MESSAGE: usize = 4000;

@@ -14,8 +14,8 @@ use crate::{Broker, Cluster, Liveness, Removal};
 const OLD: Uuid = Uuid::from_u128(0xada);
 const OTHER: Uuid = Uuid::from_u128(0xbeb);
 
-/// Returns a new Kubernetes cluster on volumes from another cluster. `there` of its `wanted` brokers have
-/// started.
+/// Returns a new cluster whose brokers use the volumes of a previous cluster. It has `wanted` brokers, of
+/// which `there` have started.
 fn moved(wanted: i32, there: i32) -> World {
     let mut world = World::new(there);
     let cluster = world.cluster.clone().unwrap();
@@ -48,7 +48,7 @@ fn lists(world: &mut World, id: i32, topics: impl IntoIterator<Item = (Uuid, Dis
     world.settle();
 }
 
-/// Responds to every request for a last known state with `state`.
+/// Makes every broker that the controller asks for a partition's last known state respond with `state`.
 fn remember(world: &mut World, state: Option<&PartitionState>) {
     for (broker, asked) in world.controller.wanted_known_states() {
         let generation = world.brokers[&broker].generation;

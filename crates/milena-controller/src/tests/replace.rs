@@ -39,13 +39,13 @@ fn replacement_records_then_deletes_claims_and_waits_for_sync() {
     let Step::Remember(known) = step(&world, None, "old") else { panic!() };
     assert_eq!((known.broker, known.claims.as_slice()), (1, &["old".to_owned()][..]));
     assert_eq!(step(&world, Some(&known), "old"), Step::Delete(claims("old")));
-    // A new operator repeats the step until the old PersistentVolumeClaims are gone.
+    // A restarted operator repeats the deletion until the old PersistentVolumeClaims are gone.
     world.restart_controller();
     world.settle();
     assert_eq!(step(&world, Some(&known), "old"), Step::Delete(claims("old")));
     world.kill(1);
     world.settle();
-    // The old process's Lease still names the old disk.
+    // The replacement is not done yet, because the broker's Lease still names the old disk.
     assert_eq!(step(&world, Some(&known), "new"), Step::CatchUp(6));
     world.set_liveness(1, crate::Liveness::Alive);
     assert_eq!(step(&world, Some(&known), "new"), Step::CatchUp(6));
@@ -89,7 +89,8 @@ fn enough_others_have_to_be_in_sync_and_up() {
         assert!(matches!(step(&world, None, "old"), Step::Remember(_)));
         world.kill(2);
         world.settle();
-        // The safety check is repeated just before the deletion.
+        // Just before it deletes the volumes, the controller checks again that enough other replicas are in
+        // sync.
         let known = Replacing {
             broker: 1,
             generation: String::new(),

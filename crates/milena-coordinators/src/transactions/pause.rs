@@ -36,8 +36,9 @@ impl<R> Coordinator<R> {
         })
     }
 
-    /// Releases the commit markers held back for restore point attempt `sequence`. Returns false if the pause
-    /// had already ended, or if commits from before the pause still lack markers.
+    /// Sends the commit markers that were held back while restore point attempt `sequence` was taken. Returns
+    /// whether the pause was in full effect: false if it had already ended, or if commits from before the
+    /// pause still lack markers.
     pub fn resume_commits(&mut self, sequence: u64, effects: &mut Effects<R>) -> bool {
         let was_paused = self.is_paused(sequence);
         if self.pause.as_ref().is_some_and(|pause| pause.sequence == sequence) {

@@ -63,7 +63,8 @@ impl CoordinatorKind {
     }
 }
 
-/// Returns the partitions that another in-sync replica should lead because the local log is unreadable.
+/// Returns the partitions of the coordinators' internal topics whose local log is unreadable. Another in-sync
+/// replica should lead them.
 pub fn unreadable(coordinators: &Coordinators) -> BTreeSet<PartitionKey> {
     KINDS.iter().flat_map(|kind| (kind.unreadable)(coordinators)).collect()
 }
@@ -92,7 +93,8 @@ pub trait HostedMachine:
         self.transaction_bytes()
     }
 
-    /// Handles a request. Also returns the id of a group that was refused because the memory budget is full.
+    /// Runs `request` under the coordinator's memory budget. Returns its result and, if a new group was
+    /// rejected because the budget is full, that group's id.
     fn within_budget<T>(&mut self, request: impl FnOnce(&mut Self) -> T) -> (T, Option<String>) {
         (request(self), None)
     }

@@ -228,7 +228,7 @@ async fn a_shard_of_an_old_leader_epoch_writes_nothing() {
     assert_eq!(partition.reader().log_end_offset(), end);
 }
 
-/// No background task applies config changes in this test, so the request has to.
+/// No background task applies config changes in this test, so handling a request must apply them.
 #[tokio::test]
 async fn request_applies_changed_config() {
     let (dir, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());

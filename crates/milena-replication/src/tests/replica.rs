@@ -131,7 +131,7 @@ fn suspended_leader_resumes_with_pending_change() {
     let change =
         leader.propose(0, 1000, |id| if id == 2 { PeerHealth::Dead } else { PeerHealth::Well }).unwrap();
     assert!(replica.suspend() && replica.leader().is_none() && !replica.suspend());
-    // A suspended leader keeps its pending change and still handles the outcome.
+    // A suspended leader keeps its pending ISR change and still handles the response to it.
     assert!(!replica.answered(&change, Outcome::Unknown));
     assert_eq!(learn(&mut replica, 0, 3, 5), Learned::Leads);
     let leader = replica.leader_mut().unwrap();

@@ -41,7 +41,8 @@ impl CheckpointedOffsets {
         let text = String::from_utf8_lossy(&bytes);
         let numbers = text.strip_prefix("1\n").into_iter().flat_map(str::split_whitespace);
         let numbers: Vec<i64> = numbers.map_while(|number| number.parse().ok()).collect();
-        // A torn file is ignored. That is safe, because each number is only a lower bound.
+        // A partially written file is ignored. That is safe, because the saved offsets are only lower bounds,
+        // and the log can be opened without them.
         let &[partition, recovery_point, log_start_offset, high_watermark, cleaned_to] = numbers.as_slice()
         else {
             return Ok(None);

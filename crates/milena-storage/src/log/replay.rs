@@ -30,8 +30,8 @@ pub(super) fn load_producers(
     now_ms: i64,
 ) -> Result<ProducerState, StorageError> {
     let now_ms = crate::clock::trusted_now_ms(now_ms);
-    // Drop producer snapshots past the log end, and those from before the first segment, because the batches
-    // needed to bring them up to date are deleted.
+    // Drop producer snapshots past the log end. Also drop snapshots from before the first segment, because
+    // the batches needed to bring them up to date have been deleted.
     let first = segments.first().map_or(0, |segment| segment.base_offset);
     snapshots.remove_where(dir, |offset| offset > range.log_end || offset < first)?;
     let mut state = ProducerState::default();
@@ -90,7 +90,7 @@ fn replay(
 
 /// Parses the transaction marker in a control batch. Returns `None` for other or malformed control records.
 pub(crate) fn marker_of(batch: &[u8]) -> Option<EndTxnMarker> {
-    /// Maximum decompressed size in bytes. Control records are small.
+    /// Maximum decompressed size of a control batch, in bytes. Control records are small.
     const MAX_CONTROL_BYTES: usize = 64 << 10;
     let batch = Batch::parse(batch).ok()?;
     let records = batch.records(MAX_CONTROL_BYTES).ok()?;

@@ -113,8 +113,9 @@ impl Log {
             (crate::clock::trusted_now_ms(now_ms), self.config.producer_id_expiration_ms);
         let found = ProducerState::from_snapshot(snapshot, now_ms, expiration_ms).unwrap_or_default();
         let earlier = found.retain_producers_before(first);
-        // Store the imported state as a producer snapshot at the first segment's base offset. Truncation can
-        // rebuild from it, and the next startup sees that no import is needed.
+        // Store the imported state as a producer snapshot at the first segment's base offset. The producer
+        // state can then be rebuilt from it after a truncation, and the next startup sees that no import is
+        // needed.
         self.snapshots.put(&self.shared.dir, first, &earlier.to_snapshot_with_recent_batches());
         self.producers.add_earlier(earlier);
         self.take_snapshot(self.log_end_offset());

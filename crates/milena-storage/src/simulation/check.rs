@@ -180,11 +180,12 @@ fn times(log: &Log, held: &[SentBatch], expect: &Model) {
     }
 }
 
-/// Checks producer state. A producer with records still in the log must match a replay of the log, with or
-/// without the deleted records. Any other producer must match too, or be unknown.
+/// Checks the log's producer state against a replay of the written batches. The replay may include or omit
+/// the batches that have since been deleted. The log may forget a producer only if none of its records
+/// remain.
 fn producers(log: &Log, held: &[SentBatch], expect: &Model, compacts: bool) {
-    // Collect the producers that the log must still know. In a compacted log, a transaction marker does not
-    // count, because compaction may remove it.
+    // Collect the producers that still have records in the log, so their state must not be lost. In a
+    // compacted log, a transaction marker does not count, because compaction may remove it.
     let never_deleted = held
         .iter()
         .filter(|batch| batch.end() > expect.seen_start && !(compacts && batch.header.is_control()));

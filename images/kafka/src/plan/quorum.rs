@@ -37,8 +37,8 @@ pub enum Role {
     /// to no other container, or it is the first KRaft voter, so the other containers connect to its
     /// controller port.
     Host,
-    /// Either the host, which runs all brokers, or a guest, which proxies its clients to the host. An
-    /// election at the rendezvous point decides.
+    /// This container becomes either the host, which runs all brokers, or a guest, which proxies its clients
+    /// to the host. The containers elect the host at the controller's or ZooKeeper's address.
     Member(Rendezvous),
     /// A controller without a broker.
     Controller,
@@ -106,7 +106,8 @@ fn zookeeper(settings: &mut Settings, id: Option<i32>) -> Result<Option<Rendezvo
     let given = settings.take("zookeeper.connection.timeout.ms").and_then(|text| text.parse().ok());
     let [of_offsets, _] = REPLICATION_FACTORS;
     let patience = match id {
-        // Testcontainers starts ZooKeeper in the broker's container.
+        // Do not wait for a ZooKeeper on loopback. Testcontainers sets such an address for a single broker,
+        // and starts ZooKeeper in the broker's own container.
         Some(1) if address.is_loopback() => Some(Duration::ZERO),
         Some(1) if settings.get(of_offsets) == Some("1") => Some(SINGLE_BROKER_TIMEOUT),
         Some(1) | None => Some(given.map_or(ZOOKEEPER_TIMEOUT, Duration::from_millis)),

@@ -153,7 +153,7 @@ fn pod_stage_and_revision_are_read() {
         pod(0, "old", "True", None),
         pod(1, "new", "False", None),
         pod(2, "old", "True", Some("2026-01-01T00:11:30Z")),
-        // This pod is about to be removed by a scale-down.
+        // Pod 3 is ignored, because a scale-down is about to remove it.
         pod(3, "old", "True", None),
     ];
     let pods = live([rolling(1, 1)]).read_pods(&found, now.parse().unwrap());

@@ -14,8 +14,8 @@ use crate::groups::log::Record;
 use crate::groups::{Effects, Error, Response, consumer};
 
 impl<R> Coordinator<R> {
-    /// Updates the topic snapshot if `image_id`, the identity of the metadata image, has changed.
-    /// Consumer-protocol groups are not served before the first call.
+    /// Updates the coordinator's copy of the cluster's topics if the metadata image, which `image_id`
+    /// identifies, has changed. Consumer-protocol groups are not served before the first call.
     pub fn update_topics(&mut self, image_id: usize, topics: impl FnOnce() -> Arc<dyn Topics>) {
         if self.topics.as_ref().is_none_or(|known| known.image_id != image_id) {
             let version = self.topics.as_ref().map_or(1, |known| known.version.wrapping_add(1));

@@ -92,7 +92,8 @@ impl<R> World<R> {
         }
     }
 
-    /// Fails a write after appending `writes_kept` earlier ones, and reloads the coordinator.
+    /// Simulates a failed write: only the first `writes_kept` pending writes reach the log, and the
+    /// coordinator is reloaded from it.
     pub fn refuse_write(&mut self, writes_kept: usize) {
         self.reload(writes_kept, Error::CoordinatorNotAvailable);
     }

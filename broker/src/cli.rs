@@ -10,7 +10,8 @@ use milena_node::memory::SMALLEST_LIMIT;
 
 use crate::login::Mechanism;
 
-/// Lets a build without Kubernetes support detect that it was started in a cluster, and refuse to run.
+/// Stand-in for the Kubernetes options in a build without Kubernetes support. If `--cluster` is set, the
+/// broker was started in Kubernetes and refuses to run.
 #[cfg(not(feature = "kubernetes"))]
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct KubernetesArgs {

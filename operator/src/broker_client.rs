@@ -53,7 +53,8 @@ pub struct BrokerClient {
 /// The information that the controller needs from one broker.
 #[derive(Clone, Debug, Default)]
 struct PendingRequests {
-    /// Partitions whose log end is needed, with the leader epochs that the broker must reject from now on.
+    /// Partitions whose log end offset is needed for a recovery election, each with the highest leader epoch
+    /// that the broker must reject from now on.
     log_ends: Vec<(PartitionKey, i32)>,
     /// Whether to list the topics in the broker's log directories that it does not serve.
     disk_topics: bool,
@@ -170,13 +171,13 @@ struct Broker {
     id: i32,
     address: SocketAddr,
     identity: Identity,
-    /// The broker's internal port and public key. None for brokers of the first release, which do not
-    /// authenticate requests.
+    /// The broker's internal port and public key. None for brokers that run Milena's first version, which
+    /// does not authenticate internal requests.
     endpoint: Option<Endpoint>,
 }
 
 impl Broker {
-    /// Sends all wanted requests and passes the responses to the controller.
+    /// Sends the broker every request in `wanted`, and passes the responses to the controller.
     async fn send_all(&self, handle: &Handle, wanted: PendingRequests) {
         for some in wanted.log_ends.chunks(log_ends::MAX_PARTITIONS) {
             let request = log_ends::Request { partitions: some.iter().copied().collect() };
@@ -244,7 +245,8 @@ impl Broker {
     /// Checks that the broker is running. Returns its id and its log generation, which changes whenever it
     /// may have lost records, or None if it does not respond within [`CONFIRM_TIMEOUT`].
     async fn confirm(&self) -> Option<(i32, Generation)> {
-        // The request lists no partitions. The response still has the broker id and log generation.
+        // Ask for the last known states of no partitions, only to get the broker id and log generation in the
+        // response.
         let request = known_states::Request::default().encode();
         let frame = timeout(CONFIRM_TIMEOUT, self.exchange(&request, MAX_FRAME)).await.ok()?.ok()?;
         let response =

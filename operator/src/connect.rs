@@ -44,7 +44,8 @@ use workers::ConnectReconciler;
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 /// Polling interval in the steady state.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
-/// Delays while an object is not ready. They grow slowly, because workers commonly take a minute to start.
+/// Delays between reconciles of a KafkaConnect or KafkaConnector that is not ready. They grow slowly, because
+/// workers commonly take a minute to start.
 const NOT_READY_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(BUSY_INTERVAL)
     .with_factor(1.03)
@@ -107,8 +108,8 @@ pub fn start(context: &Context, clusters: &Arc<Clusters>, claimed: &NamespaceCla
         connectors: Arc::clone(&connectors),
         workers: Mutex::default(),
     });
-    // A connector change also reconciles its KafkaConnect, which provides the connector's Secrets and deletes
-    // connectors that have no KafkaConnector.
+    // A change to a KafkaConnector also triggers a reconcile of its KafkaConnect. That reconcile provides the
+    // connector's Secrets, and deletes connectors that have no KafkaConnector.
     let parents = Arc::clone(&connects);
     let parents = connectors
         .subscribe()

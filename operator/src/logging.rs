@@ -34,7 +34,8 @@ pub fn start(directives: &str, format: LogFormat) -> Result<WorkerGuard, ParseEr
     Ok(until_dropped)
 }
 
-/// Applies the log levels from the annotation of the operator's Lease on top of `--log`.
+/// Applies the log levels from the `milena.dev/log-levels` annotation of the operator's Lease, on top of
+/// those from `--log`.
 pub fn follow_annotation(text: Option<&str>) {
     match text.filter(|text| !text.trim().is_empty()).map(levels::parse).transpose() {
         Ok(wanted) => {

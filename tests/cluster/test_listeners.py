@@ -82,7 +82,7 @@ def test_one_load_balancer_for_all_brokers(secure: Namespace, tmp_path: Path) ->
 
 
 def test_new_user_can_produce(secure: Namespace, tmp_path: Path) -> None:
-    """Prints the elapsed time but does not assert on it."""
+    """A new KafkaUser can produce. The time that this takes is printed, but not asserted on."""
     begun = time.monotonic()
     secure.apply(user("dave", "scram-sha-512"))
     secure.wait_ready("kafkauser", "dave")

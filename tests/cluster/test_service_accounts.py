@@ -22,7 +22,7 @@ BINDING = {
     "roleRef": {"apiGroup": RBAC, "kind": "Role", "name": "orders"},
     "subjects": [{"kind": "ServiceAccount", "name": "orders"}],
 }
-# The example from docs/guides/security.md, in an otherwise idle pod.
+# An idle pod that mounts a ServiceAccount token and the CA, as in the example in docs/guides/security.md.
 POD = {
     "serviceAccountName": "orders",
     "securityContext": {"runAsNonRoot": True, "runAsUser": 1000, "seccompProfile": {"type": "RuntimeDefault"}},
@@ -113,7 +113,7 @@ def test_api_server_outage(shop, volume, tmp_path, minutes):
             load.flows()
             write_and_read(shop, volume, f"a new broker {minutes}")
         load.flows()
-        # The API server first has to work through its backlog.
+        # Retry, because after the outage the API server first has to work through its backlog.
         until("the API server accepts writes again", lambda: shop.apply(topic(f"after-{minutes}")))
         shop.wait_ready("kafkatopic", f"after-{minutes}")
         load.end()

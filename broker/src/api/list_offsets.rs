@@ -73,12 +73,13 @@ const MAX_CONCURRENT: usize = 16;
 #[derive(Clone, Copy)]
 struct LookupParams {
     version: i16,
-    /// The upper bound for offsets. Consumers are only told about records that they can read.
+    /// The highest offset that the response may contain, so that consumers only learn of records that they
+    /// can read.
     reach: Reach,
     /// Whether a follower may respond.
     any_replica: bool,
-    /// Whether an in-sync follower returns its own earliest and latest offsets, because the client fetches
-    /// from it.
+    /// Whether the client is an old librdkafka, which sends ListOffsets to the follower that it reads from.
+    /// An in-sync follower then returns its own earliest and latest offsets.
     reads_here: bool,
     /// Arrival time of the request.
     began: Instant,

@@ -29,8 +29,8 @@ impl Call {
         self.memory.grow(encoded.saturating_mul(BYTES_PER_ENCODED_BYTE))
     }
 
-    /// Runs one job per entry of the request concurrently. Each future takes kilobytes, so no job starts
-    /// unless all fit in the memory budget.
+    /// Runs `jobs`, such as one future per partition of the request, concurrently. Each future takes
+    /// kilobytes, so none starts unless all fit in the request's memory budget.
     pub(super) fn join_all<F: Future>(&self, jobs: impl IntoIterator<Item = F>) -> JoinAll<Pin<Box<F>>> {
         let reserved = jobs.into_iter().map(|job| self.memory.grow(size_of::<F>()).then(|| Box::pin(job)));
         join_all(reserved.collect::<Option<Vec<_>>>().unwrap_or_default())

@@ -11,8 +11,9 @@ use milena_replicas::{Hosted, HostedTopic, Partition};
 use milena_replication::Source;
 use tracing::info;
 
-/// Removes from `hosted` the topic's replicas that are no longer assigned to `me`. Returns the open ones,
-/// which have stopped leading and following. A partition whose state is unknown is kept.
+/// Removes from `hosted` the topic's replicas that are no longer assigned to broker `me`. Returns the removed
+/// replicas whose logs are open; they have stopped leading and following. A replica whose partition state is
+/// unknown is kept.
 pub fn remove_reassigned(hosted: &mut Hosted, topic: &Topic, me: i32) -> Vec<Arc<Partition>> {
     let Some(known) = hosted.topic(topic.id) else { return Vec::new() };
     let elsewhere = |index: &i32| topic.partition(*index).is_some_and(|state| !state.replicas.contains(&me));

@@ -15,7 +15,7 @@ pub struct ClusterView {
     pub image: Arc<ClusterImage>,
     /// How broker addresses are advertised.
     pub advertised: Advertised,
-    /// Source of the brokers' listeners.
+    /// The control plane, which provides each broker's listeners.
     pub control: Arc<dyn ControlPlane>,
 }
 
@@ -104,7 +104,8 @@ fn config(settings: &Settings) -> Config {
     settings.iter().map(|(name, value)| (name.clone(), value.as_str().to_owned())).collect()
 }
 
-/// Converts a configuration to the cluster's canonical form.
+/// Converts a config from a ZooKeeper client to the cluster's config type, with each value in its canonical
+/// spelling.
 pub fn to_settings(config: &Config) -> Settings {
     config.iter().map(|(name, value)| (name.clone(), settings::canonical(name, value).into())).collect()
 }

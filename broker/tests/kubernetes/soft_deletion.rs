@@ -50,7 +50,7 @@ fn told(process: &Process) -> Value {
     serde_json::from_str(setting.value.as_deref().unwrap()).unwrap()
 }
 
-/// Writes KafkaPartitions in place of the operator.
+/// A stand-in for the operator, which writes the KafkaPartitions objects.
 struct Partitions<'a> {
     scene: &'a Scene,
     generation: String,
@@ -64,7 +64,7 @@ impl Partitions<'_> {
         (format!("{id}/0"), state)
     }
 
-    /// Returns the entry for a soft-deleted topic.
+    /// Returns the key and value that record a soft-deleted topic in a KafkaPartitions object.
     fn away(&self, topic: &KafkaTopic) -> (String, String) {
         let id = topic.topic_id().unwrap();
         let (_, state) = self.led(id, 1);
@@ -144,7 +144,7 @@ async fn soft_deleted_topic_keeps_its_log_when_its_name_is_reused() {
     ends(&process, "orders", (0, 0)).await;
     assert_eq!(told(&process), json!([]));
 
-    // Permanent deletion removes only this topic's log.
+    // Permanently deleting the topic `back` removes its log, but not the log of `orders`.
     let again = topics.get("back").await.unwrap();
     topics.delete("back", &DeleteParams::default()).await.unwrap();
     partitions.write(&[partitions.away(&again), partitions.led(new, 1)], &[]).await;

@@ -96,7 +96,7 @@ fn manual_assignment_is_applied() {
     assert_eq!(replicas(&three), [[2, 0], [1, 2], [0, 1], [0, 2]]);
     Writer { id: 1, partition: 3, sequence: 0 }.write(&three);
     assert_eq!(read(&three, 3), ["3-0"]);
-    // All assigned brokers are down.
+    // An assignment may include a broker that is down, but is rejected if all of its brokers are down.
     three.done(&["stop", "1"]);
     assert_eq!(grow(&three, 5, &[&[1, 0]], true), 0);
     three.done(&["stop", "2"]);

@@ -8,7 +8,8 @@ fn each_request_is_counted_once_in_each_of_its_stages() {
     let mut client = broker.connect();
     let topic = create(&mut client, "t", 1);
     (0..3).for_each(|_| produce(&mut client, topic, 0, batch(100)));
-    // A connection records one request's metrics before it handles the next.
+    // Send one more request. Its response proves that the metrics of the connection's earlier requests are
+    // recorded.
     create(&mut client, "u", 1);
     assert_eq!(broker.metric(r#"milena_request_duration_seconds_count{api="Produce"}"#), 3);
     let count = |api: &str, stage: &str| {

@@ -207,7 +207,7 @@ fn a_transaction_that_takes_too_long_is_aborted() {
     let too_long = Producer::begin_with(&process, "one", i32::MAX);
     assert_eq!(too_long.err(), Some(ResponseError::InvalidTransactionTimeout.code()));
     let mut slow = Producer::begin_with(&process, "one", 1).unwrap();
-    // The transaction may time out before this write. Otherwise it times out soon after.
+    // Ignore the result, because the 1 ms transaction timeout may expire before or after this write.
     let _ = slow.write("sample", 0, "never");
     let mut other = Producer::begin(&process, "two");
     other.write("sample", 0, "a").unwrap();
@@ -296,7 +296,8 @@ fn init_in_two_phases<'a>(
     let cluster = Cluster(process);
     let mut body = vec![u8::try_from(id.len() + 1).unwrap()];
     body.extend_from_slice(id.as_bytes());
-    // A 1 ms timeout, which must be ignored, and no producer ID or epoch.
+    // Encode a transaction timeout of 1 ms, which two-phase commit must ignore, and -1 as the producer ID and
+    // epoch.
     body.extend_from_slice(&[0, 0, 0, 1]);
     body.extend_from_slice(&[0xff; 10]);
     body.extend_from_slice(&[1, u8::from(keeps_transaction), 0]);

@@ -98,7 +98,8 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
     }
 }
 
-/// Returns `problem` if there has been a problem for `duration` without interruption.
+/// Returns `problem` only if every call for at least `duration` has had a problem. `since` keeps the time of
+/// the first such call.
 fn if_persistent(problem: Option<String>, since: &mut Option<Instant>, duration: Duration) -> Option<String> {
     *since = problem.as_ref().map(|_| since.unwrap_or_else(Instant::now));
     problem.filter(|_| since.is_some_and(|since| since.elapsed() >= duration))

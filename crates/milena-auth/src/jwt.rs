@@ -52,10 +52,10 @@ pub enum TokenError {
     /// The token was forged or modified.
     #[error("invalid signature")]
     Signature,
-    /// The token has expired.
+    /// The token expired this many seconds ago.
     #[error("token expired {0} s ago")]
     Expired(u64),
-    /// The token is not valid yet, or the issuer's clock is ahead.
+    /// The token becomes valid only in this many seconds. The issuer's clock may be ahead.
     #[error("token is not valid for another {0} s")]
     NotYetValid(u64),
     /// A claim is missing or has the wrong type.

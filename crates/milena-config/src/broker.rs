@@ -36,7 +36,7 @@ macro_rules! broker_config {
                 }
             }
 
-            /// The config keys that have a field.
+            /// The config keys that have a field in `BrokerConfig`.
             #[cfg(test)]
             const NAMES: &[&str] = &[$($name),*];
         }

@@ -117,12 +117,12 @@ impl ImageBuilder {
         cluster && topics && partitions && leases && users && credentials
     }
 
-    /// Marks the image as incomplete until every kind has been listed again.
+    /// Marks the metadata image as incomplete until every watch has listed its objects again.
     pub fn start_relist(&mut self) {
         self.listed = Listed::default();
     }
 
-    /// Returns the current image.
+    /// Returns the current metadata image.
     pub fn image(&self) -> Arc<ClusterImage> {
         self.assembler.image()
     }
@@ -132,7 +132,8 @@ impl ImageBuilder {
         self.versions
     }
 
-    /// Subscribes to the UIDs of the objects that make up the cluster.
+    /// Subscribes to the object UIDs and bucket ownership tokens that distinguish this cluster from a copy
+    /// restored from its backup.
     pub fn lineage(&self) -> watch::Receiver<Lineage> {
         self.lineage.subscribe()
     }
@@ -355,7 +356,7 @@ impl ImageBuilder {
             self.gone.remove(&id);
         }
         broker.alive = self.brokers.get(&id).is_none_or(|known| known.alive);
-        // A renewal by a live broker changes nothing.
+        // Skip the liveness check if a live broker has only renewed its Lease.
         self.needs_liveness_check |= gone || !broker.alive || self.brokers.get(&id) != Some(&broker);
         self.brokers.insert(id, broker);
     }

@@ -22,7 +22,7 @@ use tokio::{
 use tracing::warn;
 
 const FILE: &str = "last-known-users";
-/// Largest file that is read, in bytes.
+/// Maximum size of the user cache file that the broker reads, in bytes.
 const MAX_BYTES: u64 = 256 * 1024 * 1024;
 /// Minimum interval between writes of the file, because thousands of users may change in a burst.
 const MIN_USERS_FILE_INTERVAL: Duration = Duration::from_secs(1);

@@ -40,7 +40,8 @@ use super::{
 
 pub use leases::operator_detects_failures;
 
-/// Duration of one watch request in seconds. A silently dropped connection is noticed when it ends.
+/// Duration of one watch request, in seconds. A silently dropped connection is noticed only when this time is
+/// up.
 const WATCH_SECONDS: u32 = 30;
 
 /// Delay between the deletion of a custom resource and the check that its CRD still exists. When a CRD is
@@ -74,20 +75,21 @@ pub enum ObjectChange<K> {
     Applied(Box<K>),
     /// The object with this name was deleted.
     Gone(String),
-    /// A list is complete.
+    /// The watch has delivered all objects of its initial list or of a relist.
     Listed,
     /// Every change up to this resourceVersion has been delivered by the watch.
     Reached(u64),
     /// The watch failed, so the known state may be stale.
     Broken,
-    /// The kind does not exist or is forbidden. For example, older operators and CRDs do not support users.
+    /// The API server does not know the resource kind (404) or forbids the watch (403). For example, older
+    /// operators and CRDs do not support KafkaUsers.
     Refused,
 }
 
 /// Returns an endless stream of changes to the cluster's objects.
 ///
-/// `registered` signals etcd restores. The watches cannot detect those, and would wait for resourceVersions
-/// far in the future.
+/// `registered` signals when etcd was restored from a backup, and the watches then restart. They cannot
+/// detect a restore themselves, and would keep waiting for resourceVersions that are now far in the future.
 pub fn changes(
     client: &Client,
     place: &BrokerIdentity,
@@ -117,7 +119,8 @@ pub fn changes(
             .map(Change::Lease)
             .boxed(),
         watch_objects(client, namespace, of_cluster, &registered, None).map(Change::Partitions).boxed(),
-        // No field selector: a KafkaTopic belongs to the cluster in its status, whatever its spec says.
+        // Watch all KafkaTopics instead of selecting by `spec.cluster`, because a KafkaTopic belongs to the
+        // cluster named in its status even if its spec names another.
         watch_objects(client, namespace, Config::default(), &registered, None).map(Change::Topic).boxed(),
         watch_objects(client, namespace, Config::default(), &registered, optional.clone())
             .map(Change::User)
@@ -234,7 +237,7 @@ async fn is_defined<K: Resource<DynamicType = ()>>(client: &Client) -> Option<bo
     }
 }
 
-/// The names of one kind's objects, for detecting deletions after a relist.
+/// The names of the objects that one watch has seen, for detecting deletions after a relist.
 struct Objects<K> {
     known: HashSet<String>,
     listed: HashSet<String>,
@@ -248,7 +251,8 @@ struct Objects<K> {
     undefined: bool,
     outage: Outage,
     forbidden: Forbidden,
-    /// Whether the cluster needs this kind; None if it always does.
+    /// Whether the cluster currently uses the watched resource kind, so that a 403 is a problem. `None` if it
+    /// always does.
     needed: Option<Arc<AtomicBool>>,
     kind: std::marker::PhantomData<fn() -> K>,
 }
@@ -340,7 +344,8 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
         self.known.remove(&name).then_some(ObjectChange::Gone(name))
     }
 
-    /// Reports the pending deletions if the CRD still exists. Otherwise the objects keep their last state.
+    /// Returns the pending deletions as changes if the objects' CRD still exists. If the CRD was deleted too,
+    /// returns nothing, so that the objects keep their last state.
     fn settle(&mut self, is_defined: Option<bool>) -> Vec<ObjectChange<K>> {
         self.crd_check_at = is_defined.is_none().then(|| Instant::now() + CRD_CHECK_DELAY);
         let Some(is_defined) = is_defined else { return Vec::new() };
@@ -372,7 +377,7 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
         vec![if is_refused { ObjectChange::Refused } else { ObjectChange::Broken }]
     }
 
-    /// Warns once if a kind that the cluster needs stays forbidden.
+    /// Logs one warning if the API server keeps forbidding (403) a watch that the cluster needs.
     fn report_forbidden(&mut self, error: &str) {
         if self.needed.as_ref().is_some_and(|needed| !needed.load(Ordering::Relaxed)) {
             self.forbidden.clear();
@@ -391,7 +396,7 @@ fn is_refused(error: &watcher::Error) -> bool {
     matches!(code(error), Some(403 | 404))
 }
 
-/// Whether the API server does not know the kind.
+/// Returns whether the error means that the API server does not know the watched resource kind.
 fn is_undefined(error: &watcher::Error) -> bool {
     code(error) == Some(404)
 }

@@ -32,7 +32,8 @@ use crate::writes::Writes;
 /// after the backup, which would fence the new leader (rule 16).
 const EPOCHS_SINCE_BACKUP: i32 = 10_000;
 
-/// The reason for putting a partition on hold if its topic was created with an earlier topic's id.
+/// The reason for putting a partition on hold if its topic was created with the id of an earlier topic, to
+/// adopt that topic's logs.
 pub(crate) const ADOPTED: &str = "adopted";
 
 /// Partitions that are on hold until their latest state is recovered, by KafkaPartitions object.
@@ -83,10 +84,11 @@ impl Restore {
     fn newest<'a>(&'a self, stored: &'a PartitionState) -> &'a PartitionState {
         let remembered = self.heard.values().filter_map(|(_, heard)| heard.state.as_ref());
         let newest = remembered.max_by_key(|state| state.epochs());
-        // The stored state normally wins over an older state from a broker. The exception is a
-        // KafkaPartitions object from a backup that is newer than the volume snapshots. The brokers' older
-        // state is then right, because it names the replicas that have the records. All those replicas have
-        // new log generations, so the longest log is elected and the loss is reported (rule 8).
+        // The stored state normally wins over an older state from a broker. The exception is when the
+        // KafkaPartitions object was restored from a backup that is newer than the snapshots of the brokers'
+        // volumes. The brokers' older state is then right, because it names the replicas that have the
+        // records. Because the volumes were restored, all those replicas have new log generations. The
+        // replica with the longest log is therefore elected, and the possible data loss is reported (rule 8).
         let is_of_volumes = |newest| self.is_copy && self.has_lost_logs(stored) && self.has_lost_logs(newest);
         newest.filter(|newest| !stored.is_successor_of(newest) || is_of_volumes(newest)).unwrap_or(stored)
     }
@@ -188,8 +190,8 @@ impl Controller {
         Some(held)
     }
 
-    /// Records the start or end of a declared etcd restore in a KafkaPartitions object. The start puts all of
-    /// the object's partitions on hold.
+    /// Records in a KafkaPartitions object that an administrator has declared an etcd restore, or that the
+    /// declaration was removed. A new declaration puts all of the object's partitions on hold.
     fn note_declared(
         &self,
         chunk: u32,
@@ -240,8 +242,9 @@ impl Controller {
     /// Returns the brokers that still have to report their last known state: the replicas in the latest
     /// state, and all other live brokers.
     ///
-    /// All desired brokers must respond if the log could be on any of them. That is the case for an adopted
-    /// partition whose replicas no broker knows, and for a backup copy of unknown age.
+    /// All brokers in the KafkaCluster's spec must respond if the log could be on any of them. That is the
+    /// case for an adopted partition whose replicas no broker knows, and for a KafkaPartitions object that
+    /// was re-created from a backup of unknown age.
     fn awaited_brokers(&self, restore: &Restore, newest: &PartitionState, is_unknown: bool) -> BTreeSet<i32> {
         let alive = self.brokers.iter().filter(|(_, broker)| broker.liveness == Liveness::Alive);
         let wanted =

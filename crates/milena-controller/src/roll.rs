@@ -92,8 +92,9 @@ impl Controller {
             return Next::Nothing;
         }
         let (unready, ready) = (old(Stage::Unready), old(Stage::Ready));
-        // Restart a broker that is down right away: it costs nothing and may fix the broker. A broker that
-        // has only stalled briefly is still ready.
+        // If a broker is down, restart it right away, because that costs no availability and may fix the
+        // broker. This does not affect a broker that has only stalled briefly, because its pod is still
+        // ready.
         if let Some(id) = unready.iter().find(|id| self.is_down(**id)) {
             return Next::Restart(*id);
         }
@@ -141,8 +142,8 @@ impl Controller {
         self.brokers.get(&broker).is_none_or(|known| known.liveness == Liveness::Dead)
     }
 
-    /// Returns, for each of these brokers, a partition that would have too few in-sync replicas without it,
-    /// if there is any. Prefers a partition that waiting can help.
+    /// Returns, for each of these brokers, a partition that would have too few in-sync replicas without the
+    /// broker, if there is any. Prefers a partition that may stop blocking the restart by itself.
     fn blocking_partitions(&self, brokers: &[i32]) -> BTreeMap<i32, BlockingPartition> {
         let mut needs: BTreeMap<i32, BlockingPartition> = BTreeMap::new();
         for (key, _, state) in all(&self.chunks) {

@@ -110,7 +110,7 @@ pub fn encode_response<R: ApiRequest>(
 ) -> Result<(), EncodeError> {
     buffer.put_i32(correlation_id);
     if response_header_version(R::KEY, api_version) >= 1 {
-        // An empty set of tagged fields.
+        // Write the response header's tagged fields, of which there are none.
         buffer.put_u8(0);
     }
     if api_version < R::VERSIONS.min {

@@ -104,8 +104,8 @@ pub fn merge(under: Option<Value>, over: Option<&Value>) -> Option<Value> {
                 let name_of = |item: &Value| item.get("name").unwrap_or(item).clone();
                 old.retain(|item| !new.iter().any(|other| name_of(other) == name_of(item)));
                 old.extend(new.iter().cloned());
-                // This sorts lists of strings only. In a list of rules, `as_str` is `None` for every item, so
-                // the stable sort keeps the order.
+                // Sort the list if it holds strings. A list of rules keeps its order, because `as_str` is
+                // `None` for every rule and the sort is stable.
                 old.sort_by(|one, other| one.as_str().cmp(&other.as_str()));
             }
             _ => {

@@ -127,7 +127,8 @@ impl Partition {
         if let Ok(Some(bytes)) = slice.read() {
             return Ok(Some((Records::Memory(bytes), next_offset)));
         }
-        // The log was truncated or is corrupt. A validating read tells which.
+        // The read failed because the log was truncated or is corrupt. Read again with validation, which
+        // returns an error if it is corrupt.
         reader.read(offset, max_bytes, i64::MAX, true)?;
         Ok(None)
     }

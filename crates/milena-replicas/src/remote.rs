@@ -125,7 +125,8 @@ impl Partition {
         if !self.is_held() {
             return false;
         }
-        // If the removal fails, the only effect is that the next startup reads the manifest again.
+        // If the marker file cannot be removed, the only effect is that the next startup reads the tiered
+        // storage manifest again.
         let _ = fs::remove_file(log.dir().join(HOLD_FILE));
         self.remote.is_held.swap(false, Ordering::AcqRel)
     }

@@ -65,7 +65,7 @@ impl Partition {
             .set_reader_wakeup(move || replica.upgrade().iter().for_each(|replica| replica.watchers.mark()));
     }
 
-    /// Returns the partition's log in the bucket, if the broker has one.
+    /// Returns the partition's log in the bucket, or `None` if the broker has no bucket.
     pub fn archived(&self) -> Option<&Arc<ArchivedLog>> {
         self.archived.as_ref()
     }

@@ -27,11 +27,11 @@ pub struct MirrorRecord {
     /// re-created or restored. While this is set, that value does not count as a request for a failback.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_stale_spec: bool,
-    /// Records that may be missing after a cutover without the source.
+    /// Records that this cluster may lack after a forced cutover, which does not wait for the source cluster.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub may_be_missing: Vec<MissingRecords>,
-    /// Failed checks of a topic's data that brokers have reported. They block a cutover until the topic is
-    /// deleted.
+    /// Cutover checks that failed because of a topic's data, as reported by brokers. Each blocks a cutover
+    /// until its topic is deleted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub topic_blockers: Vec<Blocker>,
 }

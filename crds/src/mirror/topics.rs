@@ -37,7 +37,7 @@ pub struct ComparedPartition(
 /// take over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClaimOutcome {
-    /// Writes are blocked, and the log is a prefix of the source's.
+    /// Writes to the partition are blocked, and its local log is a prefix of the source cluster's log.
     Matches,
     /// The local log differs from the source cluster's, so the mirror must not take over the partition.
     Differs,
@@ -69,7 +69,8 @@ impl PartitionSet {
     }
 }
 
-/// A broker's findings about which cluster owns a mirror's topics.
+/// A broker's report on how the local copies of a mirror's topics compare with the source cluster's, and on
+/// which cluster serves them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct TopicsReport {
@@ -92,7 +93,7 @@ pub struct TopicsReport {
 }
 
 impl TopicsReport {
-    /// Adds the findings of another task of the same broker.
+    /// Merges in the report of another mirroring task of the same broker.
     pub fn merge(&mut self, other: &TopicsReport) {
         self.candidates.extend(&other.candidates);
         self.claim_round = self.claim_round.max(other.claim_round);

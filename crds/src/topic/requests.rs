@@ -22,8 +22,8 @@ const MAX_TEXT: usize = 4096;
 enum Form {
     /// Comma-separated requests.
     List,
-    /// The whole annotation value declares one etcd restore. Its `without=` part is ignored when it is
-    /// compared with completed requests.
+    /// The whole annotation value is one request, which declares an etcd restore. The value's `without=` part
+    /// is ignored when checking whether the request is already completed.
     Restore,
     /// The whole annotation value is one request.
     Whole,
@@ -67,7 +67,8 @@ impl HasCompletedRequests for KafkaCluster {
     }
 }
 
-/// Returns the request without its `#` suffix.
+/// Returns a one-time request without the `#` suffix that users add to repeat it: `unclean:2#2` becomes
+/// `unclean:2`.
 #[must_use]
 pub fn plain(request: &str) -> &str {
     request.split('#').next().unwrap_or_default().trim()

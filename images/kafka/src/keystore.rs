@@ -22,7 +22,7 @@ const SHA1_BYTES: usize = 20;
 struct Block {
     label: String,
     base64: String,
-    /// Whether the store associates this block with its private key.
+    /// Whether the block belongs to the keystore's private key entry, as the key's own certificate does.
     is_own: bool,
 }
 

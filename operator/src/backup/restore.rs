@@ -115,8 +115,9 @@ async fn recreate_if_crds_replaced(
         }
         Err(error) => return Err(error),
     };
-    // If the backup Secrets own no StatefulSet, a tool such as Velero restored them, and their CRD UIDs are
-    // outdated or from another Kubernetes cluster. That tool also brings back the custom resources.
+    // Do nothing if the backup Secrets own no StatefulSet. In that case a tool such as Velero restored them,
+    // so the CRD UIDs that they record are outdated or from another Kubernetes cluster. That tool also
+    // restores the custom resources.
     let owns_brokers = first.uid().is_some_and(|uid| owners.contains(&uid));
     let Some(noted) = recorded_crd_uids(first.annotations()).filter(|_| owns_brokers) else { return Ok(()) };
     let is_undecided = KINDS.iter().any(|plural| noted.is_undecided(plural, uids));
@@ -143,7 +144,8 @@ async fn recreate_resources(
     }
     for plural in KINDS {
         if before.is_undecided(plural, uids) && are_all_gone(client, namespace, &secrets, plural).await? {
-            // Record the conclusion first. After an interrupted restore, some resources exist again.
+            // Record that the CRD was replaced before re-creating any resource. If the operator is
+            // interrupted midway, some resources exist again, so `are_all_gone` would no longer detect it.
             before.mark_replaced(plural);
             record_crd_uids(&api, &first, &before).await?;
         }
@@ -180,9 +182,9 @@ fn copies(secrets: &[Secret], plural: &str) -> Vec<String> {
     found.collect()
 }
 
-/// Returns whether the backup has resources of a kind and none of them has survived. Without the CRD's UID,
-/// this is the only sign that the CRD was re-created. A resource without a status is no survivor: a user or a
-/// GitOps tool has applied it again, and no operator has reconciled it since.
+/// Returns whether the backup has resources of the kind `plural` and all of them are gone. If the CRD's UID
+/// is unknown, this is the only sign that the CRD was re-created. A resource without a status counts as gone:
+/// a user or a GitOps tool has applied it again, and no operator has reconciled it since.
 async fn are_all_gone(
     client: &Client,
     namespace: &str,
@@ -232,7 +234,8 @@ async fn create_from_copy(client: &Client, namespace: &str, copy: String) -> Res
         }
         Err(error) => return Err(error),
     }
-    // Restore the list of handled requests, because a GitOps tool may apply their annotations again.
+    // Restore the status, which lists the completed one-time requests. Otherwise they would run again if a
+    // GitOps tool re-applies their annotations.
     if let Some(status) = object.data.get("status").filter(|status| !status.is_null()) {
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
         with_timeout(api.patch_status(&name, &parameters, &Patch::Merge(json!({ "status": status }))))

@@ -1,4 +1,4 @@
-//! Tests of the workers' config and of the connector steps.
+//! Tests of the Kafka Connect workers' config, and of the actions that the operator chooses for a connector.
 
 mod connectors;
 mod workers;

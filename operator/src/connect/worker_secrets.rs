@@ -73,8 +73,9 @@ pub fn value_of(secret: Option<&Secret>, reference: &Reference) -> Result<Secret
     Ok(SecretValue::new(&secret.uid().unwrap_or_default(), &value.0))
 }
 
-/// Returns the content of the Secret that workers mount. An old key is kept while `is_used` returns true,
-/// because a worker or connector that still has the old config reads the key on every restart.
+/// Returns the content of the Secret that workers mount. A key of the previous Secret is kept while `is_used`
+/// returns true for it, because a worker or connector that still has the old config reads the key on every
+/// restart.
 pub fn content(
     values: &Values,
     before: Option<&Secret>,

@@ -14,9 +14,9 @@ use crate::watch::{Change, ObjectName, name_of, trim};
 /// The KafkaTopics or KafkaUsers of other namespaces (originals), and their delegates.
 #[derive(Clone, Debug)]
 pub struct KindCache<K> {
-    /// The objects in other namespaces, by namespace and name.
+    /// The KafkaTopics or KafkaUsers outside the cluster's namespace, by namespace and name.
     pub originals: BTreeMap<ObjectName, Arc<K>>,
-    /// Delegates by name.
+    /// The objects that represent the originals in the cluster's namespace, by name.
     pub delegates: BTreeMap<String, Arc<Delegate<K>>>,
     /// The highest resourceVersion of a delegate that the watch has delivered.
     watched: u64,
@@ -79,13 +79,13 @@ pub struct DelegateCache {
 }
 
 impl DelegateCache {
-    /// Returns a snapshot of one kind.
+    /// Returns a snapshot of the cached KafkaTopics or KafkaUsers, depending on `K`.
     pub fn of_kind<K: Kind>(&self) -> KindCache<K> {
         K::of_kind(&mut lock(&self.caches)).clone()
     }
 
-    /// Stores the response to a write, so that the write is not repeated. An object that the watch has since
-    /// reported as deleted stays deleted.
+    /// Caches the object that the API server returned for a write, so that the next reconcile does not repeat
+    /// the write. An object that the watch has since reported as deleted stays deleted.
     pub fn apply_response<K: Kind>(&self, response: K) {
         let (response, mut caches) = (trim(response), lock(&self.caches));
         let (cache, name) = (K::of_kind(&mut caches), name_of(&response));
@@ -152,7 +152,8 @@ impl DelegateRegistry {
     }
 
     fn edit<K: Kind>(&self, cluster: ObjectName, adds: bool, edit: impl FnOnce(&mut KindCache<K>)) {
-        // Hold the lock throughout, so that a cache is not removed while an object is added to it.
+        // Hold the lock until the edit is done, so that `close_if_empty` cannot remove the cluster's cache
+        // while an object is being added to it.
         let mut clusters = lock(&self.clusters);
         if !adds && !clusters.contains_key(&cluster) {
             return;
@@ -182,7 +183,7 @@ impl DelegateRegistry {
         std::mem::take(&mut *lock(&self.new))
     }
 
-    /// Removes a cache if it is empty. Returns whether it did.
+    /// Removes a cluster's cache from the registry if the cache is empty. Returns whether it was removed.
     pub fn close_if_empty(&self, delegate_cache: &DelegateCache) -> bool {
         let mut clusters = lock(&self.clusters);
         let caches = lock(&delegate_cache.caches);

@@ -38,7 +38,7 @@ impl Metric {
 pub enum Route<'a> {
     /// The OpenAPI document, which the API server keeps requesting until it gets one.
     OpenApi,
-    /// The versions of the API.
+    /// The discovery document that lists the versions of the external metrics API.
     Group,
     /// The list of metrics.
     Resources,
@@ -137,7 +137,7 @@ impl Query {
         };
         let (cluster, cluster_namespace, topic) =
             (label("cluster"), label("cluster-namespace"), label("topic"));
-        // Validate the name, because it becomes part of an API path.
+        // Validate the namespace name, because it becomes part of a Kubernetes API path.
         if cluster_namespace
             .as_ref()
             .is_some_and(|name| name.contains(|it: char| !it.is_ascii_alphanumeric() && it != '-'))

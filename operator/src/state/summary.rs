@@ -33,7 +33,8 @@ pub struct Summary {
     pub declared: bool,
     /// Partitions that are being reassigned.
     pub moving: i32,
-    /// Replicas that are queued to move off a broker or onto a new broker.
+    /// Number of replicas that still have to move off drained brokers or onto new brokers, excluding running
+    /// reassignments.
     pub to_move: i32,
     /// Brokers that have received their share of partitions.
     pub settled: BTreeSet<i32>,
@@ -58,7 +59,8 @@ pub struct Summary {
     pub balance: Option<BalanceStatus>,
     /// The Milena version, if all brokers run the same version.
     pub version: Option<String>,
-    /// Whether the operator and all brokers are registered in the membership object.
+    /// Whether the operator and all running brokers have registered their public keys in the
+    /// `<cluster>-members` object.
     pub has_all_members: bool,
     /// The object storage status that each broker reports.
     pub object_storage: BTreeMap<i32, String>,
@@ -88,7 +90,8 @@ pub fn summarize(state: &State) -> Summary {
         declared: DeclaredRestore::of(annotations).is_some(),
         moving: size(summary.moving),
         to_move: size(summary.to_move),
-        // A Lease may still report bytes after the last reassignment has finished.
+        // Report 0 if nothing is being reassigned, because a broker's Lease may still list bytes to send
+        // after the last reassignment has finished.
         bytes: if summary.moving > 0 { state.brokers.bytes_to_send() } else { 0 },
         moved: size(summary.moved),
         settled: summary.settled,

@@ -60,7 +60,7 @@ class Secured:
         self.token.write_text(self.tokens.token())
         manifest = folder / "cluster.yaml"
         manifest.write_text("\n---\n".join(json.dumps(one) for one in self.objects(first)))
-        # The first port is plaintext and needs no authentication.
+        # The listener on port `first` is plaintext and needs no authentication.
         self.broker = Broker(arguments=["--apply", str(manifest), "--http-listen", figures], port=first)
         self.broker.start()
 

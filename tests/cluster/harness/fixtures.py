@@ -10,8 +10,8 @@ from harness.wait import until
 def operator(pytestconfig):
     """The operator's namespace."""
     if lanes.is_lane(pytestconfig):
-        # Build this first: once per machine it uses all CPUs for minutes, which would starve other lanes'
-        # brokers.
+        # Build the monitoring test program first. The build runs once per machine and uses all CPUs for
+        # minutes, which would starve the brokers of tests that run in parallel.
         lanes.run_once(pytestconfig, prometheus.engine)
     lanes.run_once(pytestconfig, operators.install)
     return Namespace(operators.SYSTEM)

@@ -233,8 +233,8 @@ impl Registry {
         let missing = || Error::Missing(format!("schema with id {id}"));
         if let Some(subject) = subject {
             match self.get(&format!("/schemas/ids/{id}?subject={}", percent_encoded(subject))).await {
-                // Retry without the subject, because the schema's real subject may be named after the record
-                // type instead of the topic.
+                // Look up the id again without `subject`, because the schema's real subject may be named
+                // after the record type instead of the topic.
                 Err(Error::Registry { status: 403 | 404, .. }) => {}
                 found => return found,
             }

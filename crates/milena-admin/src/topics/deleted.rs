@@ -98,7 +98,7 @@ fn unknown() -> Error {
     )
 }
 
-/// Merges the brokers' reports into one entry per topic, and sums the sizes.
+/// Merges the brokers' lists of soft-deleted topics into one entry per topic, and sums each topic's sizes.
 fn merge_reports(told: impl Iterator<Item = DeletedTopic>) -> Vec<DeletedTopic> {
     let mut topics: BTreeMap<String, DeletedTopic> = BTreeMap::new();
     for topic in told {

@@ -99,7 +99,8 @@ pub struct Archive {
     /// Total number of permits in `copiers`.
     copier_count: Mutex<usize>,
     pub(super) readers: Semaphore,
-    /// Allows one compaction at a time, because its key map needs much memory.
+    /// Allows only one compaction of records in the bucket at a time, because each needs a large map of
+    /// record keys in memory.
     pub(super) cleaner: Semaphore,
     pub(super) copy_quota: Quota,
     pub(super) fetch_quota: Quota,
@@ -149,14 +150,14 @@ impl Archive {
         })
     }
 
-    /// Makes leaders check that `cluster.json` is in the prefix before they conclude that a partition has no
-    /// manifest.
+    /// Makes leaders check that `cluster.json` exists under the cluster's bucket prefix before they conclude
+    /// that a partition has no manifest.
     pub fn require_claim(&self) {
         self.requires_claim.store(true, Ordering::Relaxed);
     }
 
-    /// Checks that the prefix is this cluster's, and that its objects are visible right now. A `file://`
-    /// volume can be unmounted between two periodic checks of `cluster.json`.
+    /// Checks that this cluster owns its bucket prefix, and that the objects under it are visible right now.
+    /// A `file://` volume can be unmounted between two periodic checks of `cluster.json`.
     pub(super) async fn verify_prefix(&self) -> Result<(), TierError> {
         self.bucket.pass_gate().await?;
         if self.requires_claim.load(Ordering::Relaxed) && Claim::read(&self.bucket).await?.is_none() {
@@ -187,7 +188,8 @@ impl Archive {
         let before = std::mem::replace(&mut *self.copier_count.lock(), count);
         self.copiers.add_permits(count.saturating_sub(before));
         let too_many = before.saturating_sub(count);
-        // Wait for the permits that are in use and remove them, because under load no permit is ever free.
+        // Lower the limit by discarding permits. Permits that are in use are discarded when their uploads
+        // end, because under load no permit is ever free.
         for _ in self.copiers.forget_permits(too_many)..too_many {
             let archive = self.clone();
             crate::threads::spawn(async move {
@@ -244,8 +246,8 @@ impl Archive {
         Ok(deleted?)
     }
 
-    /// Registers the bucket of a cluster that this one was restored or copied from, so that it need not be
-    /// opened by URL. Returns the URL.
+    /// Registers the bucket of the cluster that this cluster was restored or copied from, so that reads reuse
+    /// this bucket client instead of opening a new one. Returns the bucket's URL.
     pub(super) fn add_origin(&self, bucket: &Bucket) -> String {
         let (url, mut origins) = (bucket.location().to_string(), self.origins.lock());
         if origins.iter().all(|(known, _)| *known != url) {
@@ -302,8 +304,8 @@ impl Archive {
         Index::decode(&bytes, object.segment.bytes).map_err(|reason| object.damaged(reason))
     }
 
-    /// Reads the producer snapshot at the end of a segment. The snapshot in another cluster's segment is
-    /// ignored, because this cluster reuses the same producer IDs.
+    /// Reads the producer snapshot at the end of a segment. Returns an empty snapshot for a segment that
+    /// another cluster wrote, because this cluster may assign the same producer IDs to different producers.
     pub(super) async fn read_producers(&self, object: &Object) -> Result<Bytes, TierError> {
         match object.segment.origin {
             Some(_) => Ok(Bytes::new()),

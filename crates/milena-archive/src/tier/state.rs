@@ -14,7 +14,8 @@ pub struct RemoteTracker {
     /// The state that this leader has asked the control plane to record, and the leader epoch in which it
     /// asked. `None` once it is recorded.
     proposed: Option<(i32, RemoteState)>,
-    /// Whether a release that records no remote state may have tiered the partition.
+    /// Whether an earlier Milena version may have uploaded the partition's records without recording that in
+    /// the control plane.
     may_be_legacy: bool,
     /// Whether there is no control plane to record that the partition has records in the bucket. Uploads then
     /// start without waiting for that.
@@ -41,13 +42,13 @@ impl RemoteTracker {
         true
     }
 
-    /// Notes that an earlier release may have tiered the partition without recording that in the control
-    /// plane.
+    /// Notes that an earlier Milena version may have uploaded the partition's records without recording that
+    /// in the control plane.
     pub fn suspect_legacy(&mut self) {
         self.may_be_legacy = true;
     }
 
-    /// Returns the remote state that the control plane has recorded.
+    /// Returns the control plane's record of whether the partition has records in the bucket.
     pub fn recorded(&self) -> Option<RemoteState> {
         self.recorded
     }
@@ -120,8 +121,9 @@ impl RemoteTracker {
                 self.propose(leader_epoch, RemoteData::Discarded { leader_epoch });
             }
         } else if self.recorded.is_none() && local_start > 0 {
-            // Record that the bucket has no records. Otherwise, after a restart, a log that starts above 0
-            // would look like one that an earlier release has tiered.
+            // Tell the control plane that the partition has no records in the bucket. Otherwise, after a
+            // restart, a log that starts above offset 0 would look as if an earlier Milena version had
+            // uploaded its first records.
             self.propose(leader_epoch, RemoteData::Absent);
         }
     }

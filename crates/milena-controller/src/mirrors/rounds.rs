@@ -21,7 +21,8 @@ pub(super) const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Interval between broker polls while a cutover or failback is waiting to start, and the longest interval
 /// once it runs.
 const WAITING_POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Time after the start of a cutover or failback attempt during which statuses are not written.
+/// Time after the start of a cutover or failback attempt during which the operator defers status updates,
+/// because clients are waiting for the attempt to finish.
 const STATUS_DELAY: Duration = Duration::from_secs(1);
 /// Timeout of a phase in the first cutover or failback attempt. It grows by the same amount with each further
 /// attempt.
@@ -32,11 +33,12 @@ const MAX_PHASE_TIMEOUT: Duration = Duration::from_secs(25);
 /// Backoff after the first aborted cutover or failback attempt. It doubles up to [`MAX_BACKOFF`].
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
-/// Time that a forced cutover waits for the brokers' reports.
+/// Time that a forced cutover waits for the brokers to report the mirror's progress.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Lag in records that always counts as caught up.
 const FEW_RECORDS: i64 = 1_000;
-/// Lag in records that counts as caught up if the lag in time is at most [`FEW_SECONDS`].
+/// Maximum lag in records that counts as caught up if the mirror is also at most [`FEW_SECONDS`] seconds
+/// behind.
 const MANY_RECORDS: i64 = 1_000_000;
 const FEW_SECONDS: i64 = 2;
 
@@ -55,7 +57,7 @@ pub(super) struct Progress {
     given_up: Option<(Obstacle, Duration)>,
 }
 
-/// The result of one step of one mirror.
+/// The result of advancing one mirror's cutover or failback by one step.
 #[derive(Default)]
 pub(super) struct Outcome {
     pub(super) switches: Vec<Switch>,
@@ -152,8 +154,8 @@ impl Round<'_> {
                     .map(|one| one.switch(Some(&name)))
                     .collect()
             }
-            // In the other phases, only the takeover of an existing topic makes partitions follow the source,
-            // and `claims` handles that.
+            // In the other phases, partitions start following the source only when the mirror takes over an
+            // existing topic. The `claims` module handles that.
             _ => Vec::new(),
         }
     }
@@ -347,7 +349,8 @@ impl Round<'_> {
         self.in_progress()
     }
 
-    /// Returns the in-progress status, or `None` if the phase already matches `spec.serving`.
+    /// Returns the status that says that a cutover or failback is in progress, or `None` if the cluster that
+    /// `spec.serving` names already serves the topics.
     fn in_progress(&self) -> Option<Obstacle> {
         match (self.record.plan.phase, self.object.spec.serving) {
             (Phase::Following, Serving::Source) | (Phase::Here, Serving::Here) => None,

@@ -29,7 +29,8 @@ pub(crate) struct World {
     pub writes: (usize, usize),
     /// Number of unclean elections that were written.
     pub unclean: u64,
-    /// The value of the restore annotation, once it may be removed.
+    /// The value of the KafkaCluster's `milena.dev/restored` annotation, once recovery is complete and the
+    /// annotation may be removed.
     pub restored: Option<String>,
     uids: u128,
 }
@@ -50,7 +51,7 @@ impl World {
             restored: None,
             uids: 0,
         };
-        // Disable timed elections unless a test enables them.
+        // Disable periodic preferred leader elections unless a test enables them.
         let config = [("auto.leader.rebalance.enable".to_owned(), "false".into())].into();
         world.set_cluster(Some(Cluster { brokers, config, ..Cluster::default() }));
         for id in 0..brokers {
@@ -188,8 +189,8 @@ impl World {
         true
     }
 
-    /// Writes the KafkaPartitions objects of one plan as the operator does, except that the write of object
-    /// `failing` conflicts.
+    /// Writes the KafkaPartitions objects that one call to `Controller::plan` returns, as the operator does.
+    /// The write of the object with index `failing` fails with a conflict.
     pub fn step_with_conflict(&mut self, failing: u32) {
         let plan = self.controller.plan(self.now);
         assert!(plan.chunks.iter().any(|write| write.chunk == failing));

@@ -21,7 +21,7 @@ use crate::{DecodeError, Endpoint, Member, PublicKey};
 /// removes the condition.
 pub const CONDITION: &str = "Members";
 
-/// Prefix of the annotation names.
+/// Prefix of the annotations that hold the public keys of the brokers and the operator.
 const PREFIX: &str = "milena.dev/";
 
 /// Returns the name of the KafkaPartitions object that holds the public keys of a cluster's brokers and
@@ -37,7 +37,8 @@ pub fn annotation_of(member: Member) -> String {
     format!("{PREFIX}{member}")
 }
 
-/// Returns whether the cluster's [`CONDITION`] is true.
+/// Returns whether the public keys of all brokers and the operator are registered, according to the
+/// KafkaCluster's [`CONDITION`].
 #[must_use]
 pub fn are_known(cluster: &KafkaCluster) -> bool {
     let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);

@@ -41,7 +41,8 @@ pub async fn load<M: HostedMachine>(
 async fn committed<M: HostedMachine>(shard: &Shard<M>, end: i64) -> bool {
     loop {
         let waiter = Arc::new(Waiter::default());
-        // Register before reading the high watermark, so that no advance is missed.
+        // Register the waiter before reading the high watermark, so that it cannot miss an increase in
+        // between.
         shard.partition.wake_on_advance(&waiter);
         let is_reached = shard.partition.high_watermark() >= end;
         // Check leadership only after reading the high watermark. If this broker had lost leadership before

@@ -105,7 +105,8 @@ pub async fn present(connection: Connection, peers: &Peers, other: i32) -> io::R
     }
 }
 
-/// Returns whether `key` is registered for `member`, waiting briefly for a metadata update.
+/// Returns whether `key` is the registered public key of the broker or operator `member`. If not, waits
+/// briefly for a metadata update that registers it.
 async fn is_known(peers: &Peers, member: Member, key: PublicKey) -> bool {
     let mut images = peers.node.control.image();
     let known = images.wait_for(|image| image.key_of(member, peers.node.id) == Some(key));
@@ -118,7 +119,7 @@ pub async fn until_replaced(peers: &Peers, member: Member, key: PublicKey) {
     let mut images = peers.node.control.image();
     let replaced = images.wait_for(|image| image.key_of(member, peers.node.id) != Some(key)).await.is_ok();
     if !replaced {
-        // The channel is closed because the broker is shutting down.
+        // The metadata channel has closed because the broker is shutting down, so never return.
         std::future::pending().await
     }
 }

@@ -26,7 +26,7 @@ const TICK: Duration = Duration::from_millis(500);
 /// Number of times that a partition under reassignment is checked again right after an ISR change. When a new
 /// replica joins the ISR, a second change can complete the reassignment.
 const REASSIGNMENT_RECHECKS: usize = 1;
-/// Maximum number of changes per batch.
+/// Maximum number of ISR changes that are written to the control plane in one batch.
 const BATCH: usize = 4096;
 
 /// Checks and changes ISRs until shutdown.

@@ -15,7 +15,7 @@ fn written(frame: &ResponseFrame, part: usize) -> Vec<u8> {
     while !frame.is_empty() {
         if let Some(range) = frame.file() {
             let count = part.min(range.len());
-            // Derive the file's contents from the position instead of reading the file.
+            // Instead of reading the file, pretend that each byte is its position modulo 251.
             let position = usize::try_from(range.position()).unwrap();
             written.extend((position..position + count).map(|at| u8::try_from(at % 251).unwrap()));
             frame.advance(count);

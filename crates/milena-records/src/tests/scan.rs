@@ -26,7 +26,8 @@ proptest! {
     fn records_across_pieces_are_read(
         records in prop::collection::vec((any::<bool>(), 0_usize..60_000, 0_usize..300, any::<i32>()), 1..30),
     ) {
-        // Make the batch span many pieces, so that piece boundaries fall inside records.
+        // The decompressor returns its output in pieces. Make the batch large enough for many, so that their
+        // boundaries fall inside records.
         let filler: Vec<u8> = (0_u32..60_000).map(|at| at.wrapping_mul(2_654_435_761).to_le_bytes()[3]).collect();
         for codec in Compression::ALL {
             let mut batch = BatchBuilder::new(5).compression(codec);

@@ -91,7 +91,8 @@ impl Handler<'_> {
         records
     }
 
-    /// Fails if a version for which `counts` returns true refers to `version`.
+    /// Fails if another schema version references `version`. Only versions for which `counts` returns true
+    /// are considered.
     pub(super) fn require_unreferenced(
         &self,
         version: &Version,

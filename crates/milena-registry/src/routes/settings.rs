@@ -13,7 +13,8 @@ use crate::{
 };
 
 impl Handler<'_> {
-    /// Returns the scope's own config with the effective compatibility level. The global scope always has a config.
+    /// Returns the config that is set on the subject or context `scope` itself, with the effective
+    /// compatibility level filled in. The registry as a whole always has a config.
     fn own_config(&self, scope: &str) -> Option<Config> {
         let own = self.registry.subject(scope).and_then(|subject| subject.config.clone());
         let mut config = own.or_else(|| is_top(scope).then(Config::default))?;

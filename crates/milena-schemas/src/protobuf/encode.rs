@@ -44,7 +44,8 @@ impl Schema {
         Ok(())
     }
 
-    /// Collects the name, the ID and the message indexes of each message that a record can have.
+    /// Collects the name, ID and message indexes of each message type in `scope` that a Kafka record can be
+    /// encoded as, including nested types.
     fn list_messages<'a>(
         &'a self,
         scope: &'a Scope,

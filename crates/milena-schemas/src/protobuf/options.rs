@@ -97,7 +97,8 @@ pub const METHOD: OptionTable = &[
 pub const LIST: &str = "_list_";
 /// Field number of `uninterpreted_option`, where the parser stores the options that it reads.
 const UNINTERPRETED: i32 = 999;
-/// Maximum nesting of braces and brackets in a value, and maximum number of parts in a name.
+/// Maximum nesting of braces and brackets in an option's value, and maximum number of parts in an option's
+/// name.
 const MAX_NESTING: usize = 32;
 
 pub fn find_flag(options: &Options, name: &str) -> Option<bool> {
@@ -178,7 +179,8 @@ fn read_uninterpreted(option: &Raw<'_>) -> Option<Constant> {
     })
 }
 
-/// The contents of an aggregate value as the parser returns them: tokens separated by single spaces.
+/// The contents of an option value in braces, such as `{ a: 1 }`, as the parser returns them: tokens
+/// separated by single spaces.
 struct Tokens<'a>(&'a str);
 
 impl<'a> Tokens<'a> {

@@ -87,7 +87,7 @@ fn set_lock(file: &File, kind: libc::c_int, otherwise: FlockOperation) -> Result
         return Ok(());
     }
     match Errno::from_io_error(&io::Error::last_os_error()) {
-        // Some sandboxes do not support `F_OFD_SETLK`.
+        // Fall back to `flock`, because some sandboxes do not support `F_OFD_SETLK`.
         Some(Errno::INVAL) | None => flock(file, otherwise),
         Some(errno) => Err(errno),
     }

@@ -37,7 +37,8 @@ where
                     let _ = stream.set_nodelay(true);
                     tokio::spawn(handle(BufReader::new(stream)));
                 }
-                // Most likely out of file descriptors, which is temporary.
+                // Wait and retry. The process has most likely run out of file descriptors, which is
+                // temporary.
                 Err(_) => sleep(RECONNECT_PAUSE).await,
             }
         }

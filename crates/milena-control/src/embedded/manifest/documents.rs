@@ -50,8 +50,8 @@ impl<'a> Document<'a> {
         pieces
     }
 
-    /// Splits a list into its `count` items. If it is not a block sequence, each item maps to the whole
-    /// document.
+    /// Splits a document that is a list into its `count` items. If the list is not written as `- ` lines,
+    /// returns the whole document for each item.
     pub fn items(&self, count: usize) -> Vec<Document<'a>> {
         let mut starts: Vec<(usize, usize)> = Vec::new();
         let (mut position, mut indentation) = (0, None);
@@ -73,7 +73,8 @@ impl<'a> Document<'a> {
         starts.iter().zip(ends).map(piece).collect()
     }
 
-    /// Returns the 1-based line of a field, searching for each key after its parent.
+    /// Returns the 1-based line number of the field whose path is `field`. Each key of the path is searched
+    /// for from the line of its parent key.
     pub fn line_of(&self, field: &[&str]) -> usize {
         let mut found = 0;
         for key in field {

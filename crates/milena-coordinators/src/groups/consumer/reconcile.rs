@@ -27,7 +27,7 @@ pub(super) struct Step<'a> {
     pub(super) owned: Option<&'a Partitions>,
     /// Whether the member is subscribed to a topic.
     pub(super) is_subscribed: &'a dyn Fn(Uuid) -> bool,
-    /// Whether any member owns a partition.
+    /// Returns whether any member of the group owns the given partition.
     pub(super) is_held: &'a dyn Fn(Uuid, i32) -> bool,
     /// Whether this request changed the subscription.
     pub(super) subscription_changed: bool,
@@ -95,7 +95,8 @@ impl Step<'_> {
         advance(member, self.target_epoch, state, assigned, HeldPartitions::new())
     }
 
-    /// Revokes unsubscribed topics immediately, regardless of the target.
+    /// Revokes the member's partitions of topics that it no longer subscribes to, regardless of its target
+    /// assignment.
     fn without_unsubscribed(&self, member: &CurrentAssignment) -> CurrentAssignment {
         let mut next = member.clone();
         if !self.subscription_changed {

@@ -15,7 +15,7 @@ pub enum ConsumerRecord {
     Epoch(Option<GroupEpoch>),
     /// Partition metadata written by Kafka 4.0. It is never read, only deleted.
     PartitionMetadata {
-        /// Whether this is a tombstone.
+        /// Whether the record is a tombstone.
         is_gone: bool,
     },
     /// A member's metadata.

@@ -311,8 +311,8 @@ proptest! {
             for op in ops {
                 sim.apply(match (op, all_classic) {
                     (Op::Restart { client, in_order, .. }, Some(classic)) => Op::Restart { client, in_order, classic },
-                    // Do not add partitions, because the simulated classic group leaders do not watch for new
-                    // ones.
+                    // Do not add partitions if the group may have classic members, because a simulated
+                    // classic group leader does not watch for new partitions.
                     (Op::Grow(_), None | Some(true)) => Op::Work,
                     (op, _) => op,
                 });

@@ -52,17 +52,18 @@ pub const TOPIC_ID: &str = "milena.dev/topic-id";
 pub const MIRROR: &str = "milena.dev/mirror";
 /// Annotation of a KafkaTopic: the source topic that it was mirrored from.
 pub const MIRROR_OF: &str = "milena.dev/mirror-of";
-/// Annotation of a KafkaMirror: `true` allows a cutover without the source, which may lose the source's
-/// newest records.
+/// Annotation of a KafkaMirror: `true` allows a cutover while the source cluster is unreachable, which may
+/// lose the source's newest records.
 pub const CUT_WITHOUT_SOURCE: &str = "milena.dev/cut-without-source";
 /// Annotation of a KafkaMirror: the confirmation code from its `SourceLostTopics` condition. It lets the
 /// mirror soft-delete those topics.
 pub const CONFIRM_DELETIONS: &str = "milena.dev/confirm-deletions";
-/// Annotation of a KafkaMirror: comma-separated patterns of topics that it may take over although another
-/// mirror cut them over.
+/// Annotation of a KafkaMirror: comma-separated patterns of topics that this mirror may start mirroring
+/// again, although an earlier KafkaMirror has already completed their cutover.
 pub const RECLAIM_TOPICS: &str = "milena.dev/reclaim-topics";
-/// Annotation of a KafkaMirror: comma-separated `TOKEN=commit` or `TOKEN=abort` entries, for the commits in its
-/// `CommitOutcomeUnknown` condition.
+/// Annotation of a KafkaMirror: comma-separated `TOKEN=commit` or `TOKEN=abort` entries, with which a user
+/// decides transactions whose outcome in the source cluster is unknown. The mirror's `CommitOutcomeUnknown`
+/// condition lists each transaction's token.
 pub const RESOLVE_COMMITS: &str = "milena.dev/resolve-commits";
 /// Annotation of a KafkaCluster: comma-separated ids of soft-deleted or missing topics whose data may be
 /// deleted.

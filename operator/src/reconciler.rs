@@ -20,9 +20,9 @@ const STANDBY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// When to reconcile again if nothing changes.
 pub enum Requeue {
-    /// After this time. Resets the back-off.
+    /// Reconcile again after this delay, and reset the back-off.
     After(Duration),
-    /// After the next back-off delay.
+    /// Reconcile again after the next back-off delay.
     Backoff,
 }
 
@@ -69,7 +69,8 @@ pub fn spawn<R: Reconciler>(
 async fn reconcile<R: Reconciler>(object: Arc<R::Object>, runner: Arc<Runner<R>>) -> Result<Action, Error> {
     let (name, mut entry) = (name_of(&*object), runner.take(&object));
     let is_active = timeout(STANDBY_INTERVAL, entry.reconciler.wait_until_active()).await;
-    // The object may have changed during the wait.
+    // Use the latest cached object, because it may have changed while this replica waited to become the
+    // leader.
     let result = match (is_active, runner.cache.latest(&object)) {
         (Ok(false), _) | (_, None) => return Ok(Action::await_change()),
         (Ok(true), Some(object)) => entry.reconciler.reconcile(object).instrument(span(R::NAME, &name)).await,
@@ -197,7 +198,8 @@ mod tests {
         expect(&["attempt 1 at generation 2", "attempt 2 at generation 2"]).await;
 
         cache.insert(object("y", 1, 3));
-        // A retry of the first object may still be queued.
+        // Skip events until the old reconciler is dropped, because a retry of the replaced object may still
+        // be queued.
         while events.recv().await.unwrap() != "dropped" {}
         for expected in ["created", "attempt 1 at generation 1", "attempt 2 at generation 1"] {
             assert_eq!(events.recv().await.unwrap(), expected);

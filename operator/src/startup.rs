@@ -150,7 +150,7 @@ async fn watch_secrets(
         if watches.contains_key(&namespace) {
             continue;
         }
-        // Short-lived namespaces must not leave their watches behind.
+        // Stop watching Secrets in namespaces that no longer have a cluster, so that watches do not pile up.
         let in_use = clusters.namespaces();
         watches.retain(|watched, task| {
             let is_needed = in_use.contains(watched);

@@ -189,7 +189,8 @@ def test_migration_from_three_brokers_whose_leaders_and_coordinators_move(admin_
         stack.callback(lambda: [one.process.kill() for one in every])
         all_get_on(every)
 
-        # The mirror bootstraps from the brokers that will be killed.
+        # List first in the mirror's bootstrap addresses the two source brokers that are killed before the
+        # cutover.
         addresses = ",".join(one.bootstrap for one in (second, third, stays))
         here = stack.enter_context(Mirroring(addresses, brokers=3, config=SETTINGS))
         here.is_ready()

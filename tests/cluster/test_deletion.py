@@ -79,7 +79,8 @@ def test_kubectl_deletion_can_be_restored(demo):
     found = restore(demo, topic_id, "found")
     assert ask("consume", "found", 1, "finder") == ["still here"]
     assert found["spec"]["config"] == {"retention.ms": "86400000"}
-    # After another deletion, restoring under the original name replaces the empty topic.
+    # Delete the restored topic and restore it under its original name. It replaces the empty topic that was
+    # re-created under that name.
     demo.delete("kafkatopic", found["metadata"]["name"])
     until("the topic is soft-deleted again", lambda: away(demo, topic_id))
     restore(demo, topic_id, "precious")

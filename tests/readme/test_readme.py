@@ -84,7 +84,8 @@ FRAGMENTS = {
 # Files in examples/ that need Kubernetes.
 KUBERNETES_EXAMPLES = ("connect.yaml", "production.yaml", "secure.yaml")
 STRIMZI = "apiVersion: kafka.strimzi.io/"
-# YAML that the test cluster cannot validate.
+# Text that identifies YAML examples which the test cluster cannot validate, such as other projects'
+# resources.
 FOREIGN_YAML = (
     STRIMZI,
     "apiVersion: argoproj.io/",
@@ -159,7 +160,7 @@ def test_gate_runs_the_documented_test_command():
 
 
 def test_examples_apply_without_kubernetes():
-    """test_operations validates the examples that need Kubernetes."""
+    """Applies examples/ to a standalone broker. test_operations covers the files that need Kubernetes."""
     files = sorted(path for path in (REPOSITORY / "examples").glob("*.yaml") if path.name not in KUBERNETES_EXAMPLES)
     arguments = [part for file in files for part in ("--apply", str(file))]
     broker = Broker(port=wait.free_ports(3), arguments=arguments)

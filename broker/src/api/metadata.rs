@@ -216,7 +216,7 @@ fn answer_one(
             Some(_) => failed.unwrap_or(ResponseError::UnknownTopicOrPartition),
             None => failed.unwrap_or(ResponseError::UnknownTopicId),
         };
-        // A null name is only legal where the request could carry a topic id.
+        // Before version 12 the response may not have a null topic name, so send an empty name instead.
         let name = name.or((call.head.api_version < 12).then(TopicName::default));
         return MetadataResponseTopic::default()
             .with_error_code(code.code())

@@ -131,7 +131,7 @@ async fn serve_token_endpoint(
 ) -> io::Result<()> {
     let peer = connection.peer().clone();
     let (read, write) = split(connection);
-    // Replay the bytes that were already read.
+    // The HTTP server must also see the start of the request, which was already read as a Kafka frame.
     let read = io::Cursor::new(reader.take_unread()).chain(read);
     token_endpoint::serve(join(read, write), broker.logins.clone(), peer).await.map_err(io::Error::other)
 }

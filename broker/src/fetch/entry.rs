@@ -57,8 +57,8 @@ pub struct FetchParams {
 /// The result of reading one partition.
 pub type Outcome = Result<Fetched, PartitionError>;
 
-/// A fetch session's subscription to one partition. When the partition changes, its replica flags the given
-/// slot of the session's mailbox, which wakes a waiting fetch.
+/// A fetch session's subscription to changes of one partition. When the partition changes, its replica adds
+/// `slot` (the partition's position in the session) to `mailbox`, which wakes a waiting fetch.
 #[derive(Clone, Copy)]
 pub(super) struct Watch<'a> {
     pub(super) mailbox: &'a Arc<Mailbox>,
@@ -132,7 +132,7 @@ impl Entry {
         if self.may_read == Some(false) { Err(PartitionError::unauthorized(self.index)) } else { Ok(()) }
     }
 
-    /// Asks the replica to notify the session's mailbox of changes, unless it does so already.
+    /// Subscribes the fetch session to changes of this partition, unless it is already subscribed.
     pub(super) fn watch(&mut self, view: &View, watch: Watch<'_>) {
         if let Ok(replica) = self.replica(view) {
             self.watch_replica(&replica, watch);
@@ -154,7 +154,8 @@ impl Entry {
         }
     }
 
-    /// Returns the replica, and subscribes the session to its changes through `watch`.
+    /// Returns this broker's replica of the partition. If `watch` is set, also subscribes the fetch session
+    /// to the replica's changes.
     fn watched_replica(
         &mut self,
         view: &View,
@@ -216,7 +217,8 @@ impl Entry {
     fn replica(&self, view: &View) -> Result<Arc<Partition>, PartitionError> {
         let unknown = |code| PartitionError::new(self.index, code, "the topic does not exist");
         let topic = match &self.topic {
-            // A hosted partition is the common case, and needs no lookup in the metadata image.
+            // Usually this broker has a replica of the partition, and then no lookup in the metadata image is
+            // needed.
             TopicKey::Id(id) => match view.hosted.partition(*id, self.index) {
                 Some(replica) => return Ok(replica.clone()),
                 None => view.image.topic_by_id(*id).ok_or_else(|| unknown(ResponseError::UnknownTopicId))?,

@@ -28,7 +28,7 @@ pub struct Session {
     queue: VecDeque<u32>,
     mailbox: Arc<Mailbox>,
     marked: Vec<u32>,
-    /// Whether the session's mailbox is notified when a partition changes.
+    /// Whether the fetch session is subscribed to changes of its partitions.
     watching: bool,
     /// Version of the client's permissions on which the entries' cached authorizations are based.
     decided: PermissionsVersion,
@@ -45,9 +45,9 @@ struct Slot {
 /// The result of one pass over a fetch session's queued partitions.
 #[derive(Debug, Default)]
 pub struct Round {
-    /// Results for the partitions at the front of the queue, in order.
+    /// The read results, one for each partition that the pass visited, in the order of the session's queue.
     outcomes: Vec<Outcome>,
-    /// Total record bytes.
+    /// Number of record bytes read from all partitions together.
     pub bytes: usize,
     /// Whether the response must be sent without waiting, for example because of an error.
     pub is_urgent: bool,
@@ -72,7 +72,8 @@ impl Session {
         self.live
     }
 
-    /// Returns the mailbox that wakes a waiting fetch of this session.
+    /// Returns the mailbox through which replicas report changed partitions and wake this session's waiting
+    /// fetch.
     pub fn mailbox(&self) -> &Arc<Mailbox> {
         &self.mailbox
     }
@@ -146,7 +147,8 @@ impl Session {
         }
     }
 
-    /// Starts watching all partitions. The caller must read again to see earlier changes.
+    /// Subscribes the fetch session to changes of all its partitions. Earlier changes are not reported, so
+    /// the caller must read the partitions again.
     pub fn watch_all(&mut self, view: &View) {
         self.watching = true;
         for (number, slot) in (0..).zip(&mut self.slots) {
@@ -156,7 +158,7 @@ impl Session {
         }
     }
 
-    /// Returns whether the session's mailbox is notified when a partition changes.
+    /// Returns whether the fetch session is subscribed to changes of its partitions.
     pub fn is_watching(&self) -> bool {
         self.watching
     }
@@ -220,7 +222,7 @@ impl Session {
             }
             round.bytes += entry.found;
             left = if in_memory < asking.memory_bytes { left.saturating_sub(entry.found) } else { 0 };
-            // The response is full, so waiting would add nothing.
+            // Once the response has reached its memory limit, waiting for more records is pointless.
             round.is_urgent |= in_memory >= asking.memory_bytes;
             round.is_urgent |= outcome.as_ref().map_or(true, Fetched::is_urgent);
             round.reads_bucket |= outcome.as_ref().is_ok_and(|found| found.is_from_bucket);
@@ -280,7 +282,7 @@ impl Session {
         answers
     }
 
-    /// Queues the partitions that the mailbox reports as changed.
+    /// Adds the partitions that have changed since the last call to the read queue.
     fn collect(&mut self) {
         let mut marked = std::mem::take(&mut self.marked);
         self.mailbox.take(&mut marked);
@@ -300,8 +302,8 @@ impl Session {
         }
     }
 
-    /// Drops the partitions that were removed from the session from the read queue, and makes their entries
-    /// in `slots` reusable.
+    /// Cleans up after partitions that were removed from the session: takes them out of the read queue and
+    /// frees their `slots` for reuse.
     fn sweep(&mut self) {
         if self.slots.len() == self.free.len() + self.live {
             return;

@@ -59,7 +59,8 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Starts the lagging broker. Its address follows from `id`, so each test needs ids of its own.
+    /// Starts an API server and a broker whose API server responses the test can delay. The broker's address
+    /// is derived from `id`, so each test needs its own broker ids.
     async fn start(id: i32) -> Option<Cluster> {
         let scene = Scene::new(&control_plane::assets()?).await;
         let server = scene.plane.access.server.authority().unwrap().as_str().parse().unwrap();
@@ -111,7 +112,8 @@ impl Cluster {
         self.scene.api::<KafkaCluster>().patch("demo", &PatchParams::default(), &patch).await.unwrap();
     }
 
-    /// Sends a request to the lagging broker, ends the pause once the request has arrived, and returns the result.
+    /// Sends a request to the lagging broker and returns the result. Once the broker has received the
+    /// request, the API server's responses to that broker are no longer held back.
     async fn ask<T: Send + 'static>(
         &self,
         api: &str,
@@ -283,7 +285,7 @@ async fn requests_see_changes_that_the_watch_has_not_delivered_yet() {
     let spec = cluster.scene.api::<KafkaCluster>().get("demo").await.unwrap().spec;
     assert_eq!(spec.config_by_group["g"]["share.auto.offset.reset"].as_str(), "earliest");
 
-    // A deleted topic's name is free at once.
+    // A deleted topic's name can be reused at once, even through a broker that has not seen the deletion yet.
     let id = cluster.create("again", LAGGING).await;
     wait_for_end(&cluster.lagging, "again", 0).await;
     cluster.pause();

@@ -62,7 +62,8 @@ fn follower_with_a_full_disk_leaves_and_rejoins_the_isr() {
     three.create(1);
     let in_sync = |count| move |p: &metadata_response::MetadataResponsePartition| p.isr_nodes.len() == count;
     three.until("all replicas are in sync", in_sync(3));
-    // Avoid the first broker, whose directory also holds the cluster's resources.
+    // Do not pick broker 0, because its data directory also stores the cluster's resources and this test
+    // wipes the follower's directory.
     let follower = [1, 2].into_iter().find(|broker| *broker != three.leader(0)).unwrap();
     let id = follower.to_string();
     three.done(&["stop", &id]);
@@ -75,7 +76,7 @@ fn follower_with_a_full_disk_leaves_and_rejoins_the_isr() {
     three.done(&["start", &id]);
     three.until("all replicas are in sync", in_sync(3));
     disk.fill();
-    // Space preallocated for the segment may absorb some of the writes.
+    // Write repeatedly, because the first writes may still fit in the space preallocated for the segment.
     for _ in 0..40 {
         assert_eq!(write(&three), 0);
     }

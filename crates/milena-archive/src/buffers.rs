@@ -1,5 +1,6 @@
-//! A pool of buffers for chunks read from the bucket. Under a memory limit the allocator maps each block of
-//! this size separately, and the page faults would cost more than all other processing of a chunk.
+//! A pool of reusable buffers for the chunks of data that are read from the bucket. Under a memory limit, the
+//! allocator would map new memory for every chunk-sized buffer, and the resulting page faults would cost more
+//! than all other processing of the chunk.
 
 use bytes::Bytes;
 use parking_lot::Mutex;

@@ -103,7 +103,8 @@ impl Users {
                 Err(Failure::Refused(status)) if status.code == 404 => return Err(undefined()),
                 Err(failure) => return Err(failure.into()),
             }
-            // Another broker created the object first, or it describes another user.
+            // The object name is taken. Either another broker has just created this user's KafkaUser, or the
+            // name belongs to a different user's KafkaUser.
             let other = with_retries(Retry::Always, || self.users.get_opt(&name)).await?;
             let is_it = |other: &KafkaUser| other.cluster_name() == self.cluster && other.user_name() == user;
             if other.is_some_and(|other| is_it(&other)) {
@@ -159,7 +160,7 @@ impl Users {
         let parameters = DeleteParams { preconditions: Some(unchanged), ..DeleteParams::default() };
         match with_retries(Retry::Always, || self.users.delete(name, &parameters)).await {
             Ok(_) => Ok(()),
-            // The object was deleted or updated meanwhile.
+            // The KafkaUser was deleted or updated meanwhile, so there is nothing to clean up.
             Err(Failure::Refused(status)) if matches!(status.code, 404 | 409) => Ok(()),
             Err(failure) => Err(failure.into()),
         }

@@ -60,7 +60,8 @@ impl Controller {
         // A drained broker counts as a new broker if it returns, so that it gets its share of partitions
         // again.
         settled.retain(|id| !cluster.is_leaving(*id) || chunks.load().share(*id).replicas > 0);
-        // During a restore, the real assignments are unknown until all partition states are recovered.
+        // After an etcd restore, the real replica assignments are unknown until all partition states are
+        // recovered from the brokers.
         if cluster.paused || is_being_restored(cluster, chunks) {
             self.settled = settled;
             return;
@@ -162,8 +163,8 @@ impl Controller {
     }
 }
 
-/// Returns whether an etcd restore is declared, or partitions are on hold until their latest state is
-/// recovered from the brokers.
+/// Returns whether recovery from an etcd restore is in progress: an administrator has declared a restore, or
+/// some partitions are still waiting for their latest state to be recovered from the brokers.
 pub(crate) fn is_being_restored(cluster: &Cluster, chunks: &Chunks) -> bool {
     cluster.restored.is_some() || chunks.objects().values().any(|object| !object.held.is_empty())
 }

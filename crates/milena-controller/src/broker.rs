@@ -43,7 +43,8 @@ pub struct Broker {
     pub keeps_deleted: bool,
     /// Whether the broker can report its disk usage and traffic.
     pub tells_usage: bool,
-    /// Whether the broker understands `mirror=` in partition states and reports on mirrors.
+    /// Whether the broker's version supports KafkaMirrors: it understands the `mirror=` field of partition
+    /// states and reports the status of mirrors.
     pub follows_mirrors: bool,
     /// Deleted topics that the broker asks to delete permanently.
     pub deleted_for_good: PermanentDeletions,

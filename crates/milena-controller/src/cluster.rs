@@ -41,8 +41,8 @@ pub struct Cluster {
     pub leaving: BTreeSet<i32>,
     /// The etcd restore that an administrator has declared, if any.
     pub restored: Option<DeclaredRestore>,
-    /// Brokers that have received their share of partitions, according to the status. `None` before the
-    /// status is first written.
+    /// Brokers that no longer count as new, because partitions have been rebalanced onto them. Read from the
+    /// KafkaCluster's status, and `None` before that status is first written.
     pub settled: Option<BTreeSet<i32>>,
     /// Whether the cluster is paused. No reassignment starts, and no soft-deleted or missing topic expires.
     pub paused: bool,
@@ -60,7 +60,7 @@ impl Cluster {
         self.unpooled().chain(self.pooled.iter().copied())
     }
 
-    /// Returns whether `broker` is a desired broker.
+    /// Returns whether the KafkaCluster's spec calls for a broker with this id.
     pub(crate) fn wants(&self, broker: i32) -> bool {
         self.unpooled().contains(&broker) || self.pooled.contains(&broker)
     }

@@ -58,8 +58,8 @@ impl Controller {
         })
     }
 
-    /// Starts the reassignments in an annotation, and schedules its removal once all have started. Returns
-    /// the partitions that it lists.
+    /// Starts the reassignments that a KafkaTopic's annotation requests, and schedules the annotation's
+    /// removal once all have started. Returns the partitions that the annotation lists.
     #[allow(clippy::too_many_arguments)]
     fn start_requested_moves(
         &self,
@@ -145,14 +145,16 @@ impl Controller {
                 drop_replicas(state, wanted, &brokers, writes.load())
             };
             let key = PartitionKey { topic_id, partition: there.partition };
-            // A failed reassignment is retried when the partition's state changes.
+            // Ignore a failure to start the reassignment. It is tried again when the partition's state
+            // changes.
             let _ = reassign(there, key, state, &next, writes);
         }
         Ok(())
     }
 }
 
-/// Returns the request to remove a handled annotation.
+/// Returns the entry for the controller's plan that tells the operator to remove a handled annotation from a
+/// KafkaTopic.
 pub(crate) fn answer(
     name: &str,
     object: &KafkaTopic,

@@ -74,8 +74,8 @@ impl<'a> Writes<'a> {
         self.objects.get(&chunk).is_some_and(|spec| spec.partitions.get(&name) != before)
     }
 
-    /// Returns whether a partition is on hold until its latest state is recovered, taking the planned changes
-    /// into account.
+    /// Returns whether a partition is on hold after an etcd restore, waiting for its latest state to be
+    /// recovered from the brokers. Takes the pending writes into account.
     pub(crate) fn is_held(&self, chunk: u32, key: PartitionKey) -> bool {
         let object = self.objects.get(&chunk).or_else(|| self.before(chunk));
         object.is_some_and(|object| object.held.contains_key(&key.to_string()))

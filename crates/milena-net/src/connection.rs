@@ -83,7 +83,8 @@ pub struct Peer {
     pub member: OnceLock<Member>,
     /// The verified certificate chain from the TLS handshake, leaf first.
     pub certificates: OnceLock<Vec<CertificateDer<'static>>>,
-    /// How often the peer was redirected to another replica without having asked for follower fetching.
+    /// Counts of the times that this consumer was redirected to another replica although it had not asked for
+    /// follower fetching.
     pub referrals: Mutex<crate::Referrals>,
 }
 

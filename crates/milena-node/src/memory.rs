@@ -42,8 +42,8 @@ const SMALL_BUDGET: usize = 128;
 /// The in-memory records of one fetch response, to a consumer or a follower, may use the memory limit divided
 /// by this number.
 const ONE_RESPONSE: usize = 128;
-/// A thread may decompress a batch without waiting for a permit if the result is at most the memory limit
-/// divided by this number.
+/// A batch counts as small if its decompressed size is at most the memory limit divided by this number. Small
+/// batches are decompressed without waiting for a permit.
 const SMALL_BATCH: usize = 512;
 /// One decoded request with its response, or one parsed schema, may use the memory limit divided by this
 /// number.
@@ -67,8 +67,8 @@ const REQUEST_HEADROOM: usize = 16;
 const ASSUMED_MEMORY: usize = 4 * (1 << 30);
 /// Estimated memory that a fetch session uses for each of its partitions, in bytes.
 const SESSION_PARTITION_BYTES: usize = 200;
-/// Bytes of the memory limit that each connection requires, which caps `max.connections`. The next two
-/// constants cap the numbers of worker threads and blocking threads in the same way.
+/// `max.connections` is capped at the memory limit divided by this number of bytes. The next two constants
+/// cap the numbers of worker threads and blocking threads in the same way.
 const BYTES_PER_CONNECTION: usize = 32 << 10;
 const BYTES_PER_WORKER: usize = 32 << 20;
 const BYTES_PER_BLOCKING_THREAD: usize = 2 << 20;
@@ -167,7 +167,8 @@ impl Budgets {
         self.share(ALL_CLIENT_STATE)
     }
 
-    /// Returns the budget that client state and all pools share, in bytes.
+    /// Returns the size in bytes of the budget that all memory pools share with producer, transaction and
+    /// group state.
     fn shared_bytes(self) -> usize {
         self.total_state_bytes().saturating_add(self.share(REQUEST_HEADROOM))
     }

@@ -48,9 +48,9 @@ pub struct Produced {
 /// The replicas that must have an append before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// The leader, flushed if `flush.messages` requires it.
+    /// Only the leader must have the records, and must have flushed them if `flush.messages` requires it.
     Leader,
-    /// Every in-sync replica.
+    /// Every in-sync replica must have the records (`acks=all`).
     All,
 }
 

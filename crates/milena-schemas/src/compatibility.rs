@@ -153,7 +153,7 @@ pub fn describe_incompatibility(message: &str) -> Option<String> {
     Some(if description.is_empty() { name.to_owned() } else { format!("{description} ({name})") })
 }
 
-/// A kind of incompatible change.
+/// A kind of incompatible schema change, with the name and message that report it.
 #[derive(Clone, Copy)]
 pub(crate) struct Rule {
     /// Confluent's `errorType`.
@@ -198,8 +198,8 @@ impl Findings {
         }
     }
 
-    /// Returns the approximate memory cost of storing these incompatibilities, in steps to charge to a
-    /// [`crate::limits::Budget`].
+    /// Returns how much to charge to a [`crate::limits::Budget`] for the memory that these incompatibilities
+    /// use. One unit is about 32 bytes.
     pub fn weight(&self) -> usize {
         self.0.iter().map(|finding| 2 + (finding.path.len() + finding.detail.len()) / 32).sum()
     }

@@ -78,8 +78,8 @@ pub(super) async fn write_all(queues: &Queues, queue: &Queue) {
     }
 }
 
-/// Makes one attempt to write the pending dead letters. If the configuration allows no dead letters, the
-/// failed records are archived without writing any, as in Kafka.
+/// Makes one attempt to write the pending dead letters. If the configuration does not allow dead letters, the
+/// failed records move to the Archived state (never delivered again) without them, as in Kafka.
 async fn write_waiting(queues: &Queues, queue: &Queue) -> Result<(), Refusal> {
     let (mut all, mut version) = (Vec::new(), 0);
     queue.look(&mut |records| {
@@ -141,7 +141,8 @@ async fn write(
             } else {
                 None
             };
-            // If the record is too large for the topic, the dead letter has only the headers.
+            // If a copy of the failed record would be too large for the dead-letter topic, write only the
+            // headers.
             let original = original.filter(|original| HEADER_LEN + bare + original.len() <= max_bytes);
             let original = original.unwrap_or_default();
             let size = bare + original.len();
@@ -160,8 +161,8 @@ async fn write(
     send(queues, queue, (name, index), batch, causes).await
 }
 
-/// Writes a batch of dead letters and archives the original records, so that a retry does not repeat the
-/// batch. `causes` has the offset and cause of each record.
+/// Writes a batch of dead letters, and then moves the failed records to the Archived state, so that a retry
+/// does not write their dead letters again. `causes` has the offset and cause of failure of each record.
 async fn send(
     queues: &Queues,
     queue: &Queue,
@@ -203,7 +204,7 @@ fn invalid_config(why: &dyn std::fmt::Display) -> Refusal {
 
 /// The partition of the dead-letter topic that receives a share partition's dead letters.
 struct Destination {
-    /// The group's config, which names the topic.
+    /// The share group's config, which names the dead-letter topic.
     settings: Arc<Settings>,
     /// The partition of the dead-letter topic.
     index: i32,

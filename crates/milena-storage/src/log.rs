@@ -70,8 +70,9 @@ pub struct Log {
 
 impl Drop for Log {
     fn drop(&mut self) {
-        // Remove the log's end offset from the shared-memory witness file now, because readers may keep
-        // `shared` alive while a new log takes this name.
+        // Remove this log's entry from the witness, the shared-memory file of end offsets that reveals a
+        // rolled-back volume. This cannot wait until `shared` is dropped, because readers may keep `shared`
+        // alive after a new log has taken the same name.
         if let Some(dir) = self.shared.parent_dir() {
             dir.release_witness();
         }

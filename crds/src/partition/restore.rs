@@ -8,7 +8,8 @@ pub struct RememberedState {
     /// The newest partition state that the broker has saved, if any. A broker saves each state before it acts
     /// on it.
     pub state: Option<PartitionState>,
-    /// The broker promises to reject this leader epoch and all lower ones from now on.
+    /// The highest leader epoch that the broker has fenced. From now on it rejects this epoch and all lower
+    /// ones.
     pub refuses: i32,
 }
 
@@ -67,8 +68,8 @@ mod tests {
         {
             assert_eq!(state(leader, partition, "0.0000000a-0").is_successor_of(&known), newer);
         }
-        // A state with the same epochs but a different ISR is not a successor, because both must have been
-        // derived from an older state.
+        // Two states with the same epochs but different ISRs have diverged from a common older state, so
+        // neither is a successor of the other.
         assert!(!state(3, 5, "0.0000000a-0,1.0000000b-0").is_successor_of(&known));
     }
 

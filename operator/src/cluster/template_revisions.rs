@@ -38,7 +38,8 @@ pub struct TemplateInputs {
     /// The template revision.
     #[serde(rename = "edition")]
     pub revision: u8,
-    /// The config entries that require a restart, according to the release that wrote the template.
+    /// The broker config entries that only take effect on a restart, as classified by the operator release
+    /// that wrote the pod template.
     pub restart_settings: String,
 }
 
@@ -105,9 +106,9 @@ fn has_no_pods(set: &DynamicObject) -> bool {
     stateful_sets::is_observed(set) && stateful_sets::number(set, "/status/replicas") == 0
 }
 
-/// Returns the template revision and config with which the pool's pod template equals the last applied
-/// template, or the template from before an upgrade that is being rolled back. Returns None if the template
-/// changes in any case.
+/// Returns the revision and config that reproduce a pod template which the pool already has, so that its pods
+/// need no restart. That template is the last one applied, or the one from before an upgrade that is being
+/// rolled back. Returns None if neither can be reproduced.
 fn unchanged_inputs(
     cluster: &ResolvedCluster,
     pool: &Pool,

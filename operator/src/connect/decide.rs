@@ -161,7 +161,7 @@ fn parse_offsets(text: &str) -> Option<Value> {
         Value::Array(list) => list.clone(),
         one => vec![one.clone()],
     };
-    // An entry without an offset would reset its partition.
+    // Require both fields, because Kafka Connect would reset a partition whose entry has no offset.
     let is_whole = |one: &Value| one.get("partition").is_some() && one.get("offset").is_some();
     (!list.is_empty() && list.iter().all(is_whole)).then(|| json!({ "offsets": list }))
 }
@@ -201,13 +201,15 @@ pub struct StepInputs<'a> {
     /// The desired state.
     pub state: ConnectorState,
     pub request: Option<&'a Request>,
-    /// The config that workers have. None if they do not know the connector.
+    /// The connector's current config on the Connect workers. None if the connector does not exist there.
     pub running: Option<&'a Settings>,
-    /// The desired config. None while it cannot be resolved or was recently rejected.
+    /// The connector's desired config. None while its Secret references cannot be resolved, or if the workers
+    /// rejected it recently.
     pub wanted: Option<&'a Settings>,
     /// The connector's status. None until a worker has started the connector.
     pub seen: Option<&'a ConnectorStatus>,
-    /// The state that was recently requested and must not be requested again yet.
+    /// The connector state that the operator recently requested from the workers, and must not request again
+    /// yet.
     pub requested: Option<ConnectorState>,
     pub is_restart_due: bool,
 }

@@ -33,7 +33,7 @@ const LEASE: &str = "milena.operator";
 const DURATION: Duration = Duration::from_secs(20);
 /// Interval between renewals or checks of the Lease.
 const PERIOD: Duration = Duration::from_secs(3);
-/// Delay after a failed request.
+/// Delay before retrying a failed attempt to acquire or renew a namespace's Lease.
 const CLAIM_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long to wait for a sign of another operator installation before managing a namespace.
 const DETECTION_TIME: Duration = Duration::from_secs(3);
@@ -57,13 +57,15 @@ struct NamespaceEntry {
     /// namespace's Lease.
     is_active: watch::Receiver<bool>,
     clusters: Vec<Weak<Handle>>,
-    /// A guard that keeps the namespace's Lease renewed. Each task that belongs to no cluster holds a clone.
+    /// A reference count that keeps the namespace's Lease renewed. Each task that works in the namespace
+    /// without belonging to a KafkaCluster holds a clone.
     claim: Arc<()>,
     wake: Arc<Notify>,
 }
 
 impl NamespaceClaims {
-    /// Starts acquiring the Leases of the namespaces in `--watch-namespaces` immediately.
+    /// Creates an instance, and immediately starts acquiring the Lease of each namespace in
+    /// `--watch-namespaces`.
     pub fn claim(context: &Context) -> Self {
         let namespaces = Self { context: context.clone(), wanted: Arc::default() };
         if let Scope::Only(names) = &context.scope {
@@ -85,8 +87,9 @@ impl NamespaceClaims {
         Context { leader: wanted.is_active.clone(), ..self.context.clone() }
     }
 
-    /// Returns a context that only allows writes while this operator holds the namespace's Lease, for a task
-    /// that belongs to no cluster. The operator keeps the Lease as long as the returned `Arc` exists.
+    /// Returns the context for a task that does not belong to a KafkaCluster. The context allows writes only
+    /// while this operator holds the namespace's Lease. The operator keeps renewing the Lease as long as the
+    /// returned `Arc` exists.
     pub fn context_in(&self, name: &str) -> (Context, Arc<()>) {
         let mut all = self.wanted();
         let wanted = all.entry(name.to_owned()).or_insert_with(|| self.begin(name));
@@ -174,11 +177,12 @@ impl Claimant {
         loop {
             let leads = *leader.borrow_and_update();
             let wait = match self.claim(leads).await {
-                // Probe for the 0.1.0 operator less often, because each probe causes two status writes.
+                // An operator of version 0.1.0 manages the namespace. Check less often whether it is still
+                // there, because each check causes two writes to a KafkaCluster's status.
                 Ok(()) if self.other == Some(OtherOperator::Legacy) => DURATION / 2,
                 Ok(()) | Err(Error::NotFound) => PERIOD,
-                // A quota or a terminating namespace prevents creating the Lease. Manage the namespace
-                // without it, because brokers still need elections.
+                // The Lease cannot be created, because of a quota or because the namespace is terminating.
+                // Manage the namespace without the Lease, because its partitions still need leader elections.
                 Err(error @ (Error::Refused(_) | Error::Terminating)) => {
                     if !self.ours.send_replace(true) {
                         tracing::warn!(namespace = self.namespace, %error, "cannot create the namespace's Lease; managing the namespace without it");
@@ -202,11 +206,11 @@ impl Claimant {
         }
     }
 
-    /// Checks the Lease once. A standby replica only reads it, so that it can start immediately when it
-    /// becomes the leader.
+    /// Makes one attempt to acquire or renew the namespace's Lease. A standby replica only reads the Lease,
+    /// so that it can start work immediately when it becomes the leader.
     async fn claim(&mut self, leads: bool) -> Result<(), Error> {
-        // Forget when the other holder's Lease was first seen, so that the wait for its expiry starts over if
-        // this check fails.
+        // `seen` says since when another installation's Lease has been observed. Take it out, so that the
+        // wait for that Lease to expire starts over if this attempt fails.
         let seen = self.seen.take();
         // Report every failed read as a timeout, so that it is retried. After a "forbidden" error, the caller
         // would manage the namespace without the Lease, even though another operator may hold it.
@@ -231,8 +235,8 @@ impl Claimant {
         }
         if (is_beginning || is_contested) && self.detects_legacy_operator().await? {
             self.yield_to(OtherOperator::Legacy).await;
-            // If this installation held the namespace's Lease, clear it. The next leader replica then has to
-            // acquire the Lease again, and checks for an operator of version 0.1.0 before it does.
+            // If this installation held the namespace's Lease, release it. Whichever replica leads next must
+            // then acquire the Lease again, which makes it check for an operator of version 0.1.0 first.
             let Some(lease) = lease.filter(|_| !is_new) else { return Ok(()) };
             return self.write(Lease { spec: None, ..lease }).await;
         }
@@ -294,13 +298,15 @@ impl Claimant {
             return Err(Error::NotLeader);
         }
         let is_probeable = |cluster: &Arc<KafkaCluster>| {
-            // The API server gives every cluster a default status, which has no conditions.
+            // Look for conditions, because the API server gives even a new KafkaCluster a default status,
+            // without conditions.
             let was_reconciled = cluster.status.as_ref().is_some_and(|status| !status.conditions.is_empty());
             was_reconciled && cluster.metadata.deletion_timestamp.is_none() && !is_paused(cluster)
         };
         let Some(cluster) = self.kafka_clusters().into_iter().find(is_probeable) else { return Ok(false) };
         self.ours.send_replace(false);
-        // Wait longer for an operator that was seen before, because it may be restarting.
+        // If a 0.1.0 operator was detected before, wait longer for a sign of it, because it may only be
+        // restarting.
         let patience = if self.other == Some(OtherOperator::Legacy) { DURATION } else { DETECTION_TIME };
         legacy_operator::is_reconciled_by_other(self.context(), &cluster, patience).await
     }

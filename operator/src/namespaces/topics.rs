@@ -17,7 +17,8 @@ use crate::delegates::registry::KindCache;
 use crate::delegates::{Delegate, DelegateRecord, Kind as _, delegate_name};
 use crate::watch::{ObjectName, name_of};
 
-/// Annotations with one-time requests, which are moved to the delegate.
+/// Annotations with one-time requests. The operator moves them from an application's KafkaTopic to its
+/// delegate in the cluster's namespace.
 const REQUESTS: [&str; 3] = [names::ELECT_LEADERS, names::REASSIGN, names::ASSIGN];
 
 /// Plans the writes for one cluster's topics. `use_of` returns the state of a topic id in the cluster.
@@ -44,7 +45,8 @@ pub fn plan(
                 Err(rejection) => report_rejection(inputs, original, rejection).into_iter().collect(),
             },
             (Permit::Denied(rejection), _) => {
-                // Detach the delegate from the namespace's KafkaTopic, so that deleting that KafkaTopic no
+                // The cluster does not allow this namespace. Detach the application's KafkaTopic from its
+                // delegate in the cluster's namespace, so that deleting the application's KafkaTopic no
                 // longer deletes the topic.
                 let unbind = delegate.and_then(|one| plan::change(one, &one.unbound(), None, Vec::new()));
                 unbind.into_iter().chain(report_rejection(inputs, original, rejection)).collect()
@@ -80,7 +82,8 @@ fn has_partitions(topic: &KafkaTopic) -> bool {
     topic.status.as_ref().is_some_and(|status| status.partitions > 0)
 }
 
-/// Returns whether the controller gave the topic name to another KafkaTopic.
+/// Returns whether this KafkaTopic was rejected because another KafkaTopic already has the same Kafka topic
+/// name.
 fn has_lost_name(topic: &KafkaTopic) -> bool {
     topic.conditions().iter().any(|condition| condition.reason == NAME_TAKEN)
 }
@@ -93,14 +96,16 @@ fn annotated_topic_id(topic: &KafkaTopic) -> Option<Uuid> {
     topic.annotations().get(names::TOPIC_ID).and_then(|text| text.parse().ok())
 }
 
-/// Returns the write for a delegate whose KafkaTopic in the application's namespace is missing.
+/// Plans what to do with a delegate (the copy in the cluster's namespace) when the application's KafkaTopic
+/// that it represents is missing.
 fn plan_orphan(inputs: &PlanInputs<'_>, delegate: &Arc<Delegate<KafkaTopic>>) -> Option<Write> {
     let is_open = matches!(inputs.permit(&delegate.of.0), Permit::Unknown(_));
     (delegate.is_bound() && !is_open).then(|| Write::Dispose(Arc::clone(delegate)))
 }
 
-/// Decides again, based on uncached reads, what to do with a delegate whose KafkaTopic in the application's
-/// namespace seems to be deleted. `found` is the KafkaTopic that now has that name, if any.
+/// Decides whether to delete a delegate (the copy in the cluster's namespace) when the application's
+/// KafkaTopic seems to be deleted. The arguments come from uncached reads. `found` is the KafkaTopic that now
+/// has the name of the application's KafkaTopic, if any.
 pub fn dispose(
     delegate: &Delegate<KafkaTopic>,
     found: Option<&KafkaTopic>,
@@ -120,7 +125,8 @@ pub fn dispose(
     }
 }
 
-/// Creates the delegate for a KafkaTopic of another namespace if its topic name is free.
+/// Plans the creation of a delegate in the cluster's namespace for an application's KafkaTopic, if the Kafka
+/// topic name is free.
 fn claim(
     inputs: &PlanInputs<'_>,
     original: &KafkaTopic,
@@ -165,18 +171,18 @@ fn claim(
     Ok(Some(inputs.create(original, &spec, record, annotations)))
 }
 
-/// The existing data that a new delegate takes over.
+/// The existing topic data, if any, that an application's KafkaTopic adopts when its delegate is created.
 enum ExistingData {
     None,
     Of(Uuid),
-    /// Not known yet: the topic with the requested id was deleted, but the controller has not recorded the
-    /// deletion.
+    /// Too early to decide: the topic whose data would be adopted was deleted, but the controller has not
+    /// recorded the deletion yet.
     Undecided,
 }
 
-/// Returns the id of the existing topic whose data a new delegate takes over, if any. The id must have
-/// belonged to the same KafkaTopic before. The topic id annotation alone is not trusted, because anyone who
-/// can write the KafkaTopic could name another namespace's topic in it.
+/// Returns the id of the existing topic whose data an application's KafkaTopic adopts, if any. The id must
+/// have belonged to the same KafkaTopic before. The topic id annotation alone is not trusted, because anyone
+/// who can write the KafkaTopic could name another namespace's topic in it.
 fn existing_data(
     inputs: &PlanInputs<'_>,
     original: &KafkaTopic,
@@ -220,7 +226,7 @@ fn delegate_spec(inputs: &PlanInputs<'_>, original: &KafkaTopic, spec: KafkaTopi
     KafkaTopicSpec { cluster: inputs.policy.name.1.clone(), topic_name: Some(original.kafka_name()), ..spec }
 }
 
-/// Keeps a KafkaTopic of another namespace and its delegate in sync.
+/// Keeps an application's KafkaTopic in sync with its delegate, the copy in the cluster's namespace.
 fn sync_delegate(
     inputs: &PlanInputs<'_>,
     original: &KafkaTopic,
@@ -294,8 +300,9 @@ fn open_requests(object: &KafkaTopic, delegate: Option<&KafkaTopic>) -> Vec<(&'s
     REQUESTS.into_iter().filter_map(|name| Some((name, open.remove(name)?))).collect()
 }
 
-/// Returns the writes that remove one-time requests from the application's KafkaTopic, and the requests to
-/// add to the delegate. A request waits while the delegate has a different request of the same kind.
+/// Moves one-time request annotations from an application's KafkaTopic to its delegate in the cluster's
+/// namespace. Returns the writes that remove them and the requests to add to the delegate. A request waits
+/// while the delegate has a different request of the same kind.
 fn movable_requests(
     original: &KafkaTopic,
     delegate: &KafkaTopic,

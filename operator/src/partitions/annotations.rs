@@ -1,4 +1,5 @@
-//! Removes the annotations of handled one-time requests, provided that their values are unchanged.
+//! Removes annotations that request a one-time action, such as a leader election, once the action is handled.
+//! An annotation whose value has changed meanwhile is kept.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use crate::state::Handle;
 
 /// Maximum number of election annotations removed concurrently.
 const CONCURRENT_ANNOTATION_WRITES: usize = 16;
-/// Delay after a failed removal.
+/// Delay before retrying a failed removal of an annotation.
 const ANNOTATION_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Removes the annotation of a one-time request that the controller has handled.

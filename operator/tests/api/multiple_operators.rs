@@ -88,7 +88,7 @@ async fn second_operator_is_on_standby_until_the_first_is_gone() {
     );
 
     drop(first);
-    // Shorten the Lease, which is otherwise long enough to outlast a restart.
+    // Make the stopped operator's Lease expire soon. Its normal duration is long enough to outlast a restart.
     let shorter = Patch::Merge(json!({ "spec": { "leaseDurationSeconds": 1 } }));
     let leases: Api<Lease> = Api::namespaced(fixture.0.client.clone(), "both");
     leases.patch(CLAIM, &PatchParams::default(), &shorter).await.unwrap();
@@ -98,7 +98,8 @@ async fn second_operator_is_on_standby_until_the_first_is_gone() {
     clusters.patch("demo", &PatchParams::default(), &image).await.unwrap();
     fixture.await_image("both", "asked-for").await;
 
-    // Simulate an operator of version 0.1.0, which never yields.
+    // Simulate an operator of version 0.1.0. It ignores the namespace's Lease, so the current operator must
+    // give way.
     let yields = async {
         fixture.await_event("other", "(version 0.1.0)").await;
         fixture.await_claim("other", None).await;

@@ -77,7 +77,8 @@ pub async fn pause_blocks_reassignments_but_not_elections(client: &Client) {
         })
         .await;
     };
-    // These Leases have no version, like the Leases of the first release.
+    // The test's broker Leases have no version annotation, so the brokers look as if they ran the first
+    // release.
     wait_for_reason("OlderBrokers").await;
     apply(client, "KafkaTopic", "calm", json!({ "cluster": CLUSTER, "replicas": 2 })).await;
     let first = partition(client, &[0, 1], "the partition is created", |state| state.isr.len() == 2).await;

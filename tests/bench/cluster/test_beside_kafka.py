@@ -28,7 +28,8 @@ def measure(load, fault, is_in_sync, notes):
     """Injects one fault and appends each client's longest stall to `notes`."""
     begun = time.monotonic()
     fault()
-    # The cluster can look healthy until the longest failure detection timeout has passed.
+    # Wait out the longest failure detection timeout, because until then the cluster can still report that all
+    # replicas are in sync.
     time.sleep(12)
     until("every replica is in sync", is_in_sync, every=0.3)
     load.flows()

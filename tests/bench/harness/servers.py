@@ -18,8 +18,8 @@ from . import certificates, machine, wire
 REPOSITORY = Path(__file__).resolve().parents[3]
 BINARY = Path(os.environ.get("MILENA_BROKER") or REPOSITORY / "target/release/milena-broker")
 KAFKA_TOOLS = os.environ.get("MILENA_KAFKA_TOOLS")
-# Delete expired segments within seconds, or the disk would fill up. The delay is a broker config because a
-# topic's config is deleted with the topic.
+# Delete expired segments within seconds, or the disk would fill up. The deletion delay is set on the broker,
+# because a topic config would no longer apply once its topic is deleted.
 SETTINGS = {"log.retention.check.interval.ms": 5000, "log.segment.delete.delay.ms": 1000}
 NAMES = itertools.count(1)
 
@@ -152,7 +152,8 @@ class Kafka(Server):
         super().__init__(port, brokers, Path(tempfile.mkdtemp(prefix="kafka-bench-", dir=home)), tls)
         settings = {**SETTINGS, **(config or {})}
         if tls:
-            # The script gives each broker a single listener, so map that listener's name to TLS.
+            # The script that starts Kafka gives each broker one listener, named PLAINTEXT, so map that name
+            # to SSL.
             settings |= {
                 "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:SSL",
                 "ssl.keystore.type": "PEM",

@@ -248,9 +248,10 @@ def is_leaderless(consumer, code, topic, partition):
 
 
 def wait_for_ends(topic, partitions):
-    """Waits for valid end offsets.
+    """Waits until each partition's leader knows its end offset.
 
-    A new leader's fetches end early until its followers have fetched, which only ListOffsets reports.
+    Until its followers have fetched, a new leader may report too low an end offset in fetch responses. Only
+    ListOffsets returns an error during that time.
     """
     consumer, deadline = open_reader(topic, [], None), time.time() + PATIENCE
     try:

@@ -56,7 +56,7 @@ def kinds():
 def path(namespace, kind):
     """Returns the API path of a kind in a namespace."""
     if kind not in kinds():
-        # The CRD may have been created since the last discovery.
+        # Refresh the cached list of kinds, because the CRD may have been created since it was fetched.
         kinds.cache_clear()
     if kind not in kinds():
         raise Refused(f"the API server has no {kind}")

@@ -217,7 +217,8 @@ async fn a_session_ends_unless_its_client_logs_in_again() {
         assert!(client.is_served().await);
         let asked = Instant::now();
         let code = client.choose("PLAIN").await.0;
-        // If the machine stalled for a second, another re-authentication is allowed.
+        // Re-authentication is limited to once per second. If the machine stalled for that long, this attempt
+        // was rightly allowed, so try again.
         if code != 0 || begun.elapsed() < Duration::from_secs(1) {
             break code;
         }

@@ -61,7 +61,8 @@ impl Cluster {
     async fn served_registry(&self) -> Result<Option<ServedRegistry>> {
         match self.json_lists(None, vec![Resource::Brokers], SCHEMAS_CONFIG).await {
             Ok(lists) => Ok(lists.into_values().flatten().next()),
-            // Milena lets every client read this config, so a rejection means that the broker is not Milena.
+            // Milena lets every client read the `milena.schemas` config, so a rejection means that the broker
+            // is not Milena.
             Err(Error::Refused { .. } | Error::Unsupported { .. }) => Ok(None),
             Err(error) => Err(error),
         }

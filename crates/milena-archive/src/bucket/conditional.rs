@@ -16,7 +16,8 @@ impl Version {
         self.e_tag.as_deref().map(|e_tag| e_tag.trim_matches('"'))
     }
 
-    /// Compares two versions, of which one may come from a read and the other from a write.
+    /// Returns whether both values identify the same version of an object. Ignores quotes around the ETags,
+    /// and compares the generations only if both values have one.
     fn is_same_as(&self, other: &Version) -> bool {
         let generations = self.generation.as_ref().zip(other.generation.as_ref());
         self.bare_etag() == other.bare_etag() && generations.is_none_or(|(own, other)| own == other)

@@ -57,7 +57,8 @@ impl Faults {
             return request();
         }
         if !plan.down && plan.random.random() {
-            // The in-memory store applies a request before it returns the future.
+            // Simulate a lost response. The request still takes effect, because the in-memory store applies
+            // it before returning the future.
             drop(request());
         }
         Box::pin(std::future::ready(Err(BucketError::Unavailable("503 Slow Down".to_owned()))))

@@ -106,7 +106,8 @@ fn with_a_broker_lost_the_others_restart_only_where_partitions_can_spare_them() 
             {
                 assert!(why.contains(part), "{part} is not in {why}");
             }
-            // The restart stays blocked no matter how long it waits.
+            // The broker that is down keeps blocking the rolling restart, no matter how long the restart has
+            // waited.
             let later = Pods { stuck: true, ..pods(&[OLD, OLD, lost]) };
             assert!(matches!(world.controller.next_restart(&later), Next::Wait(_)));
         }

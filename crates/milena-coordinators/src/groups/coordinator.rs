@@ -44,7 +44,7 @@ struct Slot<R> {
     scheduled_ms: Option<i64>,
     /// The number of pending writes of this group.
     writes: usize,
-    /// The group's latest write.
+    /// The id of the group's latest write to `__consumer_offsets`.
     last_write: Option<WriteId>,
     /// Set while this group is only a local copy of a group that a mirror's source cluster coordinates.
     copied: Option<Box<Copied>>,
@@ -53,7 +53,8 @@ struct Slot<R> {
 }
 
 impl<R> Slot<R> {
-    /// Creates the entry of a group. It is boxed because the hash table of groups may be half empty.
+    /// Creates a group's entry in the coordinator's hash table. Boxing it saves memory, because half of the
+    /// table may be empty.
     fn new(group: Group<R>, offsets: Offsets) -> Box<Self> {
         Box::new(Self {
             group,
@@ -89,7 +90,7 @@ pub struct Coordinator<R> {
     /// coordinators.
     share_jobs: Vec<Arc<StateJob>>,
     cleanup_at_ms: i64,
-    /// The cluster's topics, once they are known here.
+    /// A snapshot of the cluster's topics, or `None` until the coordinator has been given one.
     topics: Option<KnownTopics>,
     /// How far the wall clock is ahead of `now_ms`, in milliseconds.
     ahead_ms: i64,
@@ -99,7 +100,8 @@ pub struct Coordinator<R> {
     /// Sum of [`Slot::bytes`] over `groups`.
     bytes: usize,
     refuses_new_groups: bool,
-    /// The id of the last group that was not created because new groups are refused for lack of memory.
+    /// The id of the last group that could not be created because the broker was short of memory for group
+    /// state.
     refused_group: Option<String>,
 }
 
@@ -153,7 +155,7 @@ impl<R> Coordinator<R> {
         self.refused_group.take()
     }
 
-    /// Rejects a request that would create a group while new groups are refused for lack of memory.
+    /// Fails if the group does not exist yet and the broker is too short of memory to create new groups.
     fn check_memory(&mut self, group_id: &str) -> Result<(), Error> {
         if self.refuses_new_groups && !self.groups.contains_key(group_id) {
             self.refused_group = Some(group_id.to_owned());

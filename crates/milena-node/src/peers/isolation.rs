@@ -31,8 +31,8 @@ pub enum Reachability {
     One,
     /// No follower is reachable, and there are enough of them to conclude that this broker is isolated.
     Nothing,
-    /// The leader cannot tell whether it is isolated, because a follower is dead or too few followers are
-    /// unresponsive.
+    /// The leader cannot tell whether it is isolated. Either a follower is known to be dead, or the
+    /// unresponsive followers are too few to rule out that the fault is on their side.
     Unclear,
 }
 
@@ -50,7 +50,8 @@ impl IsolationDetector {
         IsolationDetector { rounds: None, asks }
     }
 
-    /// Advances by one tick. Returns whether silent followers should stay in the ISR for now.
+    /// Advances by one health check tick. Returns whether unresponsive followers should stay in the ISR for
+    /// now, because this leader may be the isolated broker.
     pub fn count_round(&mut self, listen: impl FnOnce() -> Reachability) -> bool {
         self.rounds = match self.rounds {
             Some(rounds) if rounds < REQUEST_TICKS => Some(rounds + 1),

@@ -147,7 +147,7 @@ fn kafkas_messages_in_a_log_are_read_like_batches() {
                 all.iter().map(|record| (record.offset, record.timestamp, record.key.is_some())).collect();
             assert_eq!((&records, &converted, &heads), (&all, &all, &expected_heads), "{name}");
 
-            // Messages are passed through unchanged unless the client needs an older format.
+            // Down-conversion leaves legacy messages unchanged unless the client needs an even older format.
             assert_eq!(
                 down_convert(&vector.bytes, MessageFormat::V1, 0, 5000).unwrap(),
                 vector.bytes,

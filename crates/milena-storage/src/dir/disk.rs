@@ -35,8 +35,8 @@ pub(crate) struct Disk {
     write_back: WriteBack,
     free_space: FreeSpace,
     supports_syncfs: bool,
-    /// Whether records were written to this directory since its `log-mark` counter was last raised
-    /// ([`Disk::forget_written`]).
+    /// Whether records were written to this directory since the counter in its `log-mark` file was last
+    /// raised. That counter reveals restores from volume snapshots.
     written: AtomicBool,
 }
 
@@ -197,8 +197,8 @@ impl Disk {
         }
     }
 
-    /// Returns whether records were written to this directory since its `log-mark` counter was last raised
-    /// ([`Disk::forget_written`]).
+    /// Returns whether records were written to this directory since the counter in its `log-mark` file, which
+    /// reveals restores from volume snapshots, was last raised.
     pub(super) fn has_written(&self) -> bool {
         self.written.load(Ordering::Relaxed)
     }

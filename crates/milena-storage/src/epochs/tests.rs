@@ -80,7 +80,8 @@ fn added_epochs_overwrite_the_file_in_place() {
     epochs.assign(3, 20);
     assert_eq!(stored(dir.path(), &mut epochs), first);
     assert_eq!(pairs(&LeaderEpochs::load(dir.path(), true).unwrap().unwrap()), [(1, 0), (2, 10), (3, 20)]);
-    // Replacing or removing an entry replaces the file.
+    // When a leader epoch is overwritten or removed, the checkpoint is written as a new file instead of in
+    // place.
     epochs.assign(4, 20);
     let second = stored(dir.path(), &mut epochs);
     assert_ne!(second, first);

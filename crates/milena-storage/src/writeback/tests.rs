@@ -43,7 +43,8 @@ fn sent(segment: &Segment) -> u64 {
     segment.write_back.up_to()
 }
 
-/// Returns whether all due write-back has started. The remainder is too close to the end or too small.
+/// Returns whether write-back has started for the whole segment, except for a tail that is too close to the
+/// end or too small to be written back.
 fn is_done(segment: &Segment) -> bool {
     sent(segment) + LAG + MIN_REQUEST_BYTES + PAGE > segment.size()
 }

@@ -115,8 +115,8 @@ fn size_retention_keeps_at_least_retention_bytes() {
 fn time_retention_uses_the_largest_timestamp() {
     let dir = scratch();
     let config = LogConfig { segment_bytes: 500, retention_ms: 1_000, ..LogConfig::default() };
-    // Each segment has 3 batches. The second has one recent record, which also retains the older third
-    // segment.
+    // Each segment has 3 batches. The second segment has one recent record. Retention deletes only from the
+    // start of the log, so that record also keeps the expired third segment.
     let old = NOW - 5_000;
     let times = [old, old, old, old, NOW, old, old, old, old, old];
     let mut log = filled(dir.path(), config.clone(), times);

@@ -16,7 +16,7 @@ const MODES: [OpenMode; 3] = [OpenMode::Clean, OpenMode::SameBoot, OpenMode::Rec
 /// The maximum timestamp that a producer writes in the batch header.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum HeaderTimestamp {
-    /// The correct value.
+    /// The true maximum of the records' timestamps.
     Right,
     /// No timestamp, as with Sarama before 1.45.1.
     Nothing,

@@ -106,7 +106,8 @@ impl<C: Cluster> Server<C> {
         if matches!(place, NodeKind::ClientNode | NodeKind::Root) {
             self.zxid += 1;
             let step = self.step(requester, request, now);
-            // Committing is safe after a failure, because a failed operation changes nothing.
+            // Commit the znode changes even if the operation failed. This is safe, because a failed operation
+            // changes nothing.
             self.commit_and_notify();
             return Ok(Outcome::Reply(match step? {
                 Step::Created(path, stat) => Reply::Path(path, stat),

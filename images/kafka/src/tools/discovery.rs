@@ -15,9 +15,10 @@ use crate::{
 
 /// The bootstrap addresses for a tool.
 pub enum Bootstrap {
-    /// This container's broker, reached at this address regardless of what it advertises.
+    /// The address of the broker in this container. The tool uses it regardless of the address that the
+    /// broker advertises.
     Own(String),
-    /// Brokers from the options or from their ZooKeeper registrations.
+    /// Broker addresses from the tool's command line, or from the brokers' registrations in ZooKeeper.
     Listed(String),
 }
 

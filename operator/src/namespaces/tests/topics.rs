@@ -15,7 +15,8 @@ fn topic_with_id() -> String {
     format!("{{metadata: {{annotations: {{{}: {ID}}}}}, {NEW}}}", names::TOPIC_ID)
 }
 
-/// Returns the delegate of the topic `a`, which has partitions.
+/// Returns a delegate (the copy in the cluster's namespace) for the KafkaTopic `of`. Its topic is named `a`
+/// and already has a partition.
 fn served(of: &str, fields: &str, edit: impl FnOnce(&mut DelegateRecord)) -> Arc<Delegate<KafkaTopic>> {
     let status = format!("{{cluster: demo, topicName: a, partitions: 1, topicId: {ID}}}");
     delegate(of, &format!("{{spec: {{cluster: demo, topicName: a, {fields}}}, status: {status}}}"), edit)
@@ -32,8 +33,8 @@ fn only_one_original_gets_a_topic_name() {
     assert_eq!(words(&jobs), ["create", "NameTaken"]);
     assert_eq!(written(&jobs)["metadata"]["annotations"][DELEGATE_OF], "shop/a");
 
-    // A client deleted the topic. The previous holder keeps the name, even though another namespace's
-    // KafkaTopic is older.
+    // A client deleted the topic. The KafkaTopic that had the topic name before gets it again, even though
+    // another namespace's KafkaTopic for that name is older.
     let mut had_it: KafkaTopic = object("shop/a", &at("02"));
     had_it.status = serde_yaml::from_str("{cluster: kafka/demo, topicName: a, partitions: 1}").unwrap();
     let jobs = decide(vec![object("billing/a", &at("01")), had_it], Vec::new());

@@ -110,7 +110,7 @@ def refusal(attempt):
 
 
 def administer(subject):
-    """Runs a subject's lifecycle. The client caches responses, so checks of the registry's state use a new one."""
+    """Runs a subject's lifecycle. The client caches responses, so each check of the registry uses a new client."""
     registry = connect()
     registry.register_schema(f"{subject}.money", Schema(json.dumps(MONEY), "AVRO"))
     uses = [SchemaReference("Money", f"{subject}.money", 1)]

@@ -76,7 +76,7 @@ fn partition(cursor: &mut Cursor<'_>) -> Option<MetadataRecord> {
 }
 
 fn partition_change(cursor: &mut Cursor<'_>) -> Option<MetadataRecord> {
-    /// Tags of the relevant fields.
+    /// Tag numbers of the leader and replicas fields in Kafka's `PartitionChangeRecord`.
     const LEADER: u32 = 1;
     const REPLICAS: u32 = 2;
     /// Kafka's `NO_LEADER_CHANGE`: the leader field's value if the leader stays the same.

@@ -20,7 +20,8 @@ impl<R> Group<R> {
     /// Handles SyncGroup. Responds immediately or when the leader's assignment is committed.
     pub(crate) fn sync(&mut self, request: SyncRequest, token: R, cx: &mut Context<'_, R>) {
         if let Err(error) = self.validate_sync(&request) {
-            // The request is late, but it shows that the member is alive.
+            // A new rebalance has already started, so this SyncGroup fails. It still shows that the member is
+            // alive.
             if error == Error::RebalanceInProgress {
                 self.renew_session(&request.member_id, cx.now_ms);
             }
@@ -67,7 +68,8 @@ impl<R> Group<R> {
         if let Some(member) = self.members.get_mut(&request.member_id)
             && let Some(old) = member.sync.replace(token)
         {
-            // The member's earlier SyncGroup came from an abandoned connection, so fail it.
+            // The member already had a SyncGroup waiting. It must have abandoned that request's connection,
+            // so fail the old request.
             let response = SyncResponse::failed(Error::RebalanceInProgress);
             cx.out.reply(old, Response::Sync(response));
         }

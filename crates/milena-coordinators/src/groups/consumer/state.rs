@@ -28,7 +28,8 @@ pub(crate) struct State {
     regexes: BTreeMap<Arc<str>, ResolvedRegex>,
     /// The distinct subscriptions, with the number of members that use each.
     subscriptions: BTreeMap<Arc<Subscription>, usize>,
-    /// The number of owners of each partition. It is 1 unless another implementation wrote the log.
+    /// The number of members that own each partition. It exceeds 1 only if a coordinator other than Milena's
+    /// wrote the group's records.
     holders: HashMap<(Uuid, i32), usize>,
     /// Whether the log has the group's partition metadata record, which only Kafka 4.0 reads.
     has_partition_metadata: bool,
@@ -58,7 +59,7 @@ impl State {
             + self.holders.len() * ASSIGNED_BYTES
     }
 
-    /// Applies a record.
+    /// Updates the group's state with one of its records from `__consumer_offsets`.
     pub(crate) fn apply(&mut self, record: ConsumerRecord) {
         match record {
             ConsumerRecord::Epoch(epoch) => self.epoch = epoch,

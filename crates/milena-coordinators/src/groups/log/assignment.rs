@@ -22,7 +22,7 @@ pub enum MemberState {
     UnrevokedPartitions,
     /// The member waits for other members to release partitions.
     UnreleasedPartitions,
-    /// Written by a version of Kafka that has more states.
+    /// A state that Milena does not know, written by a newer version of Kafka.
     Unknown,
 }
 
@@ -89,7 +89,8 @@ impl CurrentAssignment {
     }
 }
 
-/// Checks a value's version and returns a reader positioned after it.
+/// Checks that the version at the start of a record's value is at most `latest`, and returns a reader for the
+/// rest of the value.
 pub(super) fn versioned_reader(bytes: &[u8], latest: i16) -> Result<Reader<'_>, DecodeError> {
     let mut reader = Reader::new(bytes);
     match reader.i16()? {

@@ -46,7 +46,7 @@ impl State {
         self.members.len() * member + topics * TOPIC_BYTES
     }
 
-    /// Applies a record.
+    /// Updates the group's state with one of its records from `__consumer_offsets`.
     pub(crate) fn apply(&mut self, record: ShareRecord) {
         match record {
             ShareRecord::Epoch(epoch) => self.epoch = epoch,

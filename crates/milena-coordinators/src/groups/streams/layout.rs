@@ -17,7 +17,7 @@ const NAMED_TOPICS: usize = 3;
 #[derive(Debug)]
 pub(super) struct Layout {
     pub(super) topology: Arc<Topology>,
-    /// The version of the topic snapshot.
+    /// The version of the snapshot of the cluster's topics from which this layout was computed.
     pub(super) topics_version: u64,
     /// A hash that changes when a topic of the topology is created, deleted or expanded.
     pub(super) hash: i64,

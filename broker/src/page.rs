@@ -21,9 +21,9 @@ use tokio::{net::TcpStream, time::timeout};
 use crate::{process::BrokerProcess, traffic::Recorder};
 use connect::{SameCluster, choose, login_ways, sasl_for};
 
-/// Timeout for fetching another broker's traffic samples.
+/// Timeout for fetching another broker's throughput samples from its `/traffic` endpoint.
 const TRAFFIC_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum size of another broker's traffic samples, in bytes.
+/// Maximum size in bytes of the response from another broker's `/traffic` endpoint.
 const MAX_TRAFFIC_BYTES: usize = 64 * 1024;
 
 /// The console's [`Host`], backed by the brokers of this process.

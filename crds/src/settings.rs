@@ -108,8 +108,8 @@ pub enum Effect {
 pub struct Synonym {
     /// Key of the broker config.
     pub name: &'static str,
-    /// Factor that converts to the unit of the topic config. Negative values mean unlimited and convert to
-    /// -1.
+    /// Factor that converts the broker config's value to the unit of the topic config. A negative config
+    /// value means unlimited and converts to -1.
     pub unit: i64,
 }
 

@@ -36,8 +36,8 @@ const RECONCILE_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(20))
     .with_max_delay(Duration::from_secs(2))
     .without_max_times();
-/// Polling interval while mirrors wait for the partition controller's first run, before which the operator
-/// knows no brokers.
+/// Polling interval while waiting for the partition controller's first run. Mirrors must wait for that run,
+/// because the operator knows no brokers before it.
 const FIRST_PLAN_WAIT: Duration = Duration::from_millis(50);
 
 /// Reconciles the mirrors of one cluster until the cluster is gone or the operator stops.
@@ -54,8 +54,8 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
             statuses: Statuses::default(),
             reports: Reports::new(),
         };
-        // Drop the task's state when this replica loses leadership, because the state would be stale when it
-        // leads again.
+        // Drop the in-memory mirror state when this operator replica loses leadership, because the state
+        // would be stale when the replica leads again.
         tokio::select! {
             () = task.run() => return,
             () = context.wait_until_standby() => {}
@@ -125,7 +125,8 @@ impl Task<'_> {
                 .await?;
                 Err(Error::Refused(why))
             }
-            // Without mirrors, missing access to Secrets is not a problem.
+            // The API server denied access to a Secret. Do not report it or retry, because the cluster has no
+            // mirrors.
             Err(Error::Refused(_)) => Ok(Duration::MAX),
             done => done,
         }
@@ -142,7 +143,8 @@ impl Task<'_> {
         let is_calm =
             records.values().all(|record| matches!(record.plan.phase, Phase::Following | Phase::Here));
         let wanted = self.sources.resolve(self.context, &cluster.namespace, objects, is_calm).await?;
-        // A cutover that can no longer be aborted needs no reports from brokers.
+        // Do not wait for the brokers' reports during a cutover that can no longer be aborted, because it
+        // completes without them.
         if !records.values().any(|record| record.decided && record.plan.phase == Phase::Holding) {
             self.collect_reports().await;
         }

@@ -188,7 +188,7 @@ async fn reconcile_all(
     Ok(next.unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL))
 }
 
-/// Returns the step to take for each user that is due.
+/// Returns each KafkaUser with its next reconcile step, except users whose next password poll is not due yet.
 fn due_steps(
     users: &[&Arc<KafkaUser>],
     observed: &Observed,
@@ -233,7 +233,8 @@ async fn reconcile_batch(
     if let Some(entries) = &mut saved.entries {
         match entries.write(context, cluster, new).await {
             Ok(()) => {}
-            // The credentials Secret may be full, because a Secret holds at most 1 MiB.
+            // The API server rejected the write, for example because the credentials Secret has reached the 1
+            // MiB limit. Report that on each user whose password was not stored.
             Err(Error::Refused(why)) => {
                 for one in done.iter_mut().filter(|one| one.entry.is_some()) {
                     one.result = Err(UserProblem::new("PasswordNotStored", why.clone()));

@@ -60,7 +60,8 @@ def test_a_moved_cluster_has_its_records(space, disks, operator):
 
     with operators.away(operator):
         space.delete("kafkacluster", NAME)
-        # The backup Secret is the second owner of the brokers' objects. A running operator would delete it.
+        # Also delete the backup Secret, as a running operator would. It is the second owner of the brokers'
+        # objects, so they remain while it exists.
         space.delete("secret", f"{NAME}-copies")
         until("the brokers are gone", lambda: not space.list("pods"))
         space.run("delete", KINDS, "--all")

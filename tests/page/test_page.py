@@ -274,7 +274,7 @@ def test_other_origins_cannot_read_or_change(site: Site, three: Site) -> None:
     assert refused(three, "api/topics", topic, Content_Type="application/json", Origin="http://localhost:1") == 403
     assert refused(three, "api/topics", topic, **{**own, "Content_Type": "text/plain"}) == 403
     assert refused(three, "api/overview", Host="elsewhere.example") == 421
-    # Probes accept any Host header.
+    # Health endpoints such as /livez accept any Host header.
     probe = urllib.request.Request(f"http://127.0.0.1:{three.port}/livez", headers={"Host": "elsewhere.example"})
     assert urllib.request.urlopen(probe, timeout=wait.PATIENCE).status == 200
     # A read-only console rejects even same-origin changes.

@@ -26,7 +26,8 @@ const MAX_CACHED_LOOKUPS: usize = 64;
 /// Freshness of the registry snapshot for a Produce request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Freshness {
-    /// Not refreshed for this request. A batch that fails validation waits for a refresh if that could help.
+    /// The cached schemas were not refreshed for this request. A batch that fails validation waits for a
+    /// refresh if newer schemas could make it valid.
     Unchecked,
     /// The snapshot was refreshed, so it includes every schema that was registered before the request
     /// arrived.

@@ -37,7 +37,7 @@ const CONCURRENCY: usize = 16;
 /// limit exists because the restore point and tiered storage would each upload the backlog.
 const MAX_BACKLOG_BYTES: u64 = 2 << 30;
 
-/// The newest attempt to take a restore point that this broker has taken part in.
+/// This broker's state in the latest attempt to take a restore point.
 #[derive(Default)]
 pub(super) struct Attempt {
     sequence: u64,
@@ -170,8 +170,9 @@ fn mark(storage: &Storage, node: &Arc<Node>, sequence: u64) -> Result<Vec<LedPar
         let scope = match (replica.is_tiered(), replica.copies_to_bucket()) {
             (true, true) => Scope::Committed,
             (true, false) => Scope::Copied,
-            // Include an untiered partition too, because it may have been tiered before. Its old objects stay
-            // in the bucket until a restore point records that the partition has no records there.
+            // Include an untiered partition in the restore point too, because it may have been tiered before.
+            // Its old objects stay in the bucket until a restore point records that the partition has no
+            // records there.
             (false, _) => Scope::Nothing,
         };
         let Some(mark) = Mark::new(archived, replica.clone(), scope, || bounds(replica, scope)) else {
@@ -214,8 +215,8 @@ fn bounds(replica: &Partition, scope: Scope) -> Option<Bounds> {
     if scope == Scope::Nothing {
         return Some(Bounds::default());
     }
-    // Give up if a new leader has not established its high watermark yet, because the old value may be below
-    // transaction markers that are already committed (rule 4).
+    // Return `None` if a new leader has not established its high watermark yet, because the old high
+    // watermark may be below transaction markers that are already committed (rule 4).
     replica.latest_offset(Reach::HighWatermark).ok().filter(|_| !replica.is_held())?;
     let start = replica.earliest_offset().ok()?.offset;
     replica.with_log(|log| Bounds::of(log, start..replica.high_watermark()))

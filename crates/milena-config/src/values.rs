@@ -149,7 +149,7 @@ impl Typed for bool {
 /// Selects the replica that consumers fetch from (KIP-392).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaSelector {
-    /// The leader.
+    /// Consumers always fetch from the leader.
     Leader,
     /// An in-sync replica in the consumer's rack, if there is one.
     RackAware,

@@ -49,7 +49,7 @@ pub struct Mirrored {
     pub mirror: String,
     /// Local id for a new topic: the source's id, if it has one and that id is unused here.
     pub id: Option<Uuid>,
-    /// The topic at the source.
+    /// Identifies the original topic in the source cluster.
     pub origin: Origin,
 }
 

@@ -100,8 +100,8 @@ impl SoftDeletedTopics {
         self.topics.len()
     }
 
-    /// Returns the index of each KafkaPartitions object with its number of soft-deleted partitions, once per
-    /// topic. That space stays reserved in case the topic is restored.
+    /// Returns how many partitions each soft-deleted topic has in each KafkaPartitions object, as pairs of
+    /// object index and count. The objects keep space for these partitions in case the topic is restored.
     pub(crate) fn room(&self) -> impl Iterator<Item = (u32, usize)> {
         self.topics.values().flat_map(|away| &away.chunks).map(|(chunk, count)| (*chunk, *count))
     }
@@ -114,8 +114,9 @@ impl SoftDeletedTopics {
 }
 
 impl Cluster {
-    /// Returns whether soft-deleted and missing topics may expire. They do not during a pause or a restore:
-    /// an etcd backup may list a topic as deleted or missing that has since been restored.
+    /// Returns whether soft-deleted and missing topics may expire. They do not while the cluster is paused or
+    /// recovering from an etcd restore. An etcd backup may list a topic as deleted or missing although the
+    /// topic was restored after the backup.
     pub(crate) fn lets_topics_expire(&self) -> bool {
         !self.paused && self.restored.is_none()
     }
@@ -139,7 +140,8 @@ impl Controller {
         let deleted_objects = self.deleted_objects.get(&id).filter(|topic| self.can_soft_delete(id, topic));
         if let Some(topic) = deleted_objects {
             if self.ids.contains_key(&id) {
-                // Another KafkaTopic already claims the id, so the topic continues to exist.
+                // Another KafkaTopic already claims the deleted KafkaTopic's topic id, so the topic continues
+                // to exist.
                 self.forget_deletion(id);
                 return;
             }
@@ -161,8 +163,8 @@ impl Controller {
             && !self.is_permanent_deletion(id, topic.own_id().unwrap_or_default())
     }
 
-    /// Returns whether a broker requests the permanent deletion of a topic for the KafkaTopic with this
-    /// `uid`.
+    /// Returns whether a broker has asked for topic `id` to be deleted permanently instead of soft-deleted.
+    /// `uid` identifies the topic's KafkaTopic.
     fn is_permanent_deletion(&self, id: Uuid, uid: Uuid) -> bool {
         self.brokers.values().any(|broker| broker.deleted_for_good.contains(id, uid))
     }
@@ -211,7 +213,8 @@ impl Controller {
         Some(Undelete::Now)
     }
 
-    /// Returns a hint for a topic that has the same name as a soft-deleted topic.
+    /// If a soft-deleted topic has the same name as `object`'s topic, returns a message that explains how to
+    /// restore the soft-deleted topic.
     pub(crate) fn earlier_topic(&self, object: &KafkaTopic, chunks: &Chunks) -> Option<String> {
         let name = object.topic_name();
         let away = chunks.deleted().last_named(name)?;
@@ -230,7 +233,7 @@ pub(crate) enum Undelete {
     Now,
     /// The KafkaTopic is paused.
     Paused,
-    /// The topic has to wait, for this reason.
+    /// The topic cannot be restored yet. The value gives the reason.
     Waits(TopicReadiness),
 }
 
@@ -311,8 +314,9 @@ fn undelete_states(object: &mut KafkaPartitionsSpec, id: Uuid, is_mirrored: bool
         let key = PartitionKey { topic_id: id, partition }.to_string();
         if record.held.contains(&partition) {
             object.held.insert(key.clone(), if record.copied { COPIED } else { ADOPTED }.to_owned());
-            // The partition is on hold, so its stored state may be outdated. Keep its epochs, because higher
-            // epochs would make it look newer than the state that the brokers know.
+            // The partition is waiting for its latest state to be recovered from the brokers, so its stored
+            // state may be outdated. Keep its epochs, because higher epochs would make the stored state look
+            // newer than the brokers' state.
             object.partitions.insert(key, text);
             continue;
         }

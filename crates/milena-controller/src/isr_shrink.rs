@@ -33,7 +33,7 @@ impl Controller {
             .then(|| state.needed_in_sync(self.min_in_sync(key, state)))
     }
 
-    /// Removes dead brokers from the ISR of an election's result.
+    /// Removes dead brokers from the ISR of `next`, the partition state that a leader election produced.
     pub(crate) fn without_dead(&self, key: PartitionKey, next: PartitionState) -> PartitionState {
         match self.min_isr_to_keep(key, &next) {
             Some(stay) => next.without_dead(|id| self.is_dead(id), stay),

@@ -61,7 +61,7 @@ const STATUS_REFRESH_INTERVAL: SignedDuration = SignedDuration::from_mins(15);
 /// The state of load-based balancing.
 #[derive(Debug, Default)]
 pub(crate) struct LoadBalancer {
-    /// The broker epoch of each broker that is being compared.
+    /// The broker epoch of each broker whose load is measured. Measuring starts over if this map changes.
     epochs: BTreeMap<i32, i64>,
     poll: Poll,
     samples: Samples,
@@ -411,7 +411,7 @@ impl Controller {
     ) -> Option<Move> {
         let (chunk, state) = chunks.find(choice.key)?;
         let there = StoredPartition { chunk, partition: choice.key.partition, state: None };
-        // If the replica order is already right, an election is enough.
+        // If the replica list already equals the move's target, only a leader election is needed.
         if state.target() != choice.target {
             reassign(&there, choice.key, &state, &choice.target, writes).ok()?;
         }
@@ -440,7 +440,8 @@ impl Controller {
             || names::is_internal(object.topic_name())
             || Pinned::of(annotations).contains(key.partition);
         let (chunk, state) = chunks.find(key).filter(|_| !stays)?;
-        // A replica count that differs from the topic's can only come from a manual assignment.
+        // Do not move a partition whose replica count differs from the topic's, because its replicas must
+        // have been assigned manually.
         let is_usual =
             object.spec.replicas.is_none_or(|asked| usize::try_from(asked) == Ok(state.replicas.len()));
         let others_in_sync = state.replicas.iter().all(|id| *id == holder || state.in_isr(*id).is_some());

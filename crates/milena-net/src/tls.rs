@@ -373,7 +373,8 @@ pub fn is_tls(bytes: &[u8]) -> bool {
 }
 
 impl End {
-    /// Returns the result to report to a reader.
+    /// Returns the result of a read after the stream has ended: 0 bytes after a normal close, or else an
+    /// error.
     fn result(&self) -> io::Result<usize> {
         match self {
             End::Closed => Ok(0),

@@ -57,7 +57,7 @@ pub struct Metrics {
     pub offline_log_directories: Gauge,
     /// Log directories with only the reserved space left.
     pub full_log_directories: Gauge,
-    /// 1 if the data was, or may have been, restored from a snapshot before this start.
+    /// 1 if the broker's log directories were, or may have been, restored from a snapshot before this start.
     pub restored_from_snapshot: Gauge,
     /// Seconds of wall-clock time that retention ignores for now, because the clock may have jumped ahead.
     pub clock_doubted: Gauge,
@@ -160,7 +160,11 @@ impl CleanerMetrics {
             registry.register(name, help, counter.clone());
         }
         let gauges = [
-            ("cleaner_buffer_percent", "Dedupe buffer usage in the last compaction run", &self.map_percent),
+            (
+                "cleaner_buffer_percent",
+                "Percentage of the log cleaner's dedupe buffer used in the last compaction run",
+                &self.map_percent,
+            ),
             (
                 "cleaner_max_dirty_percent",
                 "Highest uncompacted share of any compacted log",

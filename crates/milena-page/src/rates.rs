@@ -29,7 +29,7 @@ struct Samples {
 
 struct Sample {
     at: Instant,
-    /// Sum of the end offsets of all partitions.
+    /// Sum of the end offsets of the topic's partitions.
     end: i64,
     rate: Option<f64>,
 }

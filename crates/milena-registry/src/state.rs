@@ -36,7 +36,7 @@ pub struct Registry {
     /// the other form. Compaction compares keys byte by byte, so each form needs its own tombstone, or
     /// deleted entries would reappear.
     key_variants: Arc<BTreeSet<(String, String)>>,
-    /// Estimated memory of all versions, in bytes.
+    /// Estimated memory of all schema versions, in bytes.
     version_bytes: usize,
 }
 
@@ -49,7 +49,8 @@ pub(crate) struct Subject {
     pub mode: Option<Mode>,
 }
 
-/// Versions sorted by a non-unique key, then by subject and version number.
+/// Schema versions sorted by a non-unique lookup key, such as the schema ID, then by subject and version
+/// number.
 #[derive(Clone, Debug, Default)]
 struct Index(OrdMap<(u128, Arc<str>, i32), Arc<Version>>);
 
@@ -237,7 +238,7 @@ impl Registry {
         self.subjects.get(name).map(Arc::as_ref)
     }
 
-    /// Returns the entries whose qualified names start with `prefix`, in order.
+    /// Returns the subjects and contexts whose qualified names start with `prefix`, sorted by name.
     pub(crate) fn subjects_from<'a>(
         &'a self,
         prefix: &'a str,

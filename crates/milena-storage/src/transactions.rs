@@ -57,13 +57,14 @@ fn path(dir: &Path, base_offset: i64) -> PathBuf {
     dir.join(file_name(base_offset, SUFFIX))
 }
 
-/// Reads a segment's entries, oldest first. Stops at the first invalid entry.
+/// Reads the entries of a segment's transaction index, oldest first. Stops at the first invalid entry.
 pub(crate) fn read(dir: &Path, base_offset: i64) -> Result<Vec<AbortedTransaction>, StorageError> {
     let bytes = fs::read_small(&path(dir, base_offset))?.unwrap_or_default();
     Ok(bytes.chunks_exact(ENTRY_LEN).map_while(AbortedTransaction::decode).collect())
 }
 
-/// Writes `entries` after the first `count` entries of the file, replacing anything that a crash left there.
+/// Writes `entries` after the first `count` entries of a segment's transaction index, replacing anything that
+/// a crash left there.
 pub(crate) fn write(
     dir: &Path,
     base_offset: i64,
@@ -83,7 +84,7 @@ pub(crate) fn write(
         .map_err(failed("write", &path))
 }
 
-/// Replaces all entries atomically and durably.
+/// Replaces all entries of a segment's transaction index atomically and durably.
 pub(crate) fn replace(
     dir: &Path,
     base_offset: i64,
@@ -97,7 +98,7 @@ pub(crate) fn replace(
     fs::write_atomic(&path(dir, base_offset), &bytes, Durability::Machine)
 }
 
-/// Syncs the file if it exists.
+/// Syncs a segment's transaction index file if it exists.
 pub(crate) fn sync(dir: &Path, base_offset: i64) -> Result<(), StorageError> {
     fs::sync_existing(&path(dir, base_offset))
 }
@@ -113,12 +114,12 @@ pub(crate) struct Undecided {
 }
 
 impl Undecided {
-    /// Creates the initial state from the open transactions in `producers`.
+    /// Starts tracking a log's undecided transactions with those that are open in `producers`.
     pub(crate) fn of(producers: &ProducerState) -> Undecided {
         Undecided { open: producers.first_undecided_offset(), ended: VecDeque::new() }
     }
 
-    /// Updates the oldest open transaction.
+    /// Reads the first offset of the oldest open transaction from `producers` again.
     pub(crate) fn set_open(&mut self, producers: &ProducerState) {
         self.open = producers.first_undecided_offset();
     }
@@ -143,7 +144,8 @@ impl Undecided {
     }
 }
 
-/// Adds the `entries` with records in `from..to` to `found`. Returns whether later segments may have more.
+/// Adds to `found` the aborted transactions in `entries` that overlap the offsets `from..to`. Returns whether
+/// later segments may have more such transactions.
 pub(crate) fn within(
     entries: &[AbortedTransaction],
     from: i64,

@@ -9,12 +9,12 @@ use serde_json::{Value, json};
 
 use crate::hash::fnv1a;
 
-/// Hashes of this process's last server-side apply of one object.
+/// Hashes of the request and the response of this process's last server-side apply of one object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// Hash of the object that was sent.
+    /// Hash of the object that the operator sent to the API server.
     pub sent: u64,
-    /// Hash of the response, including defaults and fields of other managers.
+    /// Hash of the object that the API server returned, including defaults and fields of other managers.
     pub got: u64,
 }
 
@@ -64,8 +64,8 @@ pub fn reverted_drift(
 ) -> bool {
     match reason {
         Reason::Absent => was_applied,
-        // Additions by other writers can survive an apply, such as the timestamp of `kubectl rollout
-        // restart`.
+        // An apply does not remove what other writers added, such as the timestamp of `kubectl rollout
+        // restart`. So an edit was undone only if the apply changed the object.
         Reason::Edited => live.is_some_and(|live| fingerprint(live) != fingerprint(got)),
         Reason::SpecChanged => false,
     }
@@ -93,7 +93,8 @@ pub fn fingerprint(live: &DynamicObject) -> u64 {
 fn hash_content(object: &DynamicObject, counts: impl Fn(&str) -> bool) -> u64 {
     let fields = object.data.as_object().into_iter().flatten();
     let data: BTreeMap<&String, &Value> = fields.filter(|(name, _)| counts(name)).collect();
-    // Only the controller reference counts. The backup Secret is added as a second owner separately.
+    // Hash only the owner reference with `controller: true`. The operator adds the backup Secret as a second
+    // owner in a separate write.
     let main = object.owner_references().iter().filter(|owner| owner.controller == Some(true));
     let owners: Vec<&String> = main.map(|owner| &owner.uid).collect();
     fnv1a(json!({ "data": data, "labels": object.labels(), "owners": owners }).to_string().as_bytes())

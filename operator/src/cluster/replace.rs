@@ -35,9 +35,9 @@ pub struct Replacement {
 }
 
 impl Replacement {
-    /// Returns the state of a broker's volume replacement, unchanged from the KafkaCluster's status, for use
-    /// when this reconcile cannot advance it. A pending replacement is reported as blocked, with the message
-    /// `why`.
+    /// Returns the volume replacement state that is already in the KafkaCluster's status. Use this when a
+    /// reconcile cannot advance the replacement. A pending replacement is reported as blocked, with the
+    /// message `why`.
     pub fn before(cluster: &KafkaCluster, why: &str) -> Self {
         let is_lost = stored_replacement(cluster).is_some_and(|known| known.lost_node.is_some());
         let asked = is_lost || cluster.annotations().contains_key(names::REPLACE_BROKERS);
@@ -67,8 +67,8 @@ fn stored_replacement(cluster: &KafkaCluster) -> Option<Replacing> {
     cluster.status.as_ref().and_then(|status| status.replacing.clone())
 }
 
-/// Advances the replacement of a broker's volumes by one step. `lost` has the brokers whose volumes were on a
-/// lost node, with that node.
+/// Advances the replacement of a broker's volumes by one step. `lost` lists the ID and node name of each
+/// broker whose volumes were on a lost node.
 pub async fn step(
     handle: &Handle,
     context: &Context,

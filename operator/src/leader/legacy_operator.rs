@@ -21,9 +21,9 @@ const PROBE_CONDITION: &str = "OtherOperator";
 /// Interval between checks whether another operator has removed [`PROBE_CONDITION`] from the status.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Returns whether another operator reconciles the cluster within `wait`. This operator must not
-/// reconcile it in the meantime. If no other operator removes the condition, this operator's first status
-/// write does.
+/// Adds [`PROBE_CONDITION`] to the cluster's status, and returns whether another operator removes it within
+/// `wait`. This operator must not reconcile the cluster in the meantime. If the condition remains, this
+/// operator's first status write removes it.
 pub async fn is_reconciled_by_other(
     context: &Context,
     cluster: &KafkaCluster,
@@ -42,7 +42,8 @@ pub async fn is_reconciled_by_other(
         status: "Unknown".to_owned(),
         reason: "Asking".to_owned(),
         message: format!(
-            "the operator {namespace}/{operator} takes over unless another one removes this condition"
+            "the operator {namespace}/{operator} will manage this cluster unless another operator removes \
+             this condition"
         ),
         observed_generation: read.metadata.generation,
         last_transition_time: Time(Timestamp::now()),

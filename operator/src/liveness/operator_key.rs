@@ -58,7 +58,7 @@ impl Liveness {
                 sleep(KEY_WRITE_RETRY_DELAY).await;
             }
             publishing_key.0.store(false, Ordering::Release);
-            // More brokers may have started in the meantime.
+            // Brokers that started during these writes may still lack the operator's key in their Leases.
             if !handle.state().brokers.lacking_operator_key(key).is_empty() {
                 handle.wake_partitions.notify_one();
             }

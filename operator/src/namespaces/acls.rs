@@ -8,8 +8,9 @@ use milena_crds::{KafkaClusterSpec, KafkaUserSpec};
 
 /// Maximum number of dropped ACL rules listed in a message.
 const MAX_LISTED_RULES: usize = 5;
-/// Maximum size of a delegate's ACL rules, in bytes. A rule that matches many topics expands to one rule per
-/// topic, and a delegate that is too large to write would keep its old ACLs.
+/// Maximum size in bytes of the ACL rules of a delegate, the copy of a KafkaUser that the operator keeps in
+/// the cluster's namespace. A rule that matches many topics expands to one rule per topic, and a delegate
+/// that is too large to write would keep its old ACLs.
 const MAX_BYTES: usize = 400_000;
 
 /// Restricts a user's ACLs to the namespace's own resources. `topics` has the Kafka names of its topics.
@@ -26,7 +27,8 @@ pub fn restrict(
     let (mut withheld, mut bytes) = (Vec::new(), 0);
     if let Some(authorization) = &mut spec.authorization {
         let mut rules = std::mem::take(&mut authorization.acls);
-        // Put deny rules first, so that truncation drops allow rules.
+        // Put deny rules first, so that allow rules are the first to be dropped if the rules exceed
+        // `MAX_BYTES`.
         rules.sort_by_key(|rule| rule.kind == AclPermission::Allow);
         for rule in rules {
             let own = restrict_to_namespace(&rule.resource, namespace, topics);
@@ -59,7 +61,7 @@ pub fn restrict(
             withheld.join(", ")
         ));
     }
-    // A user's own quotas would override the cluster-wide quotas.
+    // Drop the user's quotas if the KafkaCluster sets quotas, because they would override the cluster's.
     if cluster.quotas.is_some() && (spec.quotas.is_some() || !spec.quotas_by_client.is_empty()) {
         spec.quotas = None;
         spec.quotas_by_client.clear();
@@ -94,8 +96,8 @@ fn restrict_to_namespace(
             from.take_while(|topic| covers(topic)).map(|topic| part(topic, AclPatternType::Literal)).collect()
         }
         AclResourceType::Group | AclResourceType::TransactionalId => {
-            // Namespace names cannot contain these separators, so prefixes never overlap. `shop-` would also
-            // match `shop-eu`.
+            // Namespace names cannot contain `.` or `_`, so the prefixes of two namespaces never overlap.
+            // With `-` as a separator, the namespace `shop` would gain access to the groups of `shop-eu`.
             let own = [format!("{namespace}."), format!("{namespace}_")];
             if own.iter().any(|own| name.starts_with(own)) {
                 return vec![resource.clone()];

@@ -37,7 +37,7 @@ pub struct User {
 #[derive(Debug)]
 pub struct FrontProxy {
     clients: ClientVerifier,
-    /// Allowed common names. An empty list allows any name.
+    /// Common names that the API server's client certificate may have. An empty list allows any name.
     names: Vec<String>,
     user_headers: Vec<String>,
     uid_headers: Vec<String>,
@@ -85,7 +85,8 @@ impl FrontProxy {
             if let Some(key) =
                 prefixes.find_map(|prefix| name.as_str().strip_prefix(&prefix.to_ascii_lowercase()))
             {
-                // The key is percent-encoded like a path, where `+` and `&` are literal.
+                // The key in the header name is percent-encoded like a URL path, where `+` and `&` are
+                // literal. Escape them, because the form decoder treats them specially.
                 let key = key.replace('+', "%2B").replace('&', "%26");
                 let key = form_urlencoded::parse(key.as_bytes()).map(|(key, _)| key).collect();
                 extra.entry(key).or_default().push(text(value));

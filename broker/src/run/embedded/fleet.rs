@@ -99,7 +99,8 @@ impl Fleet {
         Ok(())
     }
 
-    /// Executes a command, and returns the state of all brokers.
+    /// Executes a command to stop, start or list brokers. Returns one line per broker that says whether it is
+    /// running.
     pub async fn execute(&mut self, order: ControlCommand) -> Result<String, String> {
         match order {
             ControlCommand::Stop(id) => self.stop(id).await,
@@ -112,7 +113,8 @@ impl Fleet {
         Ok(lines.chain(self.stopped.iter().map(|id| line(id, "is stopped"))).collect::<Vec<_>>().join("\n"))
     }
 
-    /// Runs the controller, after collecting the log ends that recovery elections need (rule 8).
+    /// Runs the in-process partition controller. First collects the replicas' log end offsets that it needs
+    /// to elect a leader for a partition under recovery (rule 8).
     pub fn decide(&self) {
         for (id, asked) in self.embedded.wanted_log_ends() {
             if let Some(running) = self.running.get(&id) {

@@ -33,7 +33,7 @@ impl Request {
     }
 }
 
-/// Counters since the start of the process. Each attempt counts as a request.
+/// Counts of bucket requests, errors and bytes since the process started. Each retry counts as a request.
 #[derive(Debug, Default)]
 pub struct Counters {
     requests: [AtomicU64; 4],
@@ -104,8 +104,9 @@ impl Health {
     pub(super) fn note(&self, kind: Request, failure: Option<&BucketError>) {
         let mut all = self.0.lock();
         if failure.is_none() {
-            // A successful write clears transient failures of all kinds, because other kinds may not be sent
-            // for hours.
+            // A successful write also clears the transient failures of reads, listings and deletions.
+            // Otherwise such a failure would be reported until the next request of its kind, which may be
+            // hours away.
             for trouble in all.iter_mut().filter(|_| kind == Request::Put) {
                 trouble.take_if(|trouble| matches!(trouble.error, BucketError::Unavailable(_)));
             }

@@ -9,18 +9,18 @@ use super::Token;
 /// The content of the file in which a data directory keeps its ownership tokens for a bucket prefix.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenFile {
-    /// URL of the prefix.
+    /// URL of the bucket prefix that the tokens are for.
     pub url: String,
-    /// The data directory that held this file when it was written.
+    /// The data directory in which this token file was written.
     pub directory: DataDirectory,
-    /// The ownership tokens that the prefix's `owner.json` may hold.
+    /// The ownership tokens that the `owner.json` object under the bucket prefix may hold.
     pub tokens: Vec<Token>,
 }
 
 /// The location and identity of a data directory.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataDirectory {
-    /// Canonical path.
+    /// Canonical path of the data directory.
     pub path: String,
     /// Inode number and creation time, which a rename keeps and a copy does not.
     pub identity: (u64, Option<SystemTime>),

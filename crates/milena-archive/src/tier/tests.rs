@@ -1,4 +1,4 @@
-//! Tests with real keepers, real logs and an in-memory bucket.
+//! Tests of tiered storage with real upload tasks (`Keeper`), real logs and an in-memory bucket.
 
 #![allow(clippy::cast_possible_truncation, clippy::cast_possible_wrap, clippy::cast_sign_loss)]
 

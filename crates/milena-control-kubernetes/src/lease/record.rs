@@ -30,7 +30,7 @@ pub const DURATION: Duration = Duration::from_secs(3);
 pub struct Incarnation {
     /// The broker's identity.
     pub place: BrokerIdentity,
-    /// The log generation of the broker's data.
+    /// The broker's log generation, which changes whenever its data may have lost acknowledged records.
     pub generation: Generation,
     /// `holderIdentity`: the pod name and a unique suffix.
     pub identity: String,
@@ -70,9 +70,9 @@ pub struct LeaseReport {
     /// the list is empty, the Lease keeps the previous process's tokens, because they may have been lost with
     /// that process's volume.
     pub owner_tokens: Vec<Uuid>,
-    /// The count of detected etcd restores at the time when the API server's partition states were last
-    /// compared with the metadata cache; `None` before the first comparison. The Lease is not renewed until
-    /// this equals the current count.
+    /// The number of etcd restores that this broker had detected when it last compared the API server's
+    /// partition states with its metadata cache. `None` before the first comparison. After another restore,
+    /// the broker does not renew its Lease until it has compared the states again.
     pub compared: Option<u32>,
 }
 
@@ -85,9 +85,9 @@ pub enum Holder {
     Free,
     /// Another process.
     Other {
-        /// The other process's `holderIdentity`.
+        /// The `holderIdentity` of the process that holds the Lease.
         identity: String,
-        /// The other process's broker epoch.
+        /// The broker epoch of the process that holds the Lease.
         epoch: i32,
     },
 }
@@ -165,7 +165,8 @@ impl Incarnation {
 /// is then omitted, so that they receive it now.
 pub fn label_renewal(lease: &mut Lease, before: &Lease, written: &BTreeMap<String, String>) {
     let say_the_same = |one: &BTreeMap<String, String>, other: &BTreeMap<String, String>| {
-        // Ignore `milena.dev/bytes-to-send`, because it changes constantly and only the operator reads it.
+        // Compare the annotations without `milena.dev/bytes-to-send`, because it changes constantly and only
+        // the operator reads it.
         let is_for_brokers = |(name, _): &(&String, &String)| *name != names::BYTES_TO_SEND;
         one.iter().filter(is_for_brokers).eq(other.iter().filter(is_for_brokers))
     };

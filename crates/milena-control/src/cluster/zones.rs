@@ -16,7 +16,8 @@ pub struct ClientZones {
 }
 
 impl ClientZones {
-    /// Combines the KafkaCluster's zone config with the ranges that the operator read from nodes.
+    /// Combines the KafkaCluster's zone config with each zone's IP address ranges, which the operator read
+    /// from the Kubernetes nodes.
     pub fn new(wanted: &Zones, of_nodes: &RangesByZone) -> ClientZones {
         ClientZones {
             read_nearby: wanted.read_nearby,

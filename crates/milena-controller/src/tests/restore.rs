@@ -67,7 +67,8 @@ fn latest_known_state_is_recovered_once_all_brokers_respond() {
     declare(&mut world, []);
     assert_eq!((asked(&world), &world.states("a")[0]), (vec![0, 1, 2], &stored));
     assert_eq!((world.reason("a").as_str(), &world.restored), ("Restoring", &None));
-    // No election is based on the stored state.
+    // The stored state may be outdated after the etcd restore, so the leader's death must not trigger an
+    // election.
     world.kill(0);
     world.settle();
     assert_eq!(world.states("a")[0], stored);
@@ -229,7 +230,7 @@ fn moved() -> (World, PartitionState, PartitionState) {
     (world, before, after)
 }
 
-/// Re-creates the KafkaPartitions object from a backup copy with this state.
+/// Simulates re-creating the KafkaPartitions object from a backup in which partition 0 has `state`.
 fn bring_copy(world: &mut World, state: &PartitionState) {
     let key = PartitionKey { topic_id: world.id("a"), partition: 0 }.to_string();
     let object = world.chunks.get_mut(&0).unwrap();
@@ -274,8 +275,8 @@ fn topic_soft_deleted_in_old_backup_is_restored_with_latest_state() {
     let id = soft_delete(&mut world);
     restore_old_backup(&mut world);
     assert_eq!(world.controller.summary().deleted, 1);
-    // The partition stays on hold through repeated soft deletions and restorations before the brokers
-    // respond.
+    // The partition keeps waiting for the brokers to report its latest state, even if its topic is repeatedly
+    // restored and soft-deleted meanwhile.
     for _ in 0..3 {
         undelete(&mut world, id);
         assert_eq!(world.reason("a"), "Restoring");

@@ -1,4 +1,5 @@
-//! Carries over the settings that keep a listener private. If that is impossible, the listener is omitted.
+//! Converts the Service annotations and source ranges that keep a Strimzi listener off public networks. A
+//! listener is omitted if they cannot be converted.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -21,7 +22,7 @@ const IDENTITY_KEYS: &[&str] = &[
     "/ips",
 ];
 
-/// The settings of all Services of one external listener.
+/// The annotations and allowed source ranges of all Kubernetes Services of one external listener.
 #[derive(Default)]
 pub struct Exposure<'a> {
     /// The Service annotations. Milena gives the same annotations to every Service of a listener.

@@ -100,7 +100,8 @@ pub struct Anchor {
 pub struct Transaction {
     /// The producer that may write.
     pub producer: Producer,
-    /// The previous epoch, which a retried request still uses. -1 if the previous epoch is fenced.
+    /// The previous producer epoch, which a retried InitProducerId request may still carry. -1 if that epoch
+    /// is fenced.
     pub last_epoch: i16,
     /// The previous producer id, or -1.
     pub previous_id: i64,

@@ -26,11 +26,11 @@ use super::{
 };
 use crate::peers::PeerRequestError;
 
-/// Request version used between brokers.
+/// Version of the WriteTxnMarkers requests that brokers send each other.
 const WRITE_TXN_MARKERS_VERSION: i16 = 1;
 /// Time limit for replicating a marker, after which the sender retries.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time limit for a response.
+/// Time limit for a partition leader's response to a WriteTxnMarkers request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay before retrying rejected markers.
 const REFUSED_MARKER_DELAY: Duration = Duration::from_millis(50);
@@ -110,7 +110,8 @@ fn due(
     due.by_leader
 }
 
-/// Pending markers, grouped by the action they need.
+/// Pending transaction markers, grouped by whether they must be sent to a leader, are no longer needed, or
+/// are still in flight to a former leader.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct MarkerRoutes {
     by_leader: BTreeMap<i32, Vec<PendingMarkers>>,
@@ -191,9 +192,9 @@ enum Leader {
 
 fn leader(image: &ClusterImage, topic: &str, index: i32) -> Leader {
     let Some(topic) = image.topic(topic) else {
-        // The topic is not in the metadata image. That proves its deletion only if the image is complete,
-        // because a topic whose name is not known yet could be this topic. Soft deletion counts too: a
-        // restored topic has no open transactions, so it needs no marker.
+        // The topic is not in the metadata image. That proves its deletion only if the image is complete: if
+        // the image has a topic whose name is not known yet, it could be this topic. A soft-deleted topic
+        // needs no marker either, because it has no open transactions if it is restored.
         let all_have_names = !image.has_unnamed_topics() && !image.from_memory;
         return if all_have_names { Leader::NoSuchPartition } else { Leader::Unknown };
     };

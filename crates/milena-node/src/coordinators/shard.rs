@@ -111,7 +111,8 @@ impl<M: HostedMachine> Shard<M> {
             sleeps_until_ms: i64::MIN,
         }));
         drop(state);
-        // Handle the effects of loading like those of a request.
+        // Loading can produce writes and events. Handle them in the same way as those that a request
+        // produces.
         let _ = self.act(|_, _, out| *out = effects);
         true
     }

@@ -76,7 +76,8 @@ pub async fn probe_follower(peers: Arc<Peers>, follower: i32) {
                 }
                 return;
             }
-            // The follower's process runs, or this broker cannot tell.
+            // The follower's process is running, or this broker cannot tell. Do not mark the follower as
+            // dead.
             _ => {}
         }
     }
@@ -103,11 +104,13 @@ pub async fn wait_for_next_leader(peers: &Peers, leads: impl Fn(&ClusterImage, i
 }
 
 async fn wait_while(health: &Mutex<Health>, mut changes: watch::Receiver<u64>, leads: impl Fn(i32) -> bool) {
-    // When a broker dies, this broker's connection to it breaks just as its clients come here for metadata.
-    // Yield, so that the broken connection is noticed before the check below.
+    // When another broker dies, its clients ask this broker for metadata at the same moment that this
+    // broker's connection to it breaks. Yield, so that the broken connection is noticed before the check
+    // below.
     yield_now().await;
     loop {
-        // Mark the channel as seen before reading the metadata image, so that no change is missed.
+        // Mark earlier metadata changes as seen before reading the metadata image, so that the wait below
+        // misses no later change.
         changes.mark_unchanged();
         let elections = health.lock().elections(Instant::now());
         let ends = elections.into_iter().filter(|(id, _)| leads(*id)).map(|(_, end)| end).max();
@@ -136,7 +139,7 @@ mod tests {
         assert!([TimedOut, HostUnreachable, NotFound].map(indicates_dead_process).iter().all(|gone| !gone));
     }
 
-    /// Returns whether a follower with this port and no session is considered dead.
+    /// Probes a disconnected follower at `port`, and returns whether it is then considered dead.
     async fn is_considered_dead(port: u16) -> bool {
         let folder = tempfile::tempdir().unwrap();
         let peers = testing::peers(folder.path());

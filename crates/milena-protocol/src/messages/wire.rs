@@ -35,7 +35,7 @@ pub(crate) struct Output {
 /// A type that a message field can have. The methods are not inlined, because hundreds of fields share a few
 /// types.
 pub(crate) trait Wire: Default {
-    /// The wire type.
+    /// The Kafka protocol type that values of this Rust type are encoded as.
     const KIND: WireType;
     /// Whether the value may be null.
     const IS_NULLABLE: bool = false;

@@ -20,7 +20,8 @@ pub struct Change {
 pub enum Outcome {
     /// The change was stored.
     Succeeded,
-    /// A different state is stored. The change stays pending until the caller passes the newer state to
+    /// The write was rejected because the stored partition state is no longer the one that the change is
+    /// based on. The change stays pending until the caller passes the newer state to
     /// [`crate::Replica::learn`].
     Conflict,
     /// The outcome is unknown because the request or its response was lost.
@@ -50,7 +51,7 @@ pub enum PeerHealth {
 #[derive(Clone, Debug)]
 pub(super) struct Pending {
     pub(super) change: Change,
-    /// Whether the change was returned to the caller and awaits a response.
+    /// Whether [`Leader::propose`] has returned the change and the outcome of writing it is still awaited.
     sent: bool,
 }
 

@@ -61,7 +61,8 @@ impl World {
         self.net.late = usual;
     }
 
-    /// Returns the broker that a write in flight elects for the leaderless partition 0.
+    /// If partition 0 has no leader, returns the broker that an operator's in-flight write will make its
+    /// leader.
     fn pending_recovery_leader(&self) -> Option<usize> {
         let put = |(_, message): &(i64, Message)| match message {
             Message::Put { write, .. } => {
@@ -209,7 +210,7 @@ pub fn late_response_read(world: &mut World) {
     world.fetch(leader, 5);
 }
 
-/// A follower loses power. Before the operator notices, it considers the leader dead.
+/// A follower loses power. Before the operator notices the power loss, the operator declares the leader dead.
 pub fn unnoticed_power_loss(world: &mut World) {
     let [leader, follower] = world.replicas_leader_first()[..] else { return };
     (0..2).for_each(|broker| world.store.write_lease(broker, |_| {}));

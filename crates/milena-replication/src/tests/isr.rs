@@ -23,7 +23,8 @@ fn a_follower_joins_at_the_high_watermark_and_not_before() {
 
 #[test]
 fn a_follower_joins_only_at_the_start_of_the_leader_epoch() {
-    // The high watermark is still 0, so only the epoch's start offset keeps the follower out.
+    // The high watermark is still 0, so only the leader epoch's start offset keeps the follower out of the
+    // ISR.
     let mut leader = lead(&three(5, &[ME, B]), 2);
     assert!(!fetched(&mut leader, C, 9).may_join);
     assert!(fetched(&mut leader, C, 10).may_join);

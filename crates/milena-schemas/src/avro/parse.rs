@@ -54,8 +54,8 @@ impl Schema {
         }
         let has_forward_references = !parser.forward.is_empty();
         self.root = root;
-        // Check that the text to be stored can be parsed again. It defines each type at its first use, so it
-        // can be nested more deeply than the input.
+        // Check that the printed schema, which the registry stores, can be parsed again. Printing moves each
+        // type's definition to its first use, so the result can be nested more deeply than the input.
         if has_forward_references {
             Json::parse(&self.print(false))?;
         }
@@ -160,7 +160,8 @@ struct Parser<'a> {
     forward: HashMap<String, ForwardReference<'a>>,
     /// Name of the innermost field that is being parsed.
     field: Option<&'a str>,
-    /// The work budget, shared by the schema and all of its references.
+    /// The remaining work steps, which limit the CPU time for parsing the schema and all schemas that it
+    /// references.
     budget: &'a mut Budget,
 }
 

@@ -13,8 +13,8 @@ use super::{
 };
 use crate::transactions::AbortedTransaction;
 
-/// One compaction run. The caller guarantees that all transactions in the batches have ended and that the
-/// checksums are valid.
+/// One compaction run over record batches that the caller supplies. The caller guarantees that all
+/// transactions in those batches have ended and that their checksums are valid.
 #[derive(Debug)]
 pub struct Compaction {
     map: OffsetMap,

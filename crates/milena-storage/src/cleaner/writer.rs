@@ -41,7 +41,7 @@ impl Writer {
         let position = self.written.saturating_add(to_u64(self.buffer.len()));
         let header = Batch::parse(batch)?.corrected_header();
         if !self.index.add(&Scanned { position, header }) {
-            let reason = format!("offset {} is too far from the base offset", header.last_offset());
+            let reason = format!("offset {} is too far from the segment's base offset", header.last_offset());
             return Err(StorageError::Corrupt { path: self.path.clone(), position, reason });
         }
         self.buffer.extend_from_slice(batch);

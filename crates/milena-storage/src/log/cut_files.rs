@@ -19,9 +19,9 @@ const RETENTION_MS: i64 = 7 * DAY_MS;
 /// Retention time of `.cut` files while the disk is full, in milliseconds.
 const FULL_DISK_RETENTION_MS: i64 = DAY_MS;
 const DAY_MS: i64 = 24 * 3_600_000;
-/// Maximum number of recoveries whose files are kept. The oldest are deleted first.
+/// Maximum number of log recoveries whose `.cut` files are kept. The oldest files are deleted first.
 const MAX_RECOVERIES: usize = 16;
-/// Maximum total size in bytes of the files from all recoveries but the latest.
+/// Maximum total size in bytes of a log's `.cut` files, not counting those from the latest recovery.
 const MAX_OLDER_BYTES: u64 = 1 << 30;
 /// Largest amount of invalid data at the end of a log, in bytes, that may be discarded as an interrupted
 /// write. Anything larger is saved in a `.cut` file.
@@ -62,7 +62,7 @@ impl CutFiles {
         CutFiles { files }
     }
 
-    /// Returns the total size in bytes.
+    /// Returns the total size of the log's `.cut` files in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.files.iter().map(|file| file.bytes).sum()
     }
@@ -108,11 +108,11 @@ impl<'a> CutFileWriter<'a> {
         self.dir.join(format!("{offset:020}.{}{SUFFIX}", self.now_ms))
     }
 
-    /// Copies a segment's data from `position` onward before it is truncated. `next_offset` is the offset
-    /// expected there.
+    /// Copies a segment's data from `position` onward to a `.cut` file, before recovery truncates the
+    /// segment. `next_offset` is the offset expected at `position`.
     ///
-    /// If `is_last` says that no later segment has data, a write that a crash evidently interrupted is not
-    /// saved.
+    /// `is_last` means that no later segment has data. In that case the data is not saved if it is evidently
+    /// a write that a crash interrupted.
     pub(super) fn keep_tail(
         &mut self,
         segment: &Segment,

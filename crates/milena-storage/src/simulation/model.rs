@@ -26,7 +26,7 @@ pub(super) struct Model {
     /// Whether a power loss has dropped a transaction marker. Compaction may already have treated that
     /// transaction as ended. The transaction coordinator writes the marker again.
     pub(super) lost_marker: bool,
-    /// Whether a full truncation failed midway, after which nothing is guaranteed.
+    /// Whether truncating the whole log failed midway. Nothing is then guaranteed about the log's content.
     pub(super) given_up: bool,
 }
 

@@ -97,8 +97,8 @@ fn table(rows: &[TrafficRow], by: TrafficBy, wide: bool) -> Table {
     let mut table = Table::new(&titles);
     for row in rows {
         let both = row.both_ways();
-        // If all zones are unknown, show `-` instead of 0, because some of the traffic may have crossed
-        // zones.
+        // If the zone is unknown for all of a row's traffic, show `-` instead of 0 in the CROSS-ZONE column,
+        // because some of that traffic may have crossed zones.
         let across = (both.unknown < both.total()).then_some(both.across_zones);
         let usual = [Some(row.taken.total()), Some(row.given.total()), across];
         let more = [row.taken.across_zones, row.given.across_zones, both.unknown].map(Some);

@@ -92,7 +92,8 @@ impl Fixture {
         self.wait_for(kind, at, reason, |object| message(object, reason).is_some()).await
     }
 
-    /// Returns the delegate for a KafkaTopic or KafkaUser of another namespace, or null if it has none.
+    /// Returns the delegate of another namespace's KafkaTopic or KafkaUser, which is the operator's copy of
+    /// it in the cluster's namespace. Returns null if there is none.
     pub async fn delegate(&self, kind: &str, of: &str) -> Value {
         let all = self.api(kind, "kafka/").0.list(&ListParams::default()).await.unwrap();
         let mut all = all.iter().map(|one| json!(one));

@@ -1,5 +1,6 @@
 //! Simulates three replicas of a partition and a bucket on which half of the requests fail, some after taking
-//! effect. Deposed leaders keep running, keepers die in the middle of a request, and all disks are lost.
+//! effect. Deposed leaders keep running, upload tasks (`Keeper`) die in the middle of a request, and all
+//! disks are lost.
 //!
 //! Each seed is one run. `MILENA_SEEDS=17..18` repeats a run, and a wider range tries more.
 
@@ -21,14 +22,15 @@ use crate::{
 
 const STEPS: usize = 400;
 const FAILING_PERCENT: u32 = 50;
-/// Longer than any retry delay, so that each poll of a keeper is one more attempt.
+/// Simulated time per step. It exceeds every retry delay, so that an upload task (`Keeper`) makes one more
+/// attempt each time it is polled.
 const STEP: Duration = Duration::from_secs(7);
 
 struct Broker {
     node: Arc<Node>,
-    /// The [`Keeper::run_round`] call in progress, which returns its keeper.
+    /// The [`Keeper::run_round`] call in progress. It returns the `Keeper` for the next call.
     round: Option<LocalBoxFuture<'static, Keeper>>,
-    /// Whether it is partitioned from the other brokers.
+    /// Whether a network partition separates this broker from the others.
     is_cut_off: bool,
 }
 
@@ -44,11 +46,12 @@ struct World {
     written: BTreeMap<i64, Record>,
     /// A transaction that is open, with its records.
     open: Option<(i64, Vec<Record>)>,
-    /// The offsets up to which deletions were requested and acknowledged.
+    /// The highest offset up to which record deletion was requested, and the highest up to which it was
+    /// acknowledged.
     deleted: (i64, i64),
-    /// The manifest at the last check.
+    /// The partition's manifest in the bucket when the invariants were last checked.
     seen: Manifest,
-    /// How often each event occurred that the simulation must cover.
+    /// Number of occurrences of each event that the simulation must cover.
     counts: BTreeMap<&'static str, usize>,
 }
 
@@ -148,8 +151,8 @@ impl World {
         self.replicate();
     }
 
-    /// Isolates the leader, which appends a record that it never acknowledges and keeps running, and elects
-    /// another.
+    /// Isolates the leader and elects another broker. The old leader keeps running, with a record that it has
+    /// appended but never acknowledges.
     fn replace_leader(&mut self) {
         let Some(next) = (0..3).find(|at| *at != self.leader && !self.brokers[*at].is_cut_off) else {
             return;
@@ -294,8 +297,8 @@ impl World {
             self.written.range(..leader.stable_end()).map(|(_, one)| one.clone()).collect();
         due.retain(|(offset, ..)| *offset >= leader.start());
         if !self.policy.log.cleanup_compact {
-            // Compare only the offsets that no DeleteRecords request covers. A request that was not
-            // acknowledged may have removed records from the disks but not from the bucket.
+            // Require an exact match only for offsets that no DeleteRecords request covers. An unacknowledged
+            // DeleteRecords request may have removed records from the disks but not from the bucket.
             let is_sure = |(offset, ..): &&Record| *offset >= self.deleted.0;
             assert!(read.iter().all(|record| due.contains(record)), "{read:?} are not all among {due:?}");
             assert_eq!(

@@ -13,7 +13,7 @@ use crate::groups::memory::{OFFSET_BYTES, TOPIC_BYTES};
 pub struct CommittedOffset {
     /// The committed value.
     pub value: OffsetValue,
-    /// The offset of its record in `__consumer_offsets`.
+    /// The position in `__consumer_offsets` of the record that stores this commit.
     pub record_offset: i64,
     /// When the group first committed this offset. It differs from the commit timestamp because stalled
     /// consumers commit the same offset repeatedly.
@@ -46,7 +46,7 @@ pub(crate) struct Offsets {
     committed: BTreeMap<Arc<str>, BTreeMap<i32, Box<Entry>>>,
     /// The number of records per partition that are being written or belong to an open transaction.
     in_flight: HashMap<(Arc<str>, i32), u32>,
-    /// Estimated memory of the committed offsets without their topics, in bytes.
+    /// Estimated memory of the committed offsets in bytes, excluding the overhead per topic.
     committed_bytes: usize,
 }
 
@@ -109,13 +109,13 @@ impl Offsets {
         self.entry(topic, partition).map_or(0, |entry| entry.interval_ms)
     }
 
-    /// Registers a pending record for this offset.
+    /// Notes that an offset record for this partition is being written to `__consumer_offsets`.
     pub(crate) fn begin_write(&mut self, key: &OffsetKey) {
         let count = self.in_flight.entry((key.topic.clone(), key.partition)).or_default();
         *count = count.saturating_add(1);
     }
 
-    /// Unregisters a pending record, which is now committed or discarded.
+    /// Notes that an offset record that was being written for this partition is now committed or discarded.
     pub(crate) fn end_write(&mut self, key: &OffsetKey) {
         let in_flight = (key.topic.clone(), key.partition);
         if let Some(count) = self.in_flight.get_mut(&in_flight) {

@@ -26,7 +26,8 @@ impl Progress {
     }
 }
 
-/// Returns a reported offset. Kafka Streams reports `i64::MAX` for an unknown offset.
+/// Returns the offset that a member reported for `task`, or `None` if it is unknown. Kafka Streams reports an
+/// unknown offset as `i64::MAX`.
 fn known(offsets: &TaskOffsets, task: &Task) -> Option<i64> {
     offsets.get(task).copied().filter(|offset| (0..i64::MAX).contains(offset))
 }

@@ -123,7 +123,7 @@ impl std::fmt::Display for PermanentDeletions {
 impl std::str::FromStr for PermanentDeletions {
     type Err = std::convert::Infallible;
 
-    /// Skips invalid entries, so their topics stay soft-deleted.
+    /// Parses the list of permanent deletions. Skips invalid entries, so their topics stay soft-deleted.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let read = |text: &str| {
             let (topic, uid) = text.split_once('=')?;

@@ -129,20 +129,20 @@ impl PartitionState {
     /// Returns the violated invariant.
     pub fn validate(&self) -> Result<(), &'static str> {
         if self.replicas.is_empty() || self.replicas.len() > MAX_REPLICAS {
-            return Err("the number of replicas is out of bounds");
+            return Err("`replicas` must list 1 to 64 brokers");
         }
         let repeated = |(index, id)| self.replicas.iter().take(index).any(|before| before == id);
         if self.replicas.iter().enumerate().any(repeated) || self.replicas.iter().any(|id| *id < 0) {
             return Err("`replicas` has a negative or duplicate broker id");
         }
         if self.leader_epoch < 0 || self.partition_epoch < 0 {
-            return Err("an epoch is negative");
+            return Err("`leaderEpoch` or `partitionEpoch` is negative");
         }
         if !self.in_replica_order(&self.isr) || !self.in_replica_order(&self.elr) {
-            return Err("ISR and ELR must be replicas, in replica order");
+            return Err("`isr` and `elr` may only list brokers from `replicas`, in the same order");
         }
         if !self.is_part_of_replicas(&self.adding) || !self.is_part_of_replicas(&self.removing) {
-            return Err("adding and removing must be proper subsets of the replicas, in replica order");
+            return Err("`adding` and `removing` must be proper subsets of `replicas`, in the same order");
         }
         if self.adding.iter().any(|id| self.removing.contains(id)) {
             return Err("a replica is both added and removed");

@@ -33,7 +33,8 @@ pub struct DeclaredRestore {
     pub text: String,
     /// Id of the restore: the annotation without its `without=` parts.
     pub id: String,
-    /// Brokers whose last known partition states the recovery does not wait for.
+    /// The brokers listed in `without=`. The operator does not wait for them to report the partition states
+    /// that they have saved.
     pub without: BTreeSet<i32>,
 }
 

@@ -72,14 +72,15 @@ pub struct Process {
     pub epoch: i64,
     /// IP address of the broker's pod.
     pub pod_ip: Option<String>,
-    /// Internal port and public key. None for brokers of the first release.
+    /// Internal port and public key. None for brokers that run Milena's first release.
     pub internal: Option<Endpoint>,
     /// Whether the broker forwards the operator's requests to its schema registry.
     pub serves_schemas: bool,
 }
 
 impl Process {
-    /// Returns the address for the operator's requests. Brokers of the first release use the client port.
+    /// Returns the address for the operator's requests. Brokers that run Milena's first release receive them
+    /// on the client port.
     pub fn address(&self) -> Option<SocketAddr> {
         let port = self.internal.map_or(names::KAFKA_PORT, |endpoint| endpoint.port);
         Some(SocketAddr::new(self.pod_ip.as_deref()?.parse().ok()?, port))
@@ -107,7 +108,7 @@ pub struct UnverifiedBroker {
     pub epoch: i32,
     /// The IP address of the broker's pod.
     pub address: IpAddr,
-    /// The internal port in its Lease. None if the broker claims to run the first release.
+    /// The internal port in its Lease. None if the broker claims to run Milena's first release.
     pub port: Option<u16>,
 }
 
@@ -117,7 +118,7 @@ pub struct UnverifiedBroker {
 pub struct MembershipChanges {
     /// Whether this operator's public key must be written to the membership object.
     pub operator: bool,
-    /// Brokers whose keys must be verified.
+    /// Brokers whose public keys must be verified before they are registered in the membership object.
     pub unverified: Vec<UnverifiedBroker>,
     /// Registered brokers that no longer exist.
     pub departed: Vec<i32>,
@@ -153,7 +154,7 @@ pub struct MislabeledPod {
 }
 
 impl MislabeledPod {
-    /// Returns None if the pod's label is correct.
+    /// Describes the pod if its `reachable` label is wrong, and returns None otherwise.
     pub fn of(pod: &Pod) -> Option<Self> {
         let is_running = pod.metadata.deletion_timestamp.is_none();
         let is_right = is_running == pod.labels().contains_key(names::REACHABLE);
@@ -226,7 +227,8 @@ impl Brokers {
         known.is_none_or(|known| known.published != published) || before != self.liveness(id, now)
     }
 
-    /// Applies the response to a Lease write, unless the watch has since shown a deletion or a newer version.
+    /// Stores the Lease that the API server returned for a write, unless the watch has since shown a deletion
+    /// or a newer version.
     pub fn apply_lease_response(&mut self, cluster: &str, lease: &Lease, now: Instant) {
         let id = names::broker_of_lease(cluster, &lease.name_any());
         let known = id.and_then(|id| self.records.get(&id)?.parsed.as_ref());
@@ -235,7 +237,7 @@ impl Brokers {
         }
     }
 
-    /// Handles a deleted or missing Lease. Returns whether it was known.
+    /// Handles a deleted or missing Lease. Returns whether the Lease was cached.
     pub fn remove_lease(&mut self, cluster: &str, name: &str) -> bool {
         let Some(id) = names::broker_of_lease(cluster, name) else { return false };
         self.leases.removed(id);
@@ -379,8 +381,8 @@ impl Brokers {
         self.leases.next_expiry(now).into_iter().chain(contradicted).min()
     }
 
-    /// Returns brokers whose Leases have expired or that have exited. This must be confirmed before an
-    /// election relies on it.
+    /// Returns the brokers that seem dead, because their Leases have expired or their processes have exited.
+    /// The caller must confirm that they are dead before it elects other leaders.
     pub fn expired(&self, now: Instant) -> BTreeMap<i32, Process> {
         let expired: Vec<i32> = match self.leases.judge(now) {
             Verdict::Suspicious(brokers) => brokers,
@@ -457,8 +459,8 @@ impl Brokers {
         self.members = object.map(|object| Members::read(object.annotations())).unwrap_or_default();
     }
 
-    /// Records whether the KafkaCluster's status says that all members have registered their keys, so that
-    /// keys in Leases are no longer trusted.
+    /// Records whether the KafkaCluster's status says that the operator and all brokers have registered their
+    /// public keys in the membership object. From then on, keys in Leases are not trusted.
     pub fn set_members_known(&mut self, are_known: bool) {
         let were_known = std::mem::replace(&mut self.are_members_known, are_known);
         self.members_condition_removals =

@@ -93,7 +93,7 @@ impl<K: Object + Resource<Scope = NamespaceResourceScope>> Cache<K> {
 }
 
 impl<K: Object> Cache<K> {
-    /// Returns the store.
+    /// Returns the reflector store that holds the cached objects.
     pub fn store(&self) -> &Store<K> {
         &self.store
     }

@@ -48,11 +48,11 @@ const TERMINATING_NAMESPACE_BACKOFF: ExponentialBuilder = ExponentialBuilder::ne
     .with_min_delay(Duration::from_millis(250))
     .with_max_delay(Duration::from_secs(4))
     .without_max_times();
-/// Minimum sleep until a deadline.
+/// Minimum sleep before the next deadline is checked.
 const SHORTEST_WAIT: Duration = Duration::from_millis(1);
 /// Maximum sleep before deadlines are checked again.
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
-/// Capacity of the channel for exited brokers.
+/// Capacity of the channel that reports broker processes that have exited.
 const EXIT_QUEUE_CAPACITY: usize = 1024;
 
 /// Reconciles one cluster's topics and partitions until the cluster is gone or the operator stops.
@@ -60,7 +60,7 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
     let (exits, mut gone) = mpsc::channel(EXIT_QUEUE_CAPACITY);
     let (events, write_events) = Events::new(context.clone());
     let statuses = Arc::new(Statuses::default());
-    // Both tasks are aborted when this task ends.
+    // The tasks that write statuses and events are aborted when this task ends.
     let mut others = JoinSet::new();
     others.spawn(Arc::clone(&statuses).run(Arc::clone(&handle), context.clone()));
     others.spawn(write_events);
@@ -94,8 +94,8 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
         }
         let span = reconciler::span("partitions", &task.handle.name);
         let is_idle = task.reconcile().instrument(span).await;
-        // Label pods after the partition changes are written, so that no election waits for a label or a
-        // node's zone.
+        // Update the pods' labels and the brokers' zones only after the partition changes are written, so
+        // that these API requests never delay an election.
         task.liveness.label_pods().await;
         task.liveness.write_zones().await;
         task.liveness.connect();
@@ -116,7 +116,7 @@ struct Task {
     events: Events,
     /// The brokers as they were last passed to the controller.
     last_brokers: Brokers,
-    /// The summary that was last published to the cluster reconciler.
+    /// The summary of the cluster's partitions that was last passed to the KafkaCluster reconciler.
     summary: PublishedSummary,
     /// The growing delays between write attempts while the cluster's namespace is being deleted.
     terminating_waits: backon::ExponentialBackoff,
@@ -130,7 +130,8 @@ struct PlanBasis {
 }
 
 impl Task {
-    /// Clears metrics and connections while another replica is the leader.
+    /// Clears the partition metrics and closes the broker connections while another operator replica is the
+    /// leader.
     fn stand_by(&mut self) {
         let (namespace, name) = &self.handle.name;
         self.context.metrics.set_partition_counts(namespace, name, None);
@@ -173,7 +174,7 @@ impl Task {
         }
         for error in errors {
             match error {
-                // There is nothing to do until the namespace is gone.
+                // The namespace is being deleted, so nothing can be created in it. Back off until it is gone.
                 Error::Terminating => {
                     sleep(self.terminating_waits.next().unwrap_or_default()).await;
                     return true;
@@ -279,7 +280,7 @@ impl Task {
                 () = self.context.wait_until_standby() => return,
                 Some((broker, epoch)) = gone.recv() => {
                     let (namespace, name) = &self.handle.name;
-                    tracing::info!(namespace, name, broker, epoch, "broker process exited: connection refused");
+                    tracing::info!(namespace, name, broker, epoch, "connection refused; the broker process has exited");
                     self.handle.state().brokers.apply_exit(broker, epoch, self.clock.now());
                     return;
                 }

@@ -303,7 +303,7 @@ def test_an_immutable_container_is_a_permanent_error(proxy, tiered):
 
 
 def test_writes_get_checksums_if_object_lock_demands_them(proxy, tiered, admin_of):
-    """Amazon S3 responds like this if the bucket has a default retention."""
+    """The proxy rejects writes without a checksum, as Amazon S3 does if the bucket has a default retention."""
     message = "Content-MD5 OR x-amz-checksum- HTTP header is required for Put Object requests with Object Lock"
     response = 400, [], f"<Error><Code>InvalidRequest</Code><Message>{message}</Message></Error>".encode()
 

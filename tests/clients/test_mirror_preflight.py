@@ -127,7 +127,7 @@ def test_default_apache_kafka_passes(release):
 @pytest.mark.long
 @pytest.mark.parametrize("is_open", [True, False])
 def test_apache_kafka_hides_whether_it_allows_everyone(is_open):
-    # The broker is a super user on the listener that it uses itself; the mirror connects to it as User:mirror.
+    # Kafka connects to itself as the super user ANONYMOUS. The mirror uses the SASL listener, as User:mirror.
     sasl = """
 listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller},SASL_PLAINTEXT://127.0.0.1:{spare}
 advertised.listeners=PLAINTEXT://127.0.0.1:{port},SASL_PLAINTEXT://127.0.0.1:{spare}
@@ -169,7 +169,7 @@ def test_config_changes_of_many_topics_survive_cutover_and_failback(start_broker
     created = [{"Name": name, "NumPartitions": 1, "ReplicationFactor": 1} for name in names]
     shares.call(source.bootstrap, "CreateTopics", 7, Topics=created, timeoutMs=wait.PATIENCE * 1000)
     with Mirroring(source, config=SMALL, keepSourceInStep=True) as here:
-        # One topic of each batch of 500.
+        # The mirror handles topics in batches of 500, so check one topic of each batch.
         sample = names[::500]
         steps = [(source, here, "Here", "777000"), (here, source, "Source", "888000")]
         for changed, other, serving, retention in steps:

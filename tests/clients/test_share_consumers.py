@@ -153,7 +153,7 @@ def test_records_of_a_departed_consumer_are_redelivered(server, name, leave):
     one, other = Member(queue), Member(queue)
     assert (one.fetch(), other.poll()) == ([(0, 2, 1)], [])
     with ThreadPoolExecutor() as threads:
-        # Kafka does not wake a pending fetch.
+        # Apache Kafka does not wake a pending fetch when another member leaves, so use a short wait there.
         waiting = threads.submit(other.fetch, MaxWaitMs=290_000 if isinstance(server, Broker) else 100)
         leave(one)
         assert waiting.result() == [(0, 2, 2)]
@@ -198,7 +198,8 @@ def test_partitions_with_a_backlog_take_turns(milena, name):
         answer = member.send("ShareFetch", Topics=both, MaxWaitMs=100, MaxRecords=1, **RECORD_LIMIT)
         found = [partition for topic in answer["Responses"] for partition in topic["Partitions"]]
         served.extend(partition["PartitionIndex"] for partition in found if partition["AcquiredRecords"])
-        # Send an empty acknowledgement, so that the session epoch advances by 2 between fetches.
+        # Send an empty acknowledgement, so that the session epoch advances by 2 between fetches. The
+        # partitions must alternate even then.
         member.acknowledge()
         return served[-4:] == [0, 1, 0, 1]
 
@@ -211,7 +212,7 @@ def test_lock_expires_unless_it_is_renewed(server, name):
     one, other = Member(queue), Member(queue)
     assert one.fetch() == [(0, 3, 1)]
     assert one.poll((0, 3, RENEW), count=0, MaxBytes=0, MinBytes=0, MaxWaitMs=0) == []
-    # A renewal restarts the lock with the currently configured duration.
+    # Renewing a record's acquisition lock restarts its timeout with the currently configured duration.
     queue.configure(share_record_lock_duration_ms=1000)
     assert one.send("ShareAcknowledge", [(0, 1, RENEW)])["AcquisitionLockTimeoutMs"] == 1000
     assert other.fetch()[0][::2] == (0, 2)
@@ -502,7 +503,8 @@ def test_records_stay_in_flight_while_their_dead_letter_topic_is_unavailable(sta
     wait.until(lambda: queue.start_offset() == 1, "the record to be archived")
     assert metric(http, "milena_share_lost_dead_letters_total") == 0
 
-    # A record that waits for the dead-letter topic is dropped only if the group's config changes.
+    # A rejected record that cannot be written to the dead-letter topic yet is dropped only if the group's
+    # dead-letter config changes.
     reject_while_unavailable(1)
     config = {"Name": "errors.deadletterqueue.topic.name", "Value": ""}
     group = {"ResourceType": shares.GROUP, "ResourceName": name, "Configs": [config]}

@@ -44,7 +44,7 @@ def test_the_status_says_why_a_pod_does_not_run(space):
     await_message(space, "nowhere", "didn't match Pod's node affinity/selector")
     await_message(space, "unmounted", 'secret "none" not found')
     assert "imgae" in await_reason(space, "misspelt", "Ready", "Refused")
-    # A claim that was never bound picks up the corrected storage class.
+    # A PersistentVolumeClaim that was never bound picks up the corrected storage class.
     change(space, "classless", storage={"storageClassName": None})
     space.wait_ready("kafkacluster", "classless")
 

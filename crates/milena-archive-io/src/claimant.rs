@@ -88,9 +88,10 @@ impl Claimant {
         }
     }
 
-    /// Decides whether the ownership token in the bucket belongs to this cluster. Resource UIDs cannot decide
-    /// this, because a cluster restored from an etcd backup has the original's UIDs. Its volumes and Leases,
-    /// however, have only old tokens.
+    /// Decides whether the ownership token in the bucket belongs to this cluster, by looking for it on this
+    /// broker's volumes (`is_saved`) and in the brokers' Leases. A cluster restored from an etcd backup has
+    /// only old tokens there. Resource UIDs cannot decide this, because such a cluster has the original's
+    /// UIDs.
     pub(super) async fn standing(&self, token: Token, is_saved: bool, url: &Location) -> Standing {
         let series = token.series.to_string();
         if self.lineage.borrow().takes_over.as_ref() == Some(&series) {

@@ -175,8 +175,8 @@ impl Embedded {
         Ok(new)
     }
 
-    /// Like [`Embedded::decide`], and makes broker `me`, in broker epoch `epoch`, the leader of the adopted
-    /// partitions.
+    /// Like [`Embedded::decide`], but also makes broker `me`, in broker epoch `epoch`, the leader of the
+    /// partitions that were adopted from Apache Kafka's data directories.
     ///
     /// # Errors
     /// An object cannot be written.
@@ -222,7 +222,7 @@ impl Embedded {
             let due = Instant::now() + self.time_left();
             tokio::select! {
                 () = sleep_until(due.clamp(begun + SHORTEST_WAIT, begun + LONGEST_WAIT)) => return,
-                // A change may have brought the deadline forward.
+                // The metadata changed, so the controller's next deadline may now be earlier.
                 _ = images.changed() => {}
             }
         }
@@ -235,7 +235,7 @@ impl Embedded {
             return SHORTEST_WAIT;
         }
         let Some(due) = store.next_deadline() else { return LONGEST_WAIT };
-        // The conversion fails if the deadline has passed.
+        // If the deadline has passed, the duration is negative and the result is zero.
         Duration::try_from(due.duration_since(Timestamp::now())).unwrap_or_default()
     }
 

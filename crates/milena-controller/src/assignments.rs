@@ -98,7 +98,7 @@ impl Controller {
         Ok(assigned)
     }
 
-    /// Schedules the removal of the assignment annotation once all partitions exist.
+    /// Schedules the removal of a topic's manual replica assignment annotation once all its partitions exist.
     pub(crate) fn finish_assignment(
         &self,
         name: &str,

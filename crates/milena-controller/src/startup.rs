@@ -27,7 +27,8 @@ impl StartupWait {
         empty: bool,
         now: Timestamp,
     ) -> Self {
-        // Do not wait for a broker that has already run and stopped, possibly on purpose.
+        // Topic creation waits only for brokers that have never started. A broker that has run and stopped
+        // may have been stopped on purpose.
         let to_come = |id| brokers.get(&id).is_none_or(|broker| broker.liveness == Liveness::Unknown);
         if !empty || alive(brokers, wanted.clone()) == 0 || !wanted.any(to_come) {
             return Self::default();

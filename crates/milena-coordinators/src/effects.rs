@@ -64,7 +64,7 @@ pub enum Guard {
     /// The transaction coordinator verified that the partition is part of the transaction. The verification
     /// stays valid while the leader epoch and the producer's last transaction marker are unchanged.
     Verified {
-        /// The leader epoch at the time of verification.
+        /// The partition's leader epoch when the transaction coordinator verified the partition.
         leader_epoch: i32,
         /// The offset of the producer's last commit or abort marker in the partition when the transaction
         /// coordinator verified the partition.

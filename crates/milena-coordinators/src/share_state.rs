@@ -74,7 +74,7 @@ impl Default for Summary {
 /// The state of a share partition, or an update to it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct State {
-    /// Epochs and the start offset.
+    /// The share partition's epochs and start offset.
     pub summary: Summary,
     /// The delivered records at or after the start offset.
     pub batches: Vec<StateBatch>,
@@ -83,7 +83,7 @@ pub struct State {
 /// A request for one share partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
-    /// Initialize or reset the state.
+    /// Initialize or reset the share partition's state.
     Initialize {
         /// The new state epoch, which the group coordinator raises with each initialization.
         state_epoch: i32,
@@ -95,9 +95,9 @@ pub enum Request {
         /// The leader's epoch, which fences writes from lower epochs.
         leader_epoch: i32,
     },
-    /// Store an update.
+    /// Store an update to the share partition's state.
     Write(State),
-    /// Delete the state.
+    /// Delete the share partition's state.
     Delete,
     /// Read only the epochs and progress ([`Summary`]), without the per-record state.
     Summarize,

@@ -141,7 +141,7 @@ impl Schema {
         self.types.get(id).unwrap_or(&NULL)
     }
 
-    /// Returns the JSON types that a decoded record can have.
+    /// Returns the JSON types that a value of this schema can have once it is decoded to JSON.
     pub fn root_types(&self) -> BTreeSet<&'static str> {
         let roots =
             if let Kind::Union(branches) = &self.get(self.root).kind { branches } else { &[self.root][..] };

@@ -41,7 +41,7 @@ pub fn check(text: &str) -> Result<(), Error> {
     Budget::for_file(text).check(text)
 }
 
-/// The memory that the documents of one file may take.
+/// The memory that parsing the documents of one YAML file may use.
 #[derive(Debug)]
 pub struct Budget {
     /// The memory limit in bytes. It applies separately to each document's parsed tree, and to `content`, the
@@ -58,7 +58,8 @@ impl Budget {
         Budget::within(text, memory_limit())
     }
 
-    /// Creates a budget that depends only on the file's length, for stored files that have to open under any memory limit.
+    /// Creates a memory budget that depends only on the file's length and ignores [`limit_memory`]. It is for
+    /// files that are already stored, which must stay readable under any memory limit.
     pub fn for_stored_file(text: &str) -> Budget {
         Budget::within(text, usize::MAX)
     }

@@ -14,7 +14,7 @@ pub struct Report {
     pub log_start: i64,
     /// Log end offset.
     pub log_end: i64,
-    /// The replica promises to reject this leader epoch and all lower ones from now on.
+    /// The highest leader epoch that the replica promises to reject from now on.
     pub refuses: i32,
 }
 

@@ -64,7 +64,8 @@ impl Settings {
         }
     }
 
-    /// Returns the variables whose values have been overridden.
+    /// Returns the environment variables that have no effect, because their config key now has a different
+    /// value.
     pub fn overridden(&self, variables: &BTreeMap<String, String>) -> Vec<String> {
         let mut alone = Settings::default();
         alone.add_variables(variables);

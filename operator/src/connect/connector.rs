@@ -33,7 +33,8 @@ const REQUEST_RETRY_DELAY: Duration = Duration::from_secs(20);
 const OFFSET_REQUEST_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Time allowed for Secrets to reach a worker that cannot confirm that it has them.
 const SECRET_PROPAGATION_DELAY: Duration = Duration::from_secs(10);
-/// Condition type that reports ignored annotations. Only present while there are any.
+/// Condition type that lists the request annotations that the operator ignored. The condition is absent if
+/// none were ignored.
 const REQUESTS: &str = "Requests";
 
 /// A connector config or one-time request that a Connect worker rejected, with the time and the reason.
@@ -44,7 +45,7 @@ struct Rejection<T> {
 }
 
 impl<T: PartialEq> Rejection<T> {
-    /// Returns the reason if `what` was rejected less than `time` ago.
+    /// Returns why a worker rejected the config or request `what`, if it did so less than `time` ago.
     fn recent(last: Option<&Self>, what: &T, time: Duration) -> Option<NotReady> {
         last.filter(|last| last.what == *what && last.at.elapsed() < time).map(|last| last.not_ready.clone())
     }
@@ -67,7 +68,8 @@ pub struct ConnectorReconciler {
     /// A hash of the Secret values that the connector's config refers to, and when the operator began to wait
     /// for these values to reach the workers.
     awaited_secrets: Option<(String, Instant)>,
-    /// Number of reconciles in which the worker did not respond. The next reconcile tries a different worker.
+    /// Number of reconciles in which the chosen Connect worker did not respond. Each increment selects a
+    /// different worker.
     misses: usize,
 }
 
@@ -167,7 +169,8 @@ impl ConnectorReconciler {
         Ok(progress)
     }
 
-    /// Takes the next step, if any, and fills the status with the worker's view of the connector.
+    /// Makes the next change that the connector needs, if any, and fills `status` with the connector's state
+    /// as the worker reports it.
     async fn step(
         &mut self,
         worker: &Worker<'_>,

@@ -13,7 +13,8 @@ use super::references::FOLDER;
 /// Names of the worker container and of its port.
 pub const CONTAINER: &str = "connect";
 pub const PORT: &str = "rest";
-/// Pod template annotation that changes with everything that workers read at startup.
+/// Pod template annotation with a hash of the config and Secrets that workers read at startup. A change
+/// restarts the workers.
 const SETTINGS_VERSION: &str = "milena.dev/restart-settings";
 /// The user id in Apache Kafka's and Confluent's images. Apache's image specifies the user by name, which
 /// `runAsNonRoot` cannot verify.

@@ -96,7 +96,7 @@ mod tests {
         );
         let late = start + Duration::from_secs(4);
         assert_eq!(decide("me", &held("other", 1), Some(seen.clone()), late, DEFAULT), Claim::Take);
-        // After a renewal, the wait starts over.
+        // If the holder renews the Lease, the wait for its expiry starts over.
         let Claim::Wait(again) = decide("me", &held("other", 2), Some(seen), late, DEFAULT) else {
             panic!("taken")
         };

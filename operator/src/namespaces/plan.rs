@@ -201,7 +201,7 @@ pub fn delete<K: Kind>(delegate: &Delegate<K>) -> Write {
     Write::Delete(object.name_any(), object.uid(), object.resource_version())
 }
 
-/// Returns a status write if the status differs.
+/// Returns the write that changes an object's status from `there` to `wanted`, or None if they are equal.
 pub fn status<S: Serialize + PartialEq>(there: &Option<S>, wanted: S) -> Option<Write> {
     difference(there, &Some(wanted)).map(Write::Status)
 }

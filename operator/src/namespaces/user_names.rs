@@ -26,7 +26,7 @@ pub fn gets_certificate(user: &KafkaUser) -> bool {
     user.spec.authentication.as_ref().is_some_and(|how| how.kind == UserAuthenticationType::Tls)
 }
 
-/// The holder of a user name.
+/// A KafkaUser that occupies a Kafka user name.
 #[derive(Clone)]
 enum Holder<'a> {
     /// A KafkaUser in the cluster's namespace that is not a delegate.
@@ -48,8 +48,8 @@ pub struct Names<'a> {
 }
 
 impl<'a> Names<'a> {
-    /// Collects the names of `all` KafkaUsers in the cluster's namespace except delegates, and of the users
-    /// with `passwords` set by Kafka's tools.
+    /// Collects the user names that are already in use: those of the KafkaUsers in the cluster's namespace
+    /// (`all`) except delegates, and those whose password was set with Kafka's tools (`passwords`).
     pub fn new(
         cluster: &KafkaClusterSpec,
         all: &'a [Arc<KafkaUser>],
@@ -101,7 +101,8 @@ impl<'a> Names<'a> {
         mapped.chain([name]).map(|name| normalize(&name)).collect()
     }
 
-    /// Returns whether an ordinary KafkaUser in the cluster's namespace has the same user name as a delegate.
+    /// Returns whether a delegate (the copy of another namespace's KafkaUser) has the same user name as an
+    /// ordinary KafkaUser in the cluster's namespace.
     pub fn is_shared(&self, delegate: &KafkaUser) -> bool {
         let holders = self.holders.get(&normalize(&delegate.user_name()));
         holders.into_iter().flatten().any(|holder| matches!(holder, Holder::Own(_)))

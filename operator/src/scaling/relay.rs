@@ -44,8 +44,11 @@ async fn send(
     uri: &Uri,
 ) -> Result<(StatusCode, Bytes), BoxError> {
     let secret = with_timeout(secrets(context).get(&object_name(context))).await?;
-    let address: SocketAddr =
-        secret.annotations().get(LEADER_ADDRESS).ok_or("no leader has published its address yet")?.parse()?;
+    let address: SocketAddr = secret
+        .annotations()
+        .get(LEADER_ADDRESS)
+        .ok_or("the operator's leader has not published its address yet")?
+        .parse()?;
     let ProbeOutcome::Connected(stream) = probe(address).await else {
         return Err(format!("cannot connect to {address}").into());
     };

@@ -172,7 +172,8 @@ class CephRgw(Server):
             **dict.fromkeys(("auth cluster required", "auth service required", "auth client required"), "none"),
             **dict.fromkeys(("mon data", "osd data", "rgw data"), self.root / "$type"),
             **dict.fromkeys(("run dir", "crash dir"), self.root),
-            # The gateway defaults to the secure mode, which needs the authentication that this cluster does not have.
+            # The gateway defaults to Ceph's "secure" connection mode, which needs authentication. That is
+            # disabled here.
             "ms mon client mode": "crc",
             "log file": self.root / "$name.log",
             "mon cluster log file": self.root / "cluster.log",
@@ -243,7 +244,7 @@ class SeaweedFs(Server):
 class Azurite(Server):
     scheme, path = "az", "/tester"
     KEY = b"only-for-tests"
-    # The second account is the one that UseDevelopmentStorage=true selects.
+    # The connection string UseDevelopmentStorage=true selects the account devstoreaccount1.
     KEYS = {
         "tester": KEY,
         "devstoreaccount1": base64.b64decode(

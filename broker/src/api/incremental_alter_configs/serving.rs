@@ -20,7 +20,7 @@ pub fn order(resource: &AlterConfigsResource) -> Option<(&str, &str)> {
     is_set.then(|| (mirror, edit.value.as_deref().unwrap_or_default()))
 }
 
-/// Updates the KafkaMirror, without waiting for its status to change.
+/// Sets which cluster serves a mirror's topics in the KafkaMirror. Does not wait for the cutover or failback.
 pub async fn set(call: &Call, mirror: &str, value: &str, validate_only: bool) -> Result<(), Refusal> {
     check_permissions(call, AclOperation::AlterConfigs, BROKER, "").await?;
     let (serving, without_source) = match value {

@@ -54,7 +54,7 @@ const PERMANENT_ERRORS: [(&str, &str); 17] = [
     ("ContainerNotFound", "there is no such container: create it"),
     ("incorrectly configured region", "the bucket is in another region: set the region"),
     ("AuthorizationHeaderMalformed", "the region or the access key is wrong"),
-    ("RequestTimeTooSkewed", "the clock of this machine is wrong"),
+    ("RequestTimeTooSkewed", "the clock of this machine is wrong: synchronize it"),
     ("ExpiredToken", "the credentials have expired"),
     ("InvalidToken", "the server rejected the session token: check the credentials"),
     ("InvalidObjectState", "a lifecycle rule has moved the object to an archive class: restore it"),
@@ -107,7 +107,7 @@ pub(super) fn open(location: &Location, options: &Options) -> Result<Arc<dyn Sto
 
 /// Returns the endpoint for `gs://` if one is configured and it is not Google's.
 fn find_emulator(options: &Options, variables: &Variables) -> Result<Option<String>, String> {
-    // Google's libraries also accept the variable without a scheme, or with the API path.
+    // Like Google's libraries, accept `STORAGE_EMULATOR_HOST` without a scheme, or with the API path.
     let host = variables.get("storage_emulator_host").map(|host| host.trim()).filter(|host| !host.is_empty());
     let host = host.map(|host| if host.contains("://") { host.to_owned() } else { format!("http://{host}") });
     let Some(named) = options.endpoint.clone().or(host) else { return Ok(None) };
@@ -334,8 +334,8 @@ fn asks_for_checksum(error: &Error) -> bool {
 
 fn classify_error(error: &Error) -> BucketError {
     let whole = error.to_string();
-    // Drop the text before the dash. It has the request and its duration, which would make every message
-    // unique.
+    // Keep only the server's response, which follows " - " in the error. The text before it has the request
+    // and its duration, which would make every message unique.
     let answer = whole.split_once(" - ").map_or(whole.as_str(), |(_, answer)| answer);
     let answer = answer.replace("Server returned non-2xx status code: ", "");
     let between = |open: &str, close: &str| Some(answer.split_once(open)?.1.split_once(close)?.0);

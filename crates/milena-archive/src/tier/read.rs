@@ -29,22 +29,23 @@ use crate::{
 
 /// Number of chunks prefetched for a sequential reader.
 const PREFETCH_CHUNKS: usize = 8;
-/// Delay before a failed load is retried.
+/// Delay before a failed download from the bucket is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Delay before a corrupt object is read again.
 const DAMAGE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// The truncation counter that slices of cache files refer to. It stays 0, because cache files are immutable.
+/// The [`FileSlice`] truncation counter for all cache files. It stays 0, because cache files are never
+/// truncated.
 static NEVER_TRUNCATED: LazyLock<Arc<AtomicU64>> = LazyLock::new(Arc::default);
 
 /// The parameters of a read from the bucket.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadRequest {
-    /// The first offset.
+    /// The offset at which the read starts.
     pub offset: i64,
-    /// The exclusive upper bound for offsets.
+    /// The offset before which the read stops.
     pub up_to: i64,
-    /// Maximum size in bytes.
+    /// Maximum total size of the returned batches, in bytes.
     pub max_bytes: usize,
     /// Whether the first batch is returned even if it exceeds `max_bytes`.
     pub whole_batch: bool,
@@ -53,9 +54,10 @@ pub struct ReadRequest {
 /// The result of a read from the bucket.
 #[derive(Debug)]
 pub enum Located {
-    /// Batches, and the aborted transactions among them: producer id and first offset.
+    /// The batches, and the producer id and first offset of each aborted transaction that overlaps them.
     Records(FileSlice, Vec<(i64, i64)>),
-    /// Nothing yet: the batches are being loaded, or none is within the limits.
+    /// No records yet: the batches are still being downloaded, or none is within the request's offset and
+    /// size limits.
     Later,
     /// The bucket has no record at or after the offset.
     Beyond,
@@ -95,7 +97,7 @@ impl ArchivedLog {
                 cached.locate(offsets.clone(), wanted.max_bytes, wanted.whole_batch).map_err(cache_failed)?;
             let span = match span {
                 Some(span) if !span.bytes.is_empty() => span,
-                // Compaction has left nothing at the end of this segment.
+                // Compaction has removed all remaining records of this segment, so try the next segment.
                 None if segment.end <= wanted.up_to => continue,
                 _ => return Ok(Located::Later),
             };
@@ -163,7 +165,8 @@ impl ArchivedLog {
             most.saturating_sub(chunks.len())
         };
         let mut left = load(object, chunks, PREFETCH_CHUNKS);
-        // Indexes are prefetched further ahead than chunks.
+        // Prefetch segment indexes further ahead than record data, because a segment's chunks are located
+        // through its index.
         let mut indexes = left + PREFETCH_CHUNKS / 2;
         for segment in next {
             let Ok(object) = self.archive.object(self.folder, manifest, segment) else { return };
@@ -193,8 +196,9 @@ impl ArchivedLog {
         });
     }
 
-    /// Caches a value loaded from `segment`, and wakes the readers. Until a failed load is retried, readers
-    /// wait if the error is transient, and get the error otherwise.
+    /// Caches the result of a download from `segment`, and wakes the waiting fetches. If the download failed,
+    /// fetches keep waiting if the error is transient, and otherwise get the error until the download is
+    /// retried.
     async fn store_loaded<K: Copy + Eq + Hash, V>(
         &self,
         slots: &Slots<K, V>,

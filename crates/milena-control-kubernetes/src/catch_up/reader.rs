@@ -27,7 +27,8 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(100);
 /// Burst allowance of the rate limit: up to this much idle time is saved, so that a short series of reads
 /// runs without pauses.
 const BURST: Duration = Duration::from_secs(2);
-/// Number of listed objects that the rate limit counts as one extra round of reads.
+/// Cost of large lists in the rate limit on API server reads: this many listed objects count as one more
+/// round of reads.
 const OBJECTS_PER_ROUND: usize = 200;
 /// Maximum number of KafkaTopics that one round of reads gets individually. If more are requested, all are
 /// listed.
@@ -51,7 +52,7 @@ pub enum Read {
     Partitions,
     /// All KafkaUsers of the namespace.
     Users,
-    /// The Secret with credentials.
+    /// The Secret with the users' SCRAM credentials.
     Credentials,
 }
 
@@ -119,7 +120,7 @@ impl Reader {
         let results: BTreeMap<Read, Result<u64, String>> = reads.into_iter().zip(results).collect();
         for Request { read, reply } in requests {
             if let Some(result) = results.get(&read) {
-                // The caller may have given up.
+                // Sending fails if the caller has stopped waiting, which is harmless.
                 let _ = reply.send(result.clone());
             }
         }
@@ -143,7 +144,7 @@ impl Reader {
 }
 
 fn reject(request: Request) {
-    // The caller may have given up.
+    // Sending fails if the caller has stopped waiting, which is harmless.
     let _ = request.reply.send(Err(format!("no response within {READ_TIMEOUT:?}")));
 }
 
@@ -198,8 +199,8 @@ impl Source {
     }
 }
 
-/// Treats a denied list as empty. The brokers of a cluster without authentication may not read users, and
-/// their image has none.
+/// Treats a 403 or 404 response as an empty list. The brokers of a cluster without authentication have no
+/// permission to read users, and their metadata contains no users.
 fn empty_if_refused(result: kube::Result<Vec<u64>>) -> kube::Result<Vec<u64>> {
     match result {
         Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => Ok(Vec::new()),

@@ -69,7 +69,7 @@ fn recreated_topic_replaces_the_old_one() {
     let mut assembler = Assembler::default();
     assembler.apply_topic(&topic("sample", ID));
     assembler.apply_partitions(&object(&[(&key(ID, 0), STATE)], &[]));
-    // The new object may arrive before the old one's deletion.
+    // The watch may deliver the re-created KafkaTopic before the deletion of the old one.
     assembler.apply_topic(&topic("sample", OTHER));
     assembler.apply_partitions(&object(&[(&key(OTHER, 0), STATE)], &[ID]));
     assembler.remove_topic(&topic("sample", ID));

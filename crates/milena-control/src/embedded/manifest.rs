@@ -164,7 +164,8 @@ impl Document<'_> {
             "KafkaCluster" => {
                 let mut cluster: KafkaCluster = self.object(file, value)?;
                 self.no_unknown_fields(file, value, &cluster)?;
-                // Pools differ only in nodes and volumes, which standalone mode does not have.
+                // Add the pools' brokers to `spec.brokers`. Broker pools differ only in their nodes and
+                // volumes, which standalone mode does not have.
                 for pool in std::mem::take(&mut cluster.spec.pools) {
                     cluster.spec.brokers = cluster.spec.brokers.saturating_add(pool.brokers);
                 }
@@ -213,7 +214,8 @@ impl Document<'_> {
             let hint =
                 if is_text { "; put strings that look like numbers or booleans in quotes" } else { "" };
             let message = match value.get("kind").and_then(Value::as_str) {
-                // Omit the offending value from the message for these kinds, because it may be a password.
+                // Omit the offending value from errors about these kinds of resource, because it may be a
+                // password.
                 Some("Secret" | "KafkaUser" | "KafkaMirror") => yaml::without_value(&message),
                 _ => message,
             };
@@ -427,7 +429,8 @@ impl Document<'_> {
     }
 }
 
-/// Fields in which the first release ignored unknown keys. Files that it accepted must remain valid.
+/// Fields in which Milena's first release ignored unknown keys. They are still ignored, so that existing
+/// manifests remain valid.
 const LENIENT_FIELDS: [&str; 3] = ["storage", "resources", "pod"];
 
 /// Explains an invisible or easily overlooked mistake in a line that is not valid YAML.

@@ -62,7 +62,7 @@ struct BrokerRecord {
     epoch: i64,
 }
 
-/// The position reached in Kafka's metadata log, for a data directory that is shared with Kafka.
+/// How far Milena has read Apache Kafka's KRaft metadata log, in a data directory that Kafka also uses.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct KafkaRecord {
     position: String,
@@ -101,7 +101,7 @@ pub struct Store {
 }
 
 impl Store {
-    /// Reads all objects.
+    /// Loads all stored objects from `files`. If there is no KafkaCluster, creates one with this `id`.
     pub fn load(files: ObjectFiles, id: Uuid) -> Result<Store, FileError> {
         let (cluster, fresh) = match files.load::<KafkaCluster>(CLUSTERS)?.pop() {
             Some(cluster) => (cluster, false),
@@ -225,7 +225,7 @@ impl Store {
         Ok(())
     }
 
-    /// Sets the broker ids, or the single id from which they are numbered.
+    /// Sets the broker ids. If only one is given, the others are numbered consecutively from it.
     pub fn set_broker_ids(&mut self, ids: &[i32]) {
         self.broker_ids = ids.iter().copied().collect();
     }
@@ -275,7 +275,7 @@ impl Store {
         self.fresh
     }
 
-    /// Returns the previously read position in Kafka's metadata log.
+    /// Returns how far Milena has already read Apache Kafka's KRaft metadata log.
     pub fn kafka_position(&self) -> Option<&str> {
         self.kafka_position.as_deref()
     }
@@ -390,8 +390,8 @@ impl Store {
         Ok(())
     }
 
-    /// Stores which brokers have received their share of partitions, so that brokers added at a later start
-    /// also get a share.
+    /// Updates `status.settledBrokers`, the brokers that have received their share of partitions. A broker
+    /// that is added at a later start is not listed there, so the controller moves partitions onto it.
     fn store_settled_brokers(&mut self) {
         let settled = self.controller.summary().settled;
         let known = self.cluster.status.as_ref().and_then(|status| status.settled_brokers.as_ref());

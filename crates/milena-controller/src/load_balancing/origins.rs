@@ -18,7 +18,8 @@ pub(super) struct Origins(BTreeMap<PartitionKey, TrackedOrigin>);
 struct TrackedOrigin {
     leader: i32,
     origin: Origin,
-    /// Number of consecutive broker polls that reported this producer zone and this leader.
+    /// Number of consecutive polls of the brokers in which the partition had the same leader and the same
+    /// dominant producer zone.
     sample_count: i64,
     silent_samples: u8,
 }
@@ -65,7 +66,8 @@ impl Origins {
     /// Returns the leader and producer zone of each partition that would have benefited from a leader in
     /// another zone for more than `needed` polls. Sorted by the cross-zone traffic saved, largest first.
     pub(super) fn due(&self, needed: i64) -> Vec<(i32, Origin)> {
-        // Require 25% more traffic, so that leaders do not flap between zones with similar produce rates.
+        // Require the dominant zone to produce 25% more than the leader's zone, so that leaders do not flap
+        // between zones with similar produce rates.
         let is_worth_it = |origin: &Origin| origin.from_zone / 5 > origin.from_here / 4;
         let due = self.0.values().filter(|seen| seen.sample_count > needed && is_worth_it(&seen.origin));
         let mut due: Vec<(i32, Origin)> = due.map(|seen| (seen.leader, seen.origin.clone())).collect();

@@ -71,8 +71,9 @@ impl Controller {
         self.mirrored.switches = switches;
     }
 
-    /// Sets or clears `mirror=` in the partitions from [`Controller::permit_switches`]. Skips partitions that
-    /// an election has just changed; the mirror's next step requests them again.
+    /// Switches the partitions that were passed to [`Controller::permit_switches`] between mirrored and
+    /// local. Skips partitions that an election has just changed, because the mirror will request their
+    /// switch again.
     pub(crate) fn switch_partitions(&mut self, chunks: &Chunks, writes: &mut Writes<'_>) {
         for Switch { key, partition_epoch, mirror } in std::mem::take(&mut self.mirrored.switches) {
             let Some((chunk, state)) = chunks.find(key) else { continue };

@@ -37,7 +37,7 @@ fn leaders_move_after_persistent_traffic_imbalance_and_stay() {
     );
     fixture.pass(10);
     assert_eq!((fixture.reason(), fixture.traffic(), fixture.moves().len()), ("Balanced", vec![8, 8, 8], 4));
-    // The leaders stay through many automatic preferred leader elections.
+    // Automatic preferred leader elections do not move the leaders back.
     let writes = fixture.world.writes;
     fixture.pass(60);
     assert_eq!(fixture.world.writes, writes);

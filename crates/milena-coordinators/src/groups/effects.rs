@@ -35,7 +35,7 @@ pub enum Response {
     DeleteGroup(Result<(), Error>),
     /// The result of writing a transaction marker.
     EndTransaction(Result<(), Error>),
-    /// The result of copying state from a mirror's source.
+    /// The result of copying a group's members or committed offsets from a mirror's source cluster.
     Copied(Result<(), Error>),
 }
 
@@ -76,7 +76,7 @@ pub enum Event {
     Generation {
         /// The group id.
         group_id: String,
-        /// The generation.
+        /// The id of the new generation.
         generation_id: i32,
         /// The number of members.
         members: usize,
@@ -85,7 +85,7 @@ pub enum Event {
     Stable {
         /// The group id.
         group_id: String,
-        /// The generation.
+        /// The id of the generation that became stable.
         generation_id: i32,
     },
     /// The group epoch was bumped, which triggers a new assignment.
@@ -109,7 +109,8 @@ pub enum Event {
     /// The broker must run the assignor of a share group on this input and pass the result to
     /// [`crate::groups::Coordinator::shares_assigned`].
     AssignShares(Arc<share::Assigning>),
-    /// [`crate::groups::Coordinator::take_share_jobs`] has jobs for share coordinators.
+    /// The broker must call [`crate::groups::Coordinator::take_share_jobs`] and send the returned state
+    /// changes to the share coordinators.
     ShareJobsDue,
     /// A member was removed from the group.
     MemberRemoved {
@@ -201,11 +202,11 @@ pub(crate) enum Completion<R> {
     None,
     /// Send the response.
     Reply(R, Response),
-    /// Distribute the generation's assignment.
+    /// Send each member of a classic group its assignment for the generation.
     Assignment(crate::groups::classic::AssignmentWrite),
     /// Respond to a static member that rejoined with a new member id.
     StaticMember(crate::groups::classic::StaticMemberWrite),
-    /// Send the state change to the share coordinators.
+    /// Send a share group's changes to its share partition state to the share coordinators.
     ShareJob(Arc<share::StateJob>),
     /// Drop the group and respond to the request, if any.
     GroupDeleted(Option<R>),

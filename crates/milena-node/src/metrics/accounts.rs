@@ -118,8 +118,8 @@ impl Accounts {
         }
     }
 
-    /// Makes room if the table of traffic counters is nearly full. Of the counters with the lowest totals,
-    /// removes those that had no traffic since the last call.
+    /// Frees entries if the table of traffic counters is nearly full. Removes a counter if its total is among
+    /// the lowest and it has had no traffic since the last call.
     pub fn close_idle(&self) {
         let book = self.0.load_full();
         let (mut applications, mut topics) = (Vec::new(), Vec::new());
@@ -180,8 +180,8 @@ impl AccountTable {
         self.applications.len() <= MAX_APPLICATIONS
     }
 
-    /// Returns a copy of the table with traffic counters for this application and topic. If the table is
-    /// full, they use the catch-all counters of [`OTHERS`].
+    /// Returns a copy of the table that has traffic counters for this application and topic. If the table is
+    /// full, none are added, and the traffic is counted under the catch-all name [`OTHERS`].
     fn with_account(&self, application: &str, topic: &str) -> AccountTable {
         let mut book = self.clone();
         let has_own = book.applications.contains_key(application) || book.has_room_for_application();

@@ -48,7 +48,7 @@ pub fn down_convert(
 struct Conversion {
     format: MessageFormat,
     first_offset: i64,
-    /// Remaining decompression budget, in bytes.
+    /// Number of bytes that the conversion may still decompress.
     limit: usize,
     out: Vec<u8>,
 }

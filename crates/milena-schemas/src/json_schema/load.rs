@@ -164,7 +164,7 @@ impl Schema {
         Ok(index)
     }
 
-    /// Returns the nodes and the ID of the root.
+    /// Parses the schema into a graph of nodes. Returns the nodes and the ID of the root node.
     fn load(&self, is_strict: bool) -> Result<(Vec<Node>, Id), Error> {
         let (dialect, mut budget) = (Dialect::of(&self.json), Budget::new());
         let mut loader = Loader {
@@ -281,7 +281,8 @@ impl<'a> Loader<'a> {
         }
     }
 
-    /// Returns the nodes that a value must all satisfy.
+    /// Loads the constraints of one schema object, such as its `$ref`, as separate nodes. A valid value must
+    /// satisfy all of them.
     fn load_parts(&mut self, json: &'a Json, base: &Rc<str>) -> Result<Vec<Id>, Mismatch> {
         let mut parts = Vec::new();
         if let Some(reference) =

@@ -1,6 +1,6 @@
-//! Chooses whether a group commit round syncs each file or the whole file system. Syncing each file is faster
-//! for few files, and `syncfs` for many. However, `syncfs` can have much unrelated data to write, so both
-//! costs are measured.
+//! Chooses how to sync a set of logs that are flushed together (a group commit round): each file separately,
+//! or the whole file system. Syncing each file is faster for few files, and `syncfs` for many. However,
+//! `syncfs` can have much unrelated data to write, so both costs are measured.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ pub(super) enum SyncMethod {
 pub(super) struct SyncCosts {
     /// Average time that syncing one file takes.
     file: Duration,
-    /// Duration of syncing the file system.
+    /// Average time that one `syncfs` takes.
     whole: Duration,
 }
 
@@ -51,7 +51,8 @@ impl SyncCosts {
             SyncMethod::EachFile if files == 0 => {}
             SyncMethod::EachFile => {
                 self.file = move_toward(self.file, took / files);
-                // Decay the estimate, so that `syncfs` is eventually retried after one slow call.
+                // Move the `syncfs` estimate back toward its initial value, so that one slow call does not
+                // rule out `syncfs` forever.
                 self.whole = move_toward(self.whole, INITIAL_SYNCFS_COST);
             }
             SyncMethod::WholeFileSystem => self.whole = move_toward(self.whole, took),

@@ -13,7 +13,7 @@ use crate::{
     segment::file_name,
 };
 
-/// Number of remaining entries at which a binary search reads them all with one call.
+/// Once a binary search of the index file has narrowed to this many entries, it reads them all with one call.
 const BLOCK_ENTRIES: u32 = 512;
 /// Number of written entries that stay in memory, so that reads at the log end do not wait for an index file
 /// that has left the page cache.
@@ -25,7 +25,7 @@ pub(crate) struct IndexTable<E> {
     in_file: u32,
     /// Whether the file has stale entries after the first `in_file`, which must be truncated.
     has_excess: bool,
-    /// The newest entries in the file, if this process wrote them.
+    /// In-memory copy of the last entries that this process wrote to the index file.
     recent: Vec<E>,
     pending: Vec<E>,
     last: Option<E>,
@@ -50,7 +50,7 @@ impl<E: IndexEntry> IndexTable<E> {
         dir.join(file_name(base_offset, E::SUFFIX))
     }
 
-    /// Loads a table. Returns `None` if the file is missing or its size is invalid.
+    /// Opens a segment's index file. Returns `None` if the file is missing or its size is invalid.
     pub(crate) fn load(dir: &Path, base_offset: i64) -> Result<Option<IndexTable<E>>, StorageError> {
         let path = Self::path(dir, base_offset);
         let Some(file) = fs::open_existing(&path)? else { return Ok(None) };
@@ -126,7 +126,8 @@ impl<E: IndexEntry> IndexTable<E> {
         Ok(())
     }
 
-    /// Writes and syncs a new file at `path`. All entries must still be pending.
+    /// Writes the index to a new file at `path` and syncs it. No entry may have been written to a file
+    /// before.
     pub(crate) fn store(&mut self, path: &Path) -> Result<(), StorageError> {
         let file = fs::open(path, Access::Replace).map_err(failed("create", path))?;
         fs::write_at(&file, 0, &self.encode_pending(), &[]).map_err(failed("write", path))?;
@@ -169,7 +170,7 @@ impl<E: IndexEntry> IndexTable<E> {
             .map_or(Lookup::InFile(self.in_file), Lookup::Found)
     }
 
-    /// Returns the newest entry that satisfies `holds`.
+    /// Returns the newest index entry for which the predicate `holds` is true.
     pub(crate) fn last_where(
         &self,
         dir: &Path,
@@ -246,8 +247,8 @@ impl<E: IndexEntry> IndexTable<E> {
         Ok(Self::read(&file, &path, next, 1)?.first().copied())
     }
 
-    /// Keeps only the leading entries that satisfy `holds`. The file is unchanged until
-    /// [`IndexTable::truncate_stale_entries`].
+    /// Keeps only the leading index entries for which the predicate `holds` is true. The file is unchanged
+    /// until [`IndexTable::truncate_stale_entries`].
     pub(crate) fn forget(
         &mut self,
         dir: &Path,
@@ -285,7 +286,7 @@ impl<E: IndexEntry> IndexTable<E> {
         Ok(())
     }
 
-    /// Keeps only the leading entries that satisfy `holds`, and truncates the file.
+    /// Keeps only the leading index entries for which the predicate `holds` is true, and truncates the file.
     #[cfg(test)]
     fn truncate(
         &mut self,

@@ -14,7 +14,8 @@ pub(crate) struct FlushState {
     queued: AtomicBool,
     /// Whether the log's sealed segments are queued for a sync.
     sealed: AtomicBool,
-    /// The `flush.ms` deadline in milliseconds on the directory's clock, or `u64::MAX` if there is none.
+    /// When `flush.ms` requires the next sync, in milliseconds on the log directory's clock, or `u64::MAX` if
+    /// no sync is due.
     due_ms: AtomicU64,
     listener: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
@@ -60,7 +61,7 @@ impl FlushState {
             || self.due_ms.fetch_min(at_ms, Ordering::AcqRel) <= at_ms
     }
 
-    /// Clears the deadline once it has passed.
+    /// Clears the `flush.ms` deadline. Call this once the deadline has passed.
     pub(crate) fn clear_deadline(&self) {
         self.due_ms.store(u64::MAX, Ordering::Release);
     }

@@ -123,8 +123,9 @@ impl Log {
         gone.iter().for_each(|segment| garbage.track_readers(segment));
         let taken = self.take_below(first, &mut garbage);
         self.shared.dir_changed.store(true, Ordering::Release);
-        // Segments that could not be deleted stay in the segment list, so that flushes still sync them. After
-        // a power loss, recovery would truncate the whole log at any data missing from them.
+        // Segments that could not be deleted stay in the segment list, so that flushes still sync them.
+        // Otherwise a power loss could leave a gap in one of them, and recovery would discard all records
+        // after that gap.
         let left = if taken.is_ok() { Vec::new() } else { self.on_disk_below(first)? };
         self.shared.set_segments(left.into_iter().chain(kept.iter().cloned()).collect());
         taken?;

@@ -170,7 +170,8 @@ impl ProducerEntry {
         self.last_timestamp = batch.timestamp;
     }
 
-    /// Prepends the batches from `before` to the tracked batches, as far as capacity allows.
+    /// Adds the older batches from `before`, an earlier state of the same producer, to the tracked batches as
+    /// far as capacity allows.
     pub(super) fn add_earlier_batches(&mut self, before: &ProducerEntry) {
         if before.epoch != self.epoch {
             return;

@@ -12,11 +12,11 @@ use crate::{
 /// A sealed segment whose batches are stored remotely.
 #[derive(Clone, Debug)]
 pub struct RemoteSegment {
-    /// Offset range, from its base offset to the next segment's.
+    /// The segment's offsets, from its base offset to the next segment's base offset.
     pub offsets: Range<i64>,
-    /// Size in bytes.
+    /// Size of the segment in bytes.
     pub size: u64,
-    /// The source of the batches.
+    /// Reads the segment's batches from remote storage.
     pub source: Arc<dyn SegmentSource>,
 }
 

@@ -45,12 +45,13 @@ impl Segment {
         work(table)
     }
 
-    /// Returns the entries, oldest first.
+    /// Returns the aborted transactions in the segment's transaction index, oldest first.
     pub(crate) fn aborted(&self) -> Result<Arc<Vec<AbortedTransaction>>, StorageError> {
         self.with_aborted(|table| Ok(table.entries.clone()))
     }
 
-    /// Adds an entry unless it already exists. If the write fails, the entry stays pending in memory.
+    /// Adds an aborted transaction to the transaction index unless it is already there. If the write fails,
+    /// the entry stays pending in memory.
     ///
     /// # Errors
     /// The file cannot be read or written.
@@ -63,7 +64,7 @@ impl Segment {
         })
     }
 
-    /// Replaces all entries atomically and durably.
+    /// Replaces the segment's whole transaction index atomically and durably.
     ///
     /// # Errors
     /// The file cannot be written. It is then unchanged.
@@ -78,7 +79,8 @@ impl Segment {
         })
     }
 
-    /// Removes the entries whose markers are at or after `offset`.
+    /// Removes the aborted transactions whose abort markers are at or after `offset` from the transaction
+    /// index.
     pub(crate) fn truncate_aborted(&self, offset: i64) -> Result<(), StorageError> {
         self.with_aborted(|table| {
             let kept = table.entries.partition_point(|entry| entry.last_offset < offset);
@@ -92,7 +94,7 @@ impl Segment {
         })
     }
 
-    /// Writes the pending entries.
+    /// Writes the transaction index entries that are only in memory so far.
     pub(crate) fn write_aborted(&self) -> Result<(), StorageError> {
         match &mut *self.aborted.lock() {
             Some(table) => table.write(self),

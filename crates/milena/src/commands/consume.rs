@@ -84,8 +84,7 @@ pub struct Args {
     /// Print only records that have this header
     #[arg(long, value_name = "NAME[=PATTERN]", value_parser = header)]
     header: Vec<HeaderFilter>,
-    /// Output template for each record;
-    /// is a newline
+    /// Output template for each record; \n is a newline
     #[arg(long, value_parser = Template::parse)]
     template: Option<Template>,
     /// Include records of open and aborted transactions

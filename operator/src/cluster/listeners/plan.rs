@@ -33,7 +33,7 @@ pub struct PlanInputs<'a> {
     pub before: Option<&'a ServedListeners>,
     /// External addresses, by listener name.
     pub external: &'a BTreeMap<String, ExternalAddresses>,
-    /// Unix time in seconds.
+    /// The current time, in seconds since the Unix epoch.
     pub now: i64,
 }
 
@@ -210,7 +210,7 @@ fn host_names(cluster: &ResolvedCluster, inputs: &PlanInputs<'_>) -> BTreeSet<St
     let bootstrap = names::bootstrap_service(name);
     let headless = names::headless_service(name);
     let mut all = BTreeSet::from([
-        // For `kubectl port-forward`.
+        // Clients that use `kubectl port-forward` connect to this name.
         "localhost".to_owned(),
         bootstrap.clone(),
         format!("{bootstrap}.{namespace}"),
@@ -234,8 +234,8 @@ fn host_names(cluster: &ResolvedCluster, inputs: &PlanInputs<'_>) -> BTreeSet<St
         let found = external.flat_map(|external| external.bootstrap.iter().chain(external.brokers.values()));
         all.extend(found.filter_map(|found| found.host.clone()));
     }
-    // Normalize addresses as a certificate does. A different spelling of an IPv6 address would cause a new
-    // certificate on every reconcile.
+    // Spell IP addresses as they are read back from a certificate. Otherwise an IPv6 address could seem to be
+    // missing from the certificate, and every reconcile would issue a new one.
     all.into_iter().map(|name| name.parse::<std::net::IpAddr>().map_or(name, |ip| ip.to_string())).collect()
 }
 
@@ -414,7 +414,7 @@ fn status(
             let found =
                 found.filter_map(|found| Some(HostPort { host: found.host.clone()?, port: found.port? }));
             let found: Vec<HostPort> = found.collect();
-            // Fall back to the configured broker addresses.
+            // If the listener has no bootstrap address, clients bootstrap from the brokers' own addresses.
             if found.is_empty() { addresses.values().cloned().collect() } else { found }
         }
     };

@@ -20,7 +20,8 @@ impl<R> Group<R> {
             return Ok(());
         }
         if in_transaction && !request.names_member() {
-            // Older producers send no member id, so only the transaction fences them.
+            // Older transactional producers send no member id, so group membership cannot be checked. Only
+            // their producer epoch fences them.
             return Ok(());
         }
         // A request without generation and member id fails here, because the group has members.

@@ -28,7 +28,8 @@ pub struct Topic {
 #[derive(Debug, Clone)]
 pub(crate) struct KnownTopics {
     pub(crate) topics: Arc<dyn Topics>,
-    /// Identifies the metadata image that the topics come from.
+    /// Identity of the cluster metadata image that the topics come from. It is compared to detect a newer
+    /// image.
     pub(crate) image_id: usize,
     /// Incremented for each new metadata image.
     pub(crate) version: u64,

@@ -34,7 +34,8 @@ impl<R> Coordinator<R> {
         });
     }
 
-    /// Validates the request and creates the group unless a group of any type exists.
+    /// Validates a StreamsGroupHeartbeat. If a member is joining and no group of any type has the group id,
+    /// creates the Streams group.
     fn admit_streams(&mut self, request: &HeartbeatRequest) -> Result<(), Refusal> {
         request.check()?;
         let group_id = request.group_id.as_str();

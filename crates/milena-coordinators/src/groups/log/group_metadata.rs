@@ -9,7 +9,7 @@ use super::codec::{
 pub struct GroupValue {
     /// The protocol type, such as `consumer` or `connect`. Empty if no member has ever joined.
     pub protocol_type: String,
-    /// The generation.
+    /// The group's generation id.
     pub generation: i32,
     /// The protocol that the members share.
     pub protocol: Option<String>,

@@ -13,11 +13,13 @@ import pytest
 # Maximum number of start attempts. Additional brokers and listeners use the ports after the first broker's,
 # and those may be in use.
 PORT_ATTEMPTS = 20
-# Ports for retries. Linux gives outgoing connections the ports next to those it picks for port 0, but none of these.
+# Ports to try if the first start attempt fails. They lie above Linux's ephemeral port range, so outgoing
+# connections do not occupy them.
 SPARE_PORTS = range(61_000, 65_000)
 ANY_PORT = "127.0.0.1:0"
 END_OF_GREETING = "Stop with Ctrl-C"
-# Waits for a line from pytest. If pytest is killed first, kills the broker and deletes its data.
+# A shell script that waits for a line from pytest. If pytest is killed before it sends the line, the script
+# kills the broker and deletes its data.
 WATCHDOG = 'read -r _ || { kill -9 "$1"; sleep 1; rm -rf "$2"; }'
 
 
@@ -48,7 +50,8 @@ class Broker:
         for file in [apply] if isinstance(apply, (str, os.PathLike)) else apply:
             words += ["--apply", os.fspath(file)]
         for attempt in range(1, PORT_ATTEMPTS + 1):
-            # Uses `secrets`, because tests may have seeded `random` identically in every process.
+            # Pick the port with the `secrets` module, because tests may have seeded `random` identically in
+            # every process.
             listen = ANY_PORT if attempt == 1 else f"127.0.0.1:{secrets.choice(SPARE_PORTS)}"
             try:
                 self._start(["--listen", listen, *words, *map(str, arguments)])

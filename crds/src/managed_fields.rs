@@ -34,8 +34,8 @@ pub fn release_patch(manager: &str, before: &KafkaTopic, after: &KafkaTopic) -> 
     if !is_applied || before.uid() != after.uid() {
         return None;
     }
-    // If `manager` still owns a retention config from an earlier change, it keeps owning it. Even if this
-    // change lowered the value, the value in the user's YAML may be lower still.
+    // `manager` keeps a retention config that it owned before this change, even if this change lowered the
+    // value. The value in the user's YAML may be lower still, so applying it could delete records.
     let was_kept = |name: &str| entry_of(manager, before).is_some_and(|entry| owns_config(entry, name));
     let is_lowered =
         |name: &str| limit(before, name).zip(limit(after, name)).is_some_and(|(old, new)| new <= old);

@@ -65,7 +65,7 @@ fn no_rule_uses_old_self() {
     }
 }
 
-/// Counts the rules in a schema, skipping the fields in `without`.
+/// Counts the CEL validation rules in a CRD schema, skipping the fields in `without`.
 fn rules_in(schema: &serde_json::Value, without: &[&str]) -> usize {
     let own = schema["x-kubernetes-validations"].as_array().map_or(0, Vec::len);
     let fields = schema["properties"].as_object().into_iter().flatten();

@@ -139,7 +139,7 @@ impl Args {
     }
 }
 
-/// Trims each entry and drops empty entries.
+/// Trims whitespace from each name and drops empty names.
 fn non_empty_names(given: &[String]) -> Vec<String> {
     given.iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect()
 }

@@ -62,7 +62,7 @@ pub async fn write_cluster_id(
     .await
     {
         Ok(_) => Ok(true),
-        // An admission policy that rejects the annotation must not block the cluster.
+        // Continue reconciling even if an admission policy rejects the cluster id annotation.
         Err(Error::Refused(reason)) => {
             tracing::warn!(
                 namespace = handle.name.0,
@@ -99,8 +99,8 @@ pub async fn set_owners_of_secrets(
             _ => Ok(()),
         };
         match done {
-            // Ignore a denied request, because the operator only grants itself access to Secrets later in the
-            // reconcile.
+            // Ignore a denied request: the operator may not have access to Secrets yet, because it grants
+            // itself that access later in the reconcile.
             Ok(()) | Err(Error::NotFound | Error::Refused(_)) => {}
             Err(error) => return Err(error),
         }
@@ -125,8 +125,8 @@ pub async fn clean_up_secrets(
         let name = secret.name_any();
         let is_lasting = lasting.contains(&name);
         let is_users = SecretMetadata::of(&secret.metadata).component == Component::User.name();
-        // Skip Secrets without an owner reference from the operator. Someone may have copied one of the
-        // operator's Secrets, including its labels.
+        // Labels do not prove that the operator created a Secret, because someone may have copied one with
+        // its labels. Require an owner reference that the operator set.
         let is_owned = secret.owner_references().iter().any(is_set_by_operator);
         if deletes_volumes && is_owned && (is_lasting || is_users) {
             Secrets::new(context, namespace).delete(&name, secret.uid()).await?;

@@ -43,7 +43,8 @@ pub type ObjectName = (String, String);
 pub enum Change<K> {
     /// The object was created or updated.
     Applied(K),
-    /// The object was in a list, so it may be arbitrarily old.
+    /// The object came from a list request instead of a watch event, so its last change may be arbitrarily
+    /// old.
     Found(K),
     /// The object's deletion was observed. This is its last state.
     Deleted(K),
@@ -51,10 +52,10 @@ pub enum Change<K> {
     Missing {
         /// Namespace and name of the object.
         name: ObjectName,
-        /// Namespace and name of its KafkaCluster.
+        /// Namespace and name of the KafkaCluster that the object belonged to.
         cluster: ObjectName,
     },
-    /// A list is complete.
+    /// All objects of a list request have been delivered.
     Listed,
     /// The watch failed, so the cache may be stale.
     Broken,
@@ -98,7 +99,8 @@ where
                     refused_since.take_if(|_| matches!(event, Event::InitDone));
                     if let Some(definition) = &mut definition {
                         if !is_intentional && index.removes_known(&event) {
-                            // One check that the CRD still exists covers all deletions in the batch.
+                            // Check that the objects were not deleted along with their CRD. One check is
+                            // enough for the whole batch of events.
                             is_intentional = definition.still_exists(matches!(event, Event::InitDone)).await;
                             if !is_intentional {
                                 definition.signal_deletion();
@@ -223,7 +225,7 @@ impl Index {
             return;
         };
         let cluster = (name.0.clone(), cluster);
-        // An object that moved to another cluster is missing from the previous cluster.
+        // If the object now belongs to another KafkaCluster, report it as missing from the previous one.
         match self.known.insert(name.clone(), cluster.clone()) {
             Some(former) if former != cluster => sink(Change::Missing { name, cluster: former }),
             _ => {}

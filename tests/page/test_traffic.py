@@ -1,4 +1,4 @@
-"""Traffic by application and topic."""
+"""Tests the web console's view of traffic by application and topic."""
 
 import json
 import re

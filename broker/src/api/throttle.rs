@@ -78,7 +78,7 @@ fn set_throttle_time(call: &Call, frame: &mut ResponseFrame) {
     }
 }
 
-/// Converts a throttle time for a response.
+/// Converts a throttle time to the value of a response's `throttle_time_ms`.
 pub fn milliseconds(wait: Duration) -> i32 {
     i32::try_from(wait.as_millis()).unwrap_or(i32::MAX)
 }

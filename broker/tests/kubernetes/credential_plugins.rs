@@ -76,7 +76,7 @@ impl Scene {
         assert_eq!(self.take_runs().len(), 1, "fresh credentials must not be requested again");
     }
 
-    /// Simulates a command that outlives its token.
+    /// Simulates a CLI command that is still running when the API server stops accepting its token.
     pub async fn refused_credentials_of_a_plugin_are_replaced(&self) {
         let accounts = self.api::<ServiceAccount>();
         let metadata = ObjectMeta { name: Some("brief".to_owned()), ..ObjectMeta::default() };
@@ -102,7 +102,8 @@ impl Scene {
         let config: Value = serde_json::from_str(&self.plane.kubeconfig()).unwrap();
         self.set_token(config["users"][0]["user"]["token"].as_str().unwrap());
         accounts.delete("brief", &DeleteParams::default()).await.unwrap();
-        // The API server caches a valid token for a few seconds.
+        // The API server may keep accepting the deleted ServiceAccount's token for a few seconds, because it
+        // caches valid tokens.
         wait_for("the plugin is asked again", async || {
             client.apiserver_version().await.expect("no request fails meanwhile");
             self.take_runs().pop().ok_or("not yet")

@@ -349,7 +349,7 @@ fn groups_are_found_and_described_in_every_version() {
         let request = DescribeGroupsRequest::default().with_groups(vec![GroupId(group.clone())]);
         let answer = client.ask(version, &request.with_include_authorized_operations(version >= 3));
         assert_eq!(&*answer.groups[0].group_state, "Dead", "version {version}");
-        // From version 6, an unknown group is an error.
+        // From version 6, an unknown group is an error, so its authorized operations are unset (`i32::MIN`).
         let told = if version >= 6 { i32::MIN } else { 0b1101_0100_1000 };
         if version >= 3 {
             assert_eq!(answer.groups[0].authorized_operations, told, "version {version}");

@@ -32,7 +32,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// must keep failing before inconsistent ones are written instead, so that newer records can still be
 /// restored.
 const FALLBACK_DELAY: Duration = Duration::from_secs(10 * 60);
-/// Timeout for a broker's step in taking a restore point, if the step needs no request to the bucket.
+/// Timeout for a broker to respond while a restore point is taken, for steps that do not access the bucket.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the step in which a broker uploads its records for a restore point.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
@@ -75,7 +75,10 @@ pub(super) async fn maintain_restore_points(storage: &Storage, broker: &Services
         if expires {
             let failure = expire(storage, broker).await.err();
             if let Some(error) = failure.as_ref().filter(|_| !expiry_failed) {
-                warn!(error, "failed to delete expired restore points; retrying after the next one");
+                warn!(
+                    error,
+                    "failed to delete expired restore points; retrying after the next restore point is taken"
+                );
             }
             expiry_failed = failure.is_some();
         }
@@ -88,8 +91,8 @@ pub(super) async fn maintain_restore_points(storage: &Storage, broker: &Services
     }
 }
 
-/// Writes one restore point. It is a consistent cut of the cluster, unless a broker still runs a release that
-/// does not support such cuts.
+/// Writes one restore point. It captures all partitions and offsets at the same instant, unless a broker
+/// still runs a Milena version that does not support consistent restore points.
 pub(super) async fn write(storage: &Storage, broker: &Services) -> Result<(), String> {
     if !supports_consistent_restore_points(broker) {
         return write_without_cut(storage, broker).await;

@@ -48,7 +48,8 @@ pub enum BucketError {
     /// The bucket exists, but the object does not.
     #[error("object not found")]
     NotFound,
-    /// The write's precondition failed. An earlier attempt of the same call may have succeeded.
+    /// A conditional write failed because the object has changed. The change may come from an earlier attempt
+    /// of the same call, which succeeded without the client learning of it.
     #[error("another writer has changed the object")]
     LostRace,
     /// A permanent failure, which lasts until the credentials, permissions or URL are fixed.
@@ -92,7 +93,8 @@ pub struct Options {
     pub endpoint: Option<String>,
     /// The region of an S3 bucket.
     pub region: Option<String>,
-    /// A directory with one file per variable, like a mounted Secret, and optionally `ca.crt`.
+    /// A directory of credentials, such as a mounted Secret. Each file is named after one of the provider's
+    /// environment variables and holds its value. The directory may also hold a CA certificate as `ca.crt`.
     pub credentials: Option<PathBuf>,
 }
 
@@ -190,13 +192,14 @@ impl Bucket {
         Bucket { ownership: Some(ownership), ..self.clone() }
     }
 
-    /// Returns why this cluster must not use the prefix, if a check has found that.
+    /// Returns why this cluster must not use the bucket prefix, or `None` if no ownership check has found a
+    /// reason.
     pub fn fenced(&self) -> Option<Fenced> {
         self.ownership.as_ref()?.fenced()
     }
 
-    /// If this cluster took the prefix over from another cluster, returns the ID of the period of ownership
-    /// ([`Token::series`]) that began with the takeover.
+    /// If this cluster took the bucket prefix over from another cluster, returns the ID that this cluster's
+    /// ownership tokens have carried since that takeover ([`Token::series`]).
     pub(crate) fn takeover(&self) -> Option<uuid::Uuid> {
         self.ownership.as_ref()?.takeover()
     }
@@ -211,7 +214,7 @@ impl Bucket {
         ownership.verify().await
     }
 
-    /// Checks that this cluster still owns the prefix, and may therefore write or delete objects.
+    /// Checks that this cluster still owns the bucket prefix, and may therefore write or delete objects.
     pub(crate) async fn confirm_owner(&self) -> Result<(), BucketError> {
         self.pass_gate().await?;
         let Some(ownership) = &self.ownership else { return Ok(()) };
@@ -228,7 +231,7 @@ impl Bucket {
         &self.requests.counters
     }
 
-    /// Returns the ongoing failure, if requests are failing.
+    /// Returns why requests to the bucket are currently failing, or `None` if they are not.
     pub fn trouble(&self) -> Option<BucketFailure> {
         self.requests.health.trouble()
     }

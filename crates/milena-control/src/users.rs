@@ -106,7 +106,8 @@ pub fn edited_credentials(
     user: &str,
     edit: &CredentialEdit,
 ) -> Option<UserCredentials> {
-    // Drop the operator's reference to the password's Secret, because this is a different password.
+    // Copy only the SCRAM credentials. The operator's reference to the Secret that held the old password is
+    // dropped, because the client is changing the password.
     let mut credentials = UserCredentials {
         user: user.to_owned(),
         sha256: known.and_then(|known| known.sha256.clone()),

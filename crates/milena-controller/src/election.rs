@@ -19,7 +19,8 @@ pub enum ElectionReason {
     Recovered,
     /// An unclean election chose a replica that may lack acknowledged records.
     Unclean,
-    /// After an etcd restore, the latest state that a replica knows was recovered.
+    /// After an etcd restore, the partition's state was recovered from the replica that knew the latest
+    /// state.
     Restored,
     /// After an etcd restore, the partition's state was recovered without waiting for a broker that is down
     /// and may know a newer state. Records may be lost.

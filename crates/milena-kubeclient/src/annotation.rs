@@ -18,7 +18,7 @@ pub struct Annotation<'a> {
     pub uid: Option<&'a str>,
     /// Name of the annotation.
     pub name: &'a str,
-    /// The value that was read.
+    /// The annotation's value when it was read.
     pub value: &'a str,
 }
 

@@ -99,12 +99,12 @@ impl Responses {
         self.waiting.load(Ordering::Acquire)
     }
 
-    /// Returns whether the budget is exhausted.
+    /// Returns whether unsent responses have used up their memory budget.
     pub fn is_full(&self) -> bool {
         self.bytes() >= self.limit
     }
 
-    /// Waits until the budget is no longer exhausted.
+    /// Waits until unsent responses use less memory than their budget.
     pub async fn room(&self) {
         while self.is_full() {
             let room = self.room.notified();

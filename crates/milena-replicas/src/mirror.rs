@@ -58,7 +58,8 @@ impl Mirroring {
         Arc::new(log)
     }
 
-    /// Returns whether a client's or coordinator's batch may be appended.
+    /// Returns whether a client's or coordinator's batch may be appended: the partition is not being
+    /// mirrored, and a failback has not paused this kind of write.
     pub(super) fn admits(&self, batch: &BatchHeader, origin: Origin, producers: &ProducerState) -> bool {
         !self.follows.load(Ordering::Acquire) && (origin != Origin::Client || !self.holds(batch, producers))
     }
@@ -133,8 +134,8 @@ impl Partition {
             && self.with_log(|log| !log.producers().knows(batch.producer_id)) == Some(true)
     }
 
-    /// Returns whether to reject a batch with a retriable error because it may have overtaken its producer's
-    /// first batch. Call this for a batch with a nonzero sequence number from an unknown producer.
+    /// Returns whether to reject a batch with a retriable error because it may have arrived before its
+    /// producer's first batch. Call this for a batch with a nonzero sequence number from an unknown producer.
     pub fn sends_back(&self, batch: &BatchHeader) -> bool {
         self.early.sends_back(batch)
     }

@@ -27,7 +27,8 @@ impl Budget {
         })
     }
 
-    /// Spends one step at `depth`. Exceeding the depth limit uses up the budget, so that no other branches are tried.
+    /// Charges one step of work at the nesting level `depth`. If the nesting is too deep, all remaining steps
+    /// are used up, so that the caller cannot go on to try other branches of the schema.
     pub fn descend(&mut self, depth: usize) -> Result<(), Error> {
         check_depth(depth).inspect_err(|_| self.0 = 0)?;
         self.spend(1)

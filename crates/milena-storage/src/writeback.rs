@@ -57,7 +57,7 @@ pub(crate) struct WriteBack {
 struct Queue {
     /// Segments that have grown and are not in the thread's list yet.
     grown: Vec<GrowingSegment>,
-    /// Whether the thread is running.
+    /// Whether the write-back thread is running.
     running: bool,
     stopped: bool,
 }
@@ -189,8 +189,9 @@ impl GrowingSegment {
             return false;
         }
         self.segment.write_back.clear_queued();
-        // An append just before the flag was cleared saw the segment as queued and did not queue it again. If
-        // the size has changed, keep tracking the segment, unless a later append has queued it already.
+        // Check the size again: an append just before `clear_queued` saw the segment as still queued, and did
+        // not queue it. If the segment has grown, keep tracking it, unless a later append has already queued
+        // it again.
         self.segment.size() == size || self.segment.write_back.mark_queued()
     }
 }

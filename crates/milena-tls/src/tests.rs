@@ -161,7 +161,8 @@ fn untrusted_server_receives_an_alert() {
     let [mut hello, mut flight, mut alert] = [(); 3].map(|()| Buffer::default());
     client.receive(&mut [], |_| {}, &mut hello);
     server.receive(hello.filled_mut(), |_| {}, &mut flight);
-    // The client fails at the certificate, while the input still has further handshake messages.
+    // The client rejects the server's certificate before it has read the remaining handshake messages in its
+    // input.
     let refused = client.receive(flight.filled_mut(), |_| {}, &mut alert);
     assert!(matches!(refused.state, Err(rustls::Error::InvalidCertificate(_))), "{refused:?}");
     let received = server.receive(alert.filled_mut(), |_| {}, &mut Buffer::default());

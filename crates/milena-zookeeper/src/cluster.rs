@@ -85,7 +85,7 @@ pub struct PartitionState {
     pub leader: Option<i32>,
     /// Leader epoch.
     pub leader_epoch: i32,
-    /// Incremented on every change of this state.
+    /// Version of the partition's state, which increases with every change.
     pub version: i32,
     /// In-sync replicas.
     pub isr: Vec<i32>,

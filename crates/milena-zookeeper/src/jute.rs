@@ -104,7 +104,8 @@ impl Frame {
     }
 
     fn length(&mut self, value: usize) -> &mut Frame {
-        // This cannot overflow: the largest values are a 1 MB frame and the list of all topic names.
+        // The length always fits in an `i32`: the longest values are a 1 MB frame and the list of all topic
+        // names.
         self.int(i32::try_from(value).unwrap_or(i32::MAX))
     }
 

@@ -110,7 +110,7 @@ pub fn partitions_object(cluster: &str, chunk: u32) -> String {
     format!("{cluster}-{chunk}")
 }
 
-/// Parses the number at the end of the name of a KafkaPartitions object of `cluster`.
+/// Parses the index from the name of a KafkaPartitions object of `cluster`: 3 for `demo-3`.
 #[must_use]
 pub fn chunk_of_object(cluster: &str, object: &str) -> Option<u32> {
     numbered(cluster, object)

@@ -43,7 +43,7 @@ pub fn check_group_id(group: &str) -> Result<(), SettingError> {
 pub fn check_group(name: &str, value: &str) -> Result<(), SettingError> {
     let checked = group_setting(name).ok_or_else(|| unknown("group", GROUP_SETTINGS, name))?.check(value);
     if name == STREAMS_ASSIGNOR && checked.is_err() {
-        // The message matches Kafka's.
+        // This error message is the same as Kafka's.
         return Err(SettingError::Conflict(format!(
             "{name} '{value:.100}' is not a registered task assignor. Registered assignors are: [sticky]."
         )));
@@ -61,7 +61,7 @@ pub fn check_group_config(config: &Config, broker: &Config) -> Result<(), Settin
     for (name, least, most) in BOUNDS {
         let Some(value) = config.get(*name).and_then(|value| integer(value.as_str())) else { continue };
         let bound = |name: &Option<&str>| name.map(|name| broker_number(name, broker));
-        // The messages match Kafka's.
+        // These error messages are the same as Kafka's.
         match (bound(least), bound(most)) {
             (Some(min), Some(max)) if value < min || value > max => {
                 return conflict(format!("{name} must be in the range {min} to {max} inclusive."));

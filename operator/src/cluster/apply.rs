@@ -1,5 +1,5 @@
-//! Step 4: applies missing or changed objects with server-side apply, and prunes objects that are no longer
-//! needed.
+//! Step 4 of reconciling a KafkaCluster: applies missing or changed objects with server-side apply, and
+//! prunes objects that are no longer needed.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -97,8 +97,8 @@ async fn apply_object(
     let api: Api<DynamicObject> =
         Api::namespaced_with(context.client.clone(), &cluster.namespace, &desired.resource);
     let name = desired.object.name_any();
-    // An object with this name but without the cluster label is not in the cache, and may belong to someone
-    // else.
+    // If the cache lacks the object, ask the API server. The cache has only objects with the cluster label,
+    // and an unlabeled object with this name may belong to someone else.
     let present = match live {
         Some(live) => Some(live.clone()),
         None => with_timeout(api.get_opt(&name)).await?,

@@ -49,7 +49,8 @@ pub fn watch_nodes(client: Client) -> Receiver<Option<Nodes>> {
                     if !std::mem::replace(&mut was_refused, true) {
                         tracing::info!(%error, "no permission to watch nodes; client zones cannot be derived from them");
                     }
-                    // Stale ranges would send consumers to the wrong zones.
+                    // Forget the known Nodes if they can no longer be listed, because their outdated address
+                    // ranges would send consumers to the wrong zones.
                     if matches!(error, watcher::Error::InitialListFailed(_)) {
                         known.send_replace(Some(Nodes::new()));
                     }

@@ -38,7 +38,8 @@ impl Reference {
 #[derive(Clone, PartialEq, Eq)]
 pub struct SecretValue {
     pub value: Vec<u8>,
-    /// A hash of the value, salted with the Secret's UID so that it cannot be used to guess passwords.
+    /// A hash of the Secret's value, for detecting changes. It is salted with the Secret's UID so that it
+    /// cannot be used to guess passwords.
     pub version: u64,
 }
 
@@ -51,8 +52,8 @@ impl SecretValue {
         Self { version: fnv1a(&[uid.as_bytes(), &value].concat()), value }
     }
 
-    /// Returns the name of a marker key that the workers' Secret contains only together with this value. A
-    /// worker that sees the marker also has the value.
+    /// Returns the name of an extra key that is added, along with this value, to the Secret that Connect
+    /// workers mount. If a worker sees that key, its mounted Secret is recent enough to have the value.
     pub fn marker(&self) -> String {
         format!("_{:016x}", self.version)
     }
@@ -116,12 +117,15 @@ pub fn look_up<'a>(
     let one = |reference: &Reference| match values.get(reference) {
         Some(Ok(found)) => Ok(found),
         Some(Err(why)) => Err(NotReady::new("SecretNotUsable", why.clone())),
-        None => Err(NotReady::new("Starting", format!("the Secret {} is being read", reference.secret))),
+        None => Err(NotReady::new(
+            "Starting",
+            format!("the Secret {} is still being read by the operator", reference.secret),
+        )),
     };
     references.iter().map(one).collect()
 }
 
-/// Returns a hash that changes with any of these values.
+/// Returns a combined hash of Secret values, which changes whenever one of them changes.
 pub fn version(found: &[&SecretValue]) -> String {
     let versions: Vec<u8> = found.iter().flat_map(|found| found.version.to_be_bytes()).collect();
     format!("{:016x}", fnv1a(&versions))

@@ -36,8 +36,8 @@ fn object<K: DeserializeOwned + Kind>(at: &str, rest: &str) -> K {
     serde_json::from_value(object).unwrap()
 }
 
-/// Returns the delegate `kafka/NAMESPACE.NAME` for the object `of`. It is bound to that object unless `edit`
-/// changes that.
+/// Returns the delegate of the object `of`: the object `kafka/NAMESPACE.NAME` that represents it in the
+/// cluster's namespace. The delegate refers to the UID of `of`, unless `edit` changes that.
 fn delegate<K: Kind>(of: &str, rest: &str, edit: impl FnOnce(&mut DelegateRecord)) -> Arc<Delegate<K>> {
     let mut object: K = object(&format!("kafka/{}", of.replace('/', ".")), rest);
     let (namespace, name) = of.split_once('/').unwrap();
@@ -63,7 +63,7 @@ fn kind_cache<K: Kind>(originals: Vec<K>, delegates: Vec<Arc<Delegate<K>>>) -> K
 
 const SELECTOR: &str = "namespaces: {selector: {matchLabels: {kafka: demo}}}";
 
-/// Returns the policy of `kafka/demo` with these spec fields.
+/// Returns the namespace policy of the KafkaCluster `kafka/demo`, whose spec has the YAML `fields`.
 fn policy(fields: &str, scope: Scope) -> Policy {
     let cluster = KafkaCluster::new(
         "demo",
@@ -72,7 +72,7 @@ fn policy(fields: &str, scope: Scope) -> Policy {
     Policy::new(("kafka".to_owned(), "demo".to_owned()), Some(Arc::new(cluster)), scope)
 }
 
-/// Returns namespaces of which `shop` and `billing` match the selector and `other` does not.
+/// Returns three namespaces: `shop` and `billing` match `SELECTOR`, and `other` does not.
 fn namespaces() -> Namespaces {
     let one = |(name, value): (&str, &str)| {
         let labels = [("kafka".to_owned(), value.to_owned())].into();
@@ -84,7 +84,8 @@ fn namespaces() -> Namespaces {
     }
 }
 
-/// Runs `decide` for a cluster with these spec fields. The cluster's namespace has a KafkaTopic `own`.
+/// Runs `decide` for a KafkaCluster whose spec has the YAML `fields`. The cluster's namespace has a
+/// KafkaTopic named `own`.
 fn with_inputs<T>(fields: &str, decide: impl FnOnce(&PlanInputs<'_>) -> T) -> T {
     let claims = |topic: &str| if topic == "own" { vec!["own".to_owned()] } else { Vec::new() };
     let (policy, namespaces) = (policy(fields, Scope::All), namespaces());
@@ -114,7 +115,7 @@ fn word(write: &Write) -> &str {
     }
 }
 
-/// Returns the body of the first write to a delegate.
+/// Returns the body of the first write that creates or patches a [`Delegate`].
 fn written<K>(jobs: &[Job<K>]) -> &Value {
     let mut writes = jobs.iter().flat_map(|job| &job.writes);
     let found = writes.find_map(|write| match write {

@@ -1,4 +1,4 @@
-//! Publishes the controller's notes about topics and partitions as Kubernetes Events.
+//! Publishes what the partition controller reports about topics and partitions as Kubernetes Events.
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Resource as _;

@@ -49,7 +49,8 @@ impl Fixture {
         found.iter().flat_map(|secret| &secret.data).map(std::collections::BTreeMap::len).sum()
     }
 
-    /// Returns whether an object is owned by exactly `main` and the first backup Secret.
+    /// Returns whether an object has exactly two owners: the custom resource `main`, and the first of the
+    /// Secrets in which the operator backs up custom resources.
     fn has_both_owners(object: &impl Resource, main: &impl Resource) -> bool {
         let owners = object.owner_references();
         owners.len() == 2 && Some(&owners[0].uid) == main.uid().as_ref() && owners[1].name == "demo-copies"
@@ -156,7 +157,7 @@ async fn delete_crds_and_check_recovery(fixture: &Fixture, kubeconfig: &str) {
     fixture.assert_restored(&set, &password).await;
     assert!(fixture.api::<KafkaTopic>().get_opt("brief").await.unwrap().is_none());
 
-    // A different operator process restores the resources.
+    // The custom resources are also restored if the operator is replaced after the CRDs were deleted.
     fixture.delete_crds().await;
     drop(first);
     let second = Operator::start(kubeconfig, "two");
@@ -177,7 +178,7 @@ async fn delete_crds_and_check_recovery(fixture: &Fixture, kubeconfig: &str) {
     .await;
     fixture.assert_restored(&set, &password).await;
 
-    // Deleting the KafkaCluster deletes the whole backup.
+    // Deleting the KafkaCluster also deletes the backup of all its custom resources.
     fixture.api::<KafkaCluster>().delete("demo", &DeleteParams::default()).await.unwrap();
     until("the backup is deleted", async || (fixture.backup_count().await == 0).then_some(())).await;
 }

@@ -20,7 +20,8 @@ from .servers import Milena
 MIB = 1 << 20
 SEGMENT, RETENTION = 64 * MIB, 512 * MIB
 KEYS, VALUE = 20_000, 500
-# Size limit of the compacted topic: each key once, twice during compaction, plus the dirty section.
+# Upper bound on the compacted topic's size in bytes. It allows for the newest record of each key, a second
+# copy during compaction, and the records that are not compacted yet.
 COMPACTED = 4 * KEYS * (VALUE + 100) + 64 * MIB
 # Short intervals keep retention and compaction busy.
 CONFIG = {
@@ -125,7 +126,8 @@ def judge(server, load, found):
         ("disk", max(load.disk) <= RETENTION + COMPACTED + SLACK, f"at most {max(load.disk) / MIB:.0f} MiB"),
         ("probe p99.9", probe["p999"] <= P999_MS, f"{probe['p999']:.1f} ms (bound {P999_MS})"),
         ("probe max", probe["max"] <= MAX_MS, f"{probe['max']:.1f} ms (bound {MAX_MS}); p50 {probe['p50']:.2f}"),
-        # Shows whether the client sent late or the broker acknowledged late.
+        # This row never fails. It shows whether the probe's worst latency came from the client sending late
+        # or from the broker acknowledging late.
         ("probe's worst", True, f"in second {worst[0]}; {delays(found)}"),
         ("compaction", compactions > 0, f"{compactions} times"),
         ("serves", wire.serves(server.bootstrap), ""),

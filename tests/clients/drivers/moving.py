@@ -78,7 +78,7 @@ def write_transactions():
 
 
 def read(protocol):
-    """Consumes and commits as a member of the group for this protocol."""
+    """Consumes the topic and commits offsets, in a consumer group whose `group.protocol` is `protocol`."""
     group = {"group.id": f"{topic}-{protocol}", "group.protocol": protocol, "enable.auto.commit": False}
     if protocol == "classic":
         group["heartbeat.interval.ms"] = 300

@@ -1,4 +1,4 @@
-"""PyKafka 2.8 as a driver (see lines.py): its defaults, or the broker_version given to `hello`."""
+"""Test driver (see lines.py) for PyKafka 2.8. Uses PyKafka's defaults unless `hello` is given a `broker_version`."""
 
 import datetime
 import time
@@ -42,7 +42,7 @@ def topic_of(name):
 
 
 def produce(topic, records, acks=None, codec="none", idempotent=None):
-    """Returns no offsets: PyKafka knows them only for messages of its delivery queue."""
+    """Produces the records and returns the partition and offset of each. With `acks=0`, the offsets are None."""
     chosen = []
 
     def partitioner(partitions, _key):

@@ -7,16 +7,16 @@ RETRIABLE = {14, 15, 16}
 
 
 class ShareGroup:
-    """One group, and a connection to its coordinator."""
+    """A share group, and a connection to its coordinator."""
 
     def __init__(self, queue, name=None):
-        """Uses the group of a `shares.Queue`, or the group `name` in the same cluster."""
+        """Connects to the coordinator of the share group `name`, by default the group of `queue` (a `shares.Queue`)."""
         self.name, self.epochs = name or queue.name, {}
         self.client = messages.Client(queue.coordinator(self.name))
         self.describe()
 
     def ask(self, api, version, inside=None, **fields):
-        """Returns the response, or the only element of its list `inside`. Retries until the coordinator is ready."""
+        """Retries a request until the coordinator is ready. Returns the response, or `response[inside][0]`."""
 
         def once():
             answer = self.client.call(api, version, **fields)

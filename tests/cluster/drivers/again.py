@@ -8,7 +8,7 @@ from kafka.errors import KafkaError
 # Total retry time, in seconds.
 PATIENCE = int(os.environ["MILENA_TEST_PATIENCE"])
 DEADLINE = time.monotonic() + PATIENCE
-# Producer options that keep it retrying until the deadline.
+# Options that make a producer retry until the deadline.
 PATIENT = {"delivery_timeout_ms": PATIENCE * 1000, "max_block_ms": PATIENCE * 1000}
 
 

@@ -184,7 +184,8 @@ async fn the_operator_asks_with_the_key_that_the_lease_names() {
             begun.elapsed()
         };
         let (operator, took) = tokio::join!(fixture.present(&key, Member::Operator), is_told);
-        // On a stalled machine, the key may arrive after the broker has stopped waiting for it.
+        // Retry only if the machine stalled, because the operator's key may then arrive after the broker has
+        // stopped waiting for it.
         if operator.is_ok() || took < Duration::from_secs(2) {
             break operator.unwrap();
         }

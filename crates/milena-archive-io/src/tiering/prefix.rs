@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use crate::claim;
 
-/// Maximum number of partition manifests that are looked for to verify the prefix.
+/// Maximum number of partition manifests to look for when checking that the bucket URL is the right one.
 const MAX_PROBES: usize = 16;
 
 /// Checks that the bucket URL is the right one: if any partitions have tiered records, the prefix must hold
@@ -53,8 +53,9 @@ pub async fn check_prefix(bucket: &Bucket, node: &Node) -> Result<(), BucketErro
     )))
 }
 
-/// Rejects a changed bucket URL if the previous prefix has records that the new prefix lacks. It searches the
-/// previous prefix instead of asking the control plane, because earlier Milena releases did not record there
+/// Rejects a changed bucket URL if the previous prefix has records that the new prefix lacks.
+///
+/// It searches the previous prefix itself, because older Milena versions did not record in the control plane
 /// which partitions they had tiered.
 async fn check_previous_prefix(bucket: &Bucket, node: &Node) -> Result<(), BucketError> {
     let url = bucket.location();
@@ -74,7 +75,8 @@ async fn check_previous_prefix(bucket: &Bucket, node: &Node) -> Result<(), Bucke
             ))),
             found => found.map(drop),
         },
-        // The previous prefix is unreadable, but the new one has `cluster.json`, so the objects were moved.
+        // The previous prefix is unreadable. If the new prefix already has a cluster's `cluster.json`, assume
+        // that the user moved the objects there, and accept it.
         Err(_) if Claim::read(bucket).await?.is_some() => Ok(()),
         Err(error) => {
             let (config, view) = (node.config(), node.view());
@@ -122,7 +124,8 @@ async fn find_unrecorded_partition(
     Ok(None)
 }
 
-/// Returns the name and one partition of each topic that has, or may have, records in the bucket.
+/// For each topic that has, or may have, records in the bucket, returns its name and the folder of one
+/// partition whose manifest should exist.
 fn expected_manifests(node: &Node) -> BTreeMap<Uuid, (String, PartitionFolder)> {
     let (image, view) = (node.control.image().borrow().clone(), node.view());
     let recorded = image.topics.values().filter_map(|topic| {

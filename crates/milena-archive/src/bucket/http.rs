@@ -55,7 +55,8 @@ impl HttpConnector for Http {
 }
 
 impl HttpService for Http {
-    // This is the expansion of an `async fn` under `async_trait`.
+    // `HttpService` is declared with `#[async_trait]`. This signature is what that macro generates for an
+    // `async fn`.
     fn call<'own, 'call>(
         &'own self,
         mut request: HttpRequest,

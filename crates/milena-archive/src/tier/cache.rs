@@ -19,7 +19,8 @@ use tokio::time::Instant;
 
 use super::{TierError, to_u64};
 
-/// Minimum number of entries however small the capacity is, so that a reader finds what was loaded for it.
+/// Number of entries that the cache may hold even if they exceed its capacity. Otherwise a small cache could
+/// evict a value before the reader that requested it has read it.
 const MIN_ENTRIES: usize = 4;
 /// Time after which an unread prefetched entry counts as abandoned.
 const PREFETCH_EXPIRY: Duration = Duration::from_secs(30);
@@ -45,10 +46,10 @@ struct State<K, V> {
     capacity: u64,
     /// Total bytes and number of the loaded entries.
     loaded: (u64, usize),
-    /// A logical clock that advances with each use.
+    /// A counter that increases with each use of an entry. It orders the entries for LRU eviction.
     clock: u64,
-    /// Keys that were recently evicted after a single read. A key that is loaded again is in demand and is
-    /// not evicted early.
+    /// Keys that were recently evicted early because they had been read only once. If such a key is loaded
+    /// again, it counts as in demand and is not evicted early a second time.
     evicted_early: VecDeque<K>,
 }
 
@@ -121,9 +122,9 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
         }
     }
 
-    /// Returns whether the caller should prefetch a value. It should not if `most_loading` loads are in
-    /// flight or half of the cache is unread, because readers would then evict each other's prefetched
-    /// entries.
+    /// Returns whether the caller should prefetch the value of `key`, and if so marks it as loading. Returns
+    /// false if `most_loading` loads are in flight or unread entries would fill more than half of the cache,
+    /// because readers would then evict each other's prefetched entries.
     pub(super) fn load_ahead(&self, key: K, bytes: u64, most_loading: usize) -> bool {
         let mut state = self.state.lock();
         if state.slots.contains_key(&key) || state.slots.len() - state.loaded.1 >= most_loading {
@@ -148,7 +149,8 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
 
     /// Inserts a value, and evicts the least recently used entries as needed.
     pub(super) fn put(&self, key: K, value: V, bytes: u64) {
-        // Evicted entries are dropped after the lock is released, because closing a file frees its pages.
+        // Drop evicted entries only after the lock is released. Dropping an entry can close a cache file, and
+        // the kernel then takes time to free the file's pages.
         let mut gone = Vec::new();
         let mut state = self.state.lock();
         gone.push(state.take(&key));
@@ -238,15 +240,15 @@ pub(super) struct CachedChunk {
 struct Run {
     position: usize,
     bytes: usize,
-    /// The offset after the last batch.
+    /// The Kafka offset that follows the last batch of this index entry.
     end: i64,
     is_one_batch: bool,
 }
 
-/// Batches within a [`CachedChunk`].
+/// The location of consecutive batches in the file of a [`CachedChunk`].
 pub(super) struct Span {
     pub(super) bytes: Range<usize>,
-    /// The offset after the last batch.
+    /// The Kafka offset that follows the last batch in `bytes`.
     pub(super) end: i64,
 }
 

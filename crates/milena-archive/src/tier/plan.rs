@@ -28,8 +28,8 @@ pub struct Policy {
     /// Retention of restore points, in milliseconds. Segments younger than this are not merged, because a
     /// restore to a given time selects segments by their upload times.
     pub moments_ms: i64,
-    /// Whether all objects of the original cluster are copied to this cluster's prefix. It is true for a
-    /// restored cluster, and false for a disposable copy (`--copy-of`).
+    /// Whether objects that this cluster reads from another cluster's bucket prefix are all copied to its own
+    /// prefix. It is true for a restored cluster, and false for a disposable copy (`--copy-of`).
     pub copies_borrowed: bool,
     /// Resource limits for compaction; `None` if the cleaner is disabled.
     pub cleaner: Option<CleanerLimits>,
@@ -40,9 +40,9 @@ pub struct Policy {
 /// Sealed segments that are not in the bucket yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Backlog {
-    /// Number of segments.
+    /// Number of segments that wait for upload.
     pub segments: u64,
-    /// Total size in bytes.
+    /// Total size of the segments that wait for upload, in bytes.
     pub bytes: u64,
     /// Time for which the oldest segment has been due for upload, in milliseconds. It is 0 while
     /// `remote.copy.lag.ms` or `remote.copy.lag.bytes` delays the upload.
@@ -54,8 +54,8 @@ impl Backlog {
     /// segment.
     pub fn of(waiting: &[SealedSegment], active_bytes: u64, tier: &TierConfig, now_ms: i64) -> Backlog {
         let due = next_to_copy(waiting, active_bytes, i64::MAX, tier, now_ms);
-        // Time within `remote.copy.lag.ms` does not count as waiting, because the upload is delayed on
-        // purpose.
+        // Subtract `remote.copy.lag.ms` from the reported waiting time, because the upload is delayed that
+        // long on purpose.
         let delay_ms = tier.copy_lag_ms.max(0);
         let waited =
             |first: SealedSegment| now_ms.saturating_sub(first.written_ms).saturating_sub(delay_ms).max(0);
@@ -139,8 +139,9 @@ pub(super) fn local_start(
     let gone =
         count_beyond_retention(copied().map(|one| (one.newest_ms, one.bytes)), bytes, limits, policy.now_ms);
     let by_retention = copied().take(gone).last().map_or(0, |last| last.end);
-    // Drop the local records in the range that is compacted in the bucket, so that reads go to the bucket.
-    // The local copy would still have tombstones that compaction has removed there.
+    // Also delete the local records in the offset range that has been compacted in the bucket, so that
+    // consumers read that range from the bucket. The local segments would still have tombstones that
+    // compaction has removed from the bucket.
     by_retention.max(manifest.cleaned_to.min(manifest.end())).max(manifest.start)
 }
 
@@ -206,9 +207,9 @@ pub(super) fn segments_to_merge(manifest: &Manifest, policy: &Policy) -> Option<
     groups.find(|group| group.len() >= MIN_SEGMENTS_TO_MERGE)
 }
 
-/// Restarts the initial upload of a compacted partition that an earlier leader left incomplete, by removing
-/// its segments from the manifest. The whole initial upload must come from one replica, because replicas may
-/// have dropped different tombstones (rule 18). `log` is the new leader's offset range.
+/// Starts the initial upload of a compacted partition over if an earlier leader did not finish it, by
+/// removing the uploaded segments from the manifest. The whole initial upload must come from one replica,
+/// because replicas may have dropped different tombstones (rule 18). `log` is the new leader's offset range.
 pub(super) fn restart_baseline(
     manifest: &mut Manifest,
     log: Range<i64>,
@@ -217,8 +218,8 @@ pub(super) fn restart_baseline(
 ) {
     manifest.baseline_end = Some(log.end);
     if log.end < manifest.end() {
-        // Keep the uploaded segments, because they have records beyond the end of the local log. The log is
-        // about to restart at the manifest's end.
+        // Keep the uploaded segments, because they have records beyond the end of the local log. The leader
+        // is about to discard its local log and continue at the manifest's end offset.
         return;
     }
     let from = log.start.max(manifest.start);
@@ -262,8 +263,9 @@ pub(super) fn lineage(
         if log.start >= manifest.start {
             return Lineage::Same;
         }
-        // The log has records below the manifest's start. Either they were deleted and reappeared after a
-        // crash, or they are new records that reuse old offsets. Their leader epoch tells which.
+        // The local log has records below the manifest's start offset. They are either deleted records that
+        // reappeared after a crash, or new records that reuse old offsets. Their leader epoch distinguishes
+        // the two cases.
         let (last, theirs) = (epoch_at(log.end.min(manifest.start) - 1), manifest.epoch_at(manifest.start));
         return match log.end < manifest.end() {
             true if last <= theirs && last != Some(leader_epoch) => Lineage::Shorter,

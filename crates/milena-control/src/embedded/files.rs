@@ -106,8 +106,8 @@ impl ObjectFiles {
         self.write(kind, &[(name, object)], SECRET, yaml::write)
     }
 
-    /// Writes several machine-read objects, each atomically. They are synced concurrently, which takes little
-    /// longer than one sync.
+    /// Writes several objects, each atomically. They are formatted as JSON for speed, so use this for objects
+    /// that people do not read. The files are synced concurrently, which takes little longer than one sync.
     ///
     /// # Errors
     /// A file cannot be written; some of the others may have been.

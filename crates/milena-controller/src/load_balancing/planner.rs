@@ -59,7 +59,8 @@ pub(super) struct Candidate {
     pub(super) state: PartitionState,
     /// Brokers that the partition recently left and must not return to.
     pub(super) left: Vec<i32>,
-    /// The producers' zone. Balancing traffic never moves the leader to another zone.
+    /// The zone of the partition's producers. If set, moves that balance traffic choose a new leader only in
+    /// this zone.
     pub(super) zone: Option<String>,
 }
 
@@ -128,7 +129,7 @@ impl BrokerLoad {
         self.step(resource, ReplicaLoad { size: self.used, traffic: self.traffic })
     }
 
-    /// Returns how much a partition changes the broker's load.
+    /// Returns how much of `resource` a replica with the load `weight` uses on this broker.
     fn step(&self, resource: Resource, weight: ReplicaLoad) -> u64 {
         match resource {
             Resource::Disk => self.share(weight.size),
@@ -153,7 +154,8 @@ impl<'a> MovePlanner<'a> {
         self.beyond(resource, broker, 1)
     }
 
-    /// Returns whether a broker's imbalance exceeds half the tolerance.
+    /// Returns whether a broker's load exceeds that of the least loaded broker by more than half the
+    /// configured tolerance.
     pub(super) fn exceeds_half_tolerance(&self, resource: Resource, broker: i32) -> bool {
         self.beyond(resource, broker, 2).is_some()
     }
@@ -166,8 +168,8 @@ impl<'a> MovePlanner<'a> {
 
     fn beyond(&self, resource: Resource, broker: i32, parts: u64) -> Option<Imbalance> {
         let host = self.hosts.get(&broker)?;
-        // Moving a few small logs does not help a disk that is filled by other data, as a node's shared disk
-        // can be.
+        // A disk can be filled mostly by other data, for example if the node shares it. Skip such a broker,
+        // because moving its few small logs would not help.
         let has_logs = host.share(host.logs) >= number(self.balance.disk_tolerance_percent) * PERCENT / 2;
         let (high, low) =
             ((broker, host.level(resource)), self.receivers(resource).min_by_key(|(_, level)| *level)?);
@@ -176,7 +178,7 @@ impl<'a> MovePlanner<'a> {
         differs.then_some(Imbalance { resource, high, low })
     }
 
-    /// Returns whether two loads differ by more than the tolerance divided by `parts`.
+    /// Returns whether two brokers' loads differ by more than `1 / parts` of the configured tolerance.
     fn exceeds(&self, resource: Resource, high: u64, low: u64, parts: u64) -> bool {
         let (balance, gap) = (self.balance, high.saturating_sub(low).saturating_mul(parts));
         match resource {
@@ -261,8 +263,8 @@ impl<'a> MovePlanner<'a> {
         (fits && self.exceeds(resource, high.1, low.1, 2)).then(|| fall.saturating_mul(2 * gap - fall - rise))
     }
 
-    /// Builds a move of the given kind from the overloaded broker in `why` to the less loaded broker. Returns
-    /// `None` if zones, racks or disk space do not allow it.
+    /// Builds a move of the kind `way` from the overloaded broker (`why.high`) to the less loaded broker
+    /// (`why.low`). Returns `None` if zones, racks or disk space do not allow it.
     fn arrange(
         &self,
         way: MoveKind,
@@ -316,8 +318,8 @@ impl<'a> MovePlanner<'a> {
         let arrange = |way: MoveKind, low: &(i32, u64)| {
             self.arrange(way, candidate, Imbalance { resource: Resource::Traffic, high, low: *low }, brokers)
         };
-        // Leadership may follow producers back to a zone that it left, but logs are not copied back and
-        // forth.
+        // Do not create a replica on a broker that the partition recently left, so that logs are not copied
+        // back and forth. Moving only the leadership copies nothing, so it has no such restriction.
         let mut new = receivers.iter().filter(|(id, _)| may_copy && !candidate.left.contains(id));
         let choice = receivers.iter().find_map(|low| arrange(MoveKind::Leader, low));
         let choice = choice.or_else(|| new.find_map(|low| arrange(MoveKind::LeaderOnNewReplica, low)))?;
@@ -329,7 +331,8 @@ impl<'a> MovePlanner<'a> {
         size <= self.hosts.get(&broker).map_or(0, |host| host.room)
     }
 
-    /// Returns whether a log can move for its traffic without creating a disk imbalance.
+    /// Returns whether moving a log of `size` bytes to balance traffic would keep the brokers' disk usage
+    /// balanced, or at least make it no more uneven.
     fn keeps_disks_even(&self, from: i32, to: i32, size: u64) -> bool {
         let (Some(from), Some(to)) = (self.hosts.get(&from), self.hosts.get(&to)) else { return false };
         let levels = || self.hosts.values().map(|host| host.level(Resource::Disk));

@@ -15,8 +15,8 @@ use super::planner::{BrokerLoad, MovePlanner, ReplicaLoad, Resource};
 const AVERAGE_WINDOW: u64 = 4;
 /// Number of samples to wait after a move, so that its effect is measured before the next move.
 const SAMPLES_BETWEEN_MOVES: u64 = 3;
-/// Amount by which a broker's count of overloaded samples falls with each sample in which it is not
-/// overloaded. Separate bursts therefore do not add up, and a short lull does not reset the count.
+/// Amount subtracted from a broker's count of overloaded samples for each sample without overload. With this
+/// gradual decay, separate bursts do not add up, and a short lull does not reset the count.
 const DECAY: i64 = 2;
 /// Time after a move during which the old log may still occupy disk space.
 const LOG_DELETION_TIME: SignedDuration = SignedDuration::from_mins(10);
@@ -34,7 +34,7 @@ pub(super) struct Samples {
     /// Whether the next sample covers a period with leader changes, and must be skipped.
     is_interrupted: bool,
     last_move: Option<Timestamp>,
-    /// The dominant producer zone of each partition.
+    /// For each partition, the zone from which most of its records are produced.
     pub(super) origins: Origins,
 }
 
@@ -55,7 +55,8 @@ impl Samples {
         *self = Self { last_move: self.last_move, ..Self::default() };
     }
 
-    /// Restarts the traffic averages and skips the next sample.
+    /// Restarts the traffic averages and skips the next sample, because leader changes distort the measured
+    /// traffic.
     pub(super) fn interrupt(&mut self) {
         (self.sample_count, self.is_interrupted) = (0, true);
     }
@@ -66,8 +67,8 @@ impl Samples {
         self.last_move = Some(now);
     }
 
-    /// Adds one sample: the disk usage and traffic from one poll of all brokers. Partitions move off a broker
-    /// once it has been overloaded in more than `needed` samples.
+    /// Adds one sample: the disk usage and traffic from one poll of all brokers. `needed` is the number of
+    /// samples in which a broker may be overloaded before partitions are moved off it.
     pub(super) fn add(
         &mut self,
         answers: BTreeMap<i32, Response>,
@@ -92,8 +93,9 @@ impl Samples {
         for (resource, id) in planner.all() {
             let overloaded_samples = self.overloaded_samples.entry((resource, id)).or_default();
             *overloaded_samples = match *overloaded_samples > needed {
-                // Once moves have started, the broker counts as overloaded until its imbalance is down to
-                // half the tolerance. Otherwise the next small change in load would start moves again.
+                // Once partitions have started to move off a broker, it counts as overloaded until its excess
+                // load is down to half the configured tolerance. Otherwise the next small change in load
+                // would start moves again.
                 true if planner.exceeds_half_tolerance(resource, id) => *overloaded_samples,
                 true => 0,
                 false if planner.difference(resource, id).is_some() => *overloaded_samples + 1,
@@ -116,7 +118,8 @@ impl Samples {
         self.sample_count >= SAMPLES_BETWEEN_MOVES
     }
 
-    /// Resets the count of overloaded samples for each overloaded broker that is within the tolerance again.
+    /// Stops treating a broker as overloaded if `planner` shows that its load is within the configured
+    /// tolerance again.
     pub(super) fn reset_balanced_brokers(&mut self, planner: &MovePlanner<'_>) {
         let needed = self.needed;
         self.overloaded_samples.retain(|(resource, id), overloaded_samples| {
@@ -143,7 +146,8 @@ impl Samples {
 }
 
 impl BrokerSamples {
-    /// Returns a broker's load updated with a response. `sample_count` is the number of samples, including this one.
+    /// Updates a broker's measured load with its response to the latest poll. `sample_count` is the number of
+    /// samples, including this one.
     fn next(
         before: Option<BrokerSamples>,
         answer: &Response,

@@ -18,14 +18,14 @@ use tracing::debug;
 
 use super::{Codes, Coordinators, TRANSACTIONS_TOPIC, coordinator_of};
 
-/// Request version used between brokers.
+/// Version of the AddPartitionsToTxn requests that brokers send to each other.
 const ADD_PARTITIONS_VERSION: i16 = 5;
-/// Time limit for a response.
+/// Time limit for the transaction coordinator's response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time limit for retries during a coordinator failover, which takes a few hundred milliseconds. The broker
 /// retries because a producer would back off exponentially.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Delay between attempts, unless the metadata changes first.
+/// Delay before AddPartitionsToTxn is retried. A metadata change ends the delay early.
 const ADD_PARTITIONS_RETRY_DELAY: Duration = Duration::from_millis(25);
 
 /// A request to add partitions to a producer's transaction, or to verify that they are in it, before the
@@ -168,7 +168,7 @@ mod tests {
         testing,
     };
 
-    /// Returns a view in which `leader` coordinates all transactions.
+    /// Returns cluster metadata in which the broker `leader` coordinates all transactions.
     fn coordinated_by(leader: i32, hosted: Hosted) -> View {
         let state = leads(4).state();
         let state = milena_crds::partition::PartitionState { leader: Some(leader), ..state.as_ref().clone() };
@@ -187,7 +187,7 @@ mod tests {
         View { image: Arc::new(image), hosted }
     }
 
-    /// Returns a view in which broker 0 has become the coordinator.
+    /// Returns cluster metadata in which broker 0 has become the transaction coordinator.
     fn takes_over() -> View {
         let replica = Arc::new(leads(4));
         let mut hosted = Hosted::default();

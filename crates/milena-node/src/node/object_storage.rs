@@ -13,7 +13,8 @@ pub trait ObjectStorage: Any + Send + Sync {
     /// that clients must wait.
     fn is_restoring(&self) -> bool;
 
-    /// Returns the `ObjectStorage` condition if it is false for this broker.
+    /// Returns the `ObjectStorage` status condition if this broker has a problem with object storage, and
+    /// `None` otherwise.
     fn condition(&self) -> Option<BrokerCondition>;
 
     /// Returns the topic in another cluster that a restored topic gets its first records from.
@@ -22,7 +23,8 @@ pub trait ObjectStorage: Any + Send + Sync {
     /// Returns whether the cluster is a disposable copy of another cluster (`--copy-of`).
     fn is_copy(&self) -> bool;
 
-    /// Deletes the objects that a disposable copy wrote. Call this after the broker has stopped.
+    /// Deletes the objects that a disposable cluster (`--copy-of`) wrote to the bucket. Call this after the
+    /// broker has stopped.
     fn delete_copy(&self) -> BoxFuture<'_, ()>;
 }
 

@@ -81,7 +81,7 @@ pub struct Fetcher {
     /// Partitions (by their number in the session) whose next fetch waits for the follower replication
     /// throttle.
     held: HashSet<u32>,
-    /// Woken when a flush completes.
+    /// Wakes the fetcher when a partition's log has been flushed to disk.
     flushed: Arc<Waiter>,
 }
 

@@ -28,7 +28,7 @@ impl Frames {
         }
     }
 
-    /// Reads the next frame. Its memory is reused once it is dropped.
+    /// Reads the next frame. The reader reuses a frame's memory after the caller has dropped the frame.
     ///
     /// # Errors
     /// `UnexpectedEof` if the peer closed the connection, or `InvalidData` if the length exceeds the limit.
@@ -98,8 +98,8 @@ mod tests {
                 frames.put_u32(u32::try_from(frame.len()).unwrap());
                 frames.put_slice(frame);
             }
-            // Send the first bytes and the last byte one at a time: the reader must not wait for more than
-            // will come.
+            // Send the first 20 bytes and the last byte one at a time, to check that the reader never waits
+            // for more bytes than a frame is missing.
             let (first, rest) = frames.split_at(20);
             let (middle, last) = rest.split_at(rest.len() - 1);
             for byte in first {
@@ -107,7 +107,8 @@ mod tests {
                 tokio::task::yield_now().await;
             }
             write_plain(&one, middle).await;
-            // The paused clock advances only once the reader has consumed everything and is waiting.
+            // Let the reader consume everything sent so far. Tokio's clock is paused, so this sleep ends only
+            // when the reader is waiting for more.
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
             write_plain(&one, last).await;
             write(&one, &["ab".into(), "cdef".into()]).await.unwrap();

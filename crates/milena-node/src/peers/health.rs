@@ -65,9 +65,11 @@ pub struct Health {
 #[derive(Clone, Debug, Default)]
 struct BrokerHealth {
     lease: Lease,
-    /// When the Lease expired. `None` while it is renewed, or if it never was.
+    /// When this broker saw the other broker's Lease expire. `None` if the Lease is valid, or was never seen
+    /// valid.
     expired_at: Option<Instant>,
-    /// When the broker ended or refused a connection, if it has not been reached since.
+    /// When the other broker closed or refused a connection. Cleared when a connection to or from it
+    /// succeeds.
     hung_up: Option<Disconnect>,
     /// Whether the broker's connection closed and its port refuses connections. Cleared when it reconnects.
     has_no_process: bool,
@@ -108,7 +110,7 @@ enum Death {
 #[derive(Clone, Copy, Debug, Default)]
 struct Activity {
     silent_rounds: u32,
-    /// Whether the follower has sent at least one frame on a replication session that it has not closed.
+    /// Whether the follower has sent at least one frame and has not closed its replication session since.
     once: bool,
 }
 
@@ -116,7 +118,8 @@ struct Activity {
 #[derive(Clone, Copy, Debug)]
 struct Silence {
     rounds: u32,
-    /// The same limit in milliseconds. A silent follower that lags by more than this is removed from the ISR.
+    /// How long a follower may send nothing, in milliseconds. A silent follower that lags by more than this
+    /// is removed from the ISR.
     patience_ms: i64,
 }
 
@@ -305,8 +308,8 @@ impl BrokerHealth {
         };
     }
 
-    /// Once the dead broker leads no partition, shortens the wait for the operator to remove it from the ISRs
-    /// to `POST_ELECTION_GRACE`.
+    /// Gives the operator only `POST_ELECTION_GRACE` more to remove a dead broker from the ISRs, once that
+    /// broker no longer leads any partition.
     fn shorten_grace_after_elections(&mut self, broker: i32, image: &ClusterImage, now: Instant) {
         let soon = now + POST_ELECTION_GRACE;
         if matches!(self.death, Some(Death::LeftToOperator(until)) if until > soon)

@@ -18,7 +18,8 @@ const PIECE_LEN: usize = 64 * 1024;
 /// Size of the largest buffer or Zstandard context that a thread keeps for reuse, in bytes. Equals LZ4's
 /// largest block size.
 const MAX_CACHED_BYTES: usize = 4 << 20;
-/// Replaces `MAX_CACHED_BYTES` in a process with a memory limit, which may have many threads.
+/// A lower `MAX_CACHED_BYTES` for a process with a memory limit, because each of its many threads keeps its
+/// own buffers.
 const MAX_CACHED_BYTES_IF_LIMITED: usize = 256 << 10;
 /// Base-2 logarithm of the largest accepted Zstandard window. `zstd -22` uses this size.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
@@ -61,9 +62,10 @@ pub(super) enum StreamError {
 /// Selects which size is checked against the per-batch memory limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MemoryCheck {
-    /// No check. Batches in a log must be readable at any size, because a failure would look like corruption.
+    /// No memory limit applies. Batches that are already in a log must be readable at any size, because a
+    /// failure to read them would look like corruption.
     Unchecked,
-    /// Checks the memory that the decoder holds at one time.
+    /// Checks the memory that the decoder holds at one time against the per-batch memory limit.
     Decoder,
     /// Checks the total decompressed size against the per-batch memory limit. Used for batches whose records
     /// must later be in memory all at once.
@@ -71,8 +73,8 @@ pub(crate) enum MemoryCheck {
 }
 
 impl MemoryCheck {
-    /// Checks the limit, then waits until the decoder may hold `held` bytes. `total` is the number of bytes
-    /// decompressed so far.
+    /// Checks the per-batch memory limit, then waits until `held` bytes of memory are available for the
+    /// decoder. `total` is the number of bytes decompressed so far.
     fn claim(self, claim: &Claim, held: usize, total: usize) -> Result<(), StreamError> {
         let checked = match self {
             MemoryCheck::Unchecked => 0,
@@ -115,7 +117,7 @@ pub(crate) struct Decompressor<'a> {
     plain: &'a [u8],
     /// Length of the current piece of output, if the input is compressed.
     len: usize,
-    /// Number of output bytes that remain before the limit.
+    /// Number of bytes that may still be decompressed before the output exceeds `limit`.
     left: usize,
     limit: usize,
     cache: DecoderCache,
@@ -252,7 +254,7 @@ impl Drop for Decompressor<'_> {
             cache.piece = Vec::new();
         }
         cache.zstd = cache.zstd.filter(|context| context.sizeof() <= most);
-        // This fails only while the thread is exiting, when there is nothing to reuse.
+        // Ignore the error: the thread-local cache is unavailable only while the thread is exiting.
         let _ = DECODER_CACHE.try_with(|place| place.set(cache));
     }
 }

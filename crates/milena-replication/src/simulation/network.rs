@@ -39,7 +39,8 @@ pub enum Message {
         answer: LeaderResponse,
         records: Vec<Record>,
     },
-    /// The delay between a leader accepting a fetch and reading the records for the response.
+    /// A leader reads the records for a fetch that it accepted earlier. This step is a message so that the
+    /// simulation can delay it.
     ReadRecords {
         partition: usize,
         leader: usize,

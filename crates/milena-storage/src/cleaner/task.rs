@@ -76,8 +76,8 @@ impl CleanTask {
             for source in &self.sources {
                 discard(&self.shared.dir, source.base_offset)?;
             }
-            // Check first whether the log was closed or deleted during the run. An I/O error from its missing
-            // files must not be treated as a disk failure.
+            // Check first whether the log was closed or deleted during compaction. An I/O error from its
+            // missing files must not be treated as a disk failure.
             self.shared.check_writable()?;
             if error.is_failed_disk() {
                 self.shared.poison(error);

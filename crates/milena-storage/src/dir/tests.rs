@@ -153,7 +153,8 @@ fn high_watermark_is_trusted_only_while_the_log_is_intact() {
     first.write_high_watermarks([(&tp, 8)].into_iter()).unwrap();
     drop((log, first));
 
-    // Killed without a reboot. The log is then truncated and appended to again.
+    // Restart as if the broker had been killed without a reboot. Then truncate the log and append to it
+    // again.
     let second = open(dir.path());
     assert_eq!((second.open_mode(), second.high_watermark(&tp)), (OpenMode::SameBoot, 8));
     let mut log = second.open_log(&tp, config.clone(), 0).unwrap().0;
@@ -169,8 +170,8 @@ fn high_watermark_is_trusted_only_while_the_log_is_intact() {
     assert_eq!((third.open_mode(), third.high_watermark(&tp)), (OpenMode::SameBoot, 5));
     drop(third);
 
-    // After a failed sync, startup drops the checkpointed high watermark, and later startups do not get it
-    // back.
+    // After a failed sync, the next startup resets the checkpointed high watermark to 0, and it stays 0 in
+    // later startups.
     sync_failed::note(dir.path());
     let fourth = open(dir.path());
     assert_eq!((fourth.open_mode(), fourth.high_watermark(&tp)), (OpenMode::Recover, 0));
@@ -282,8 +283,8 @@ fn soft_deleted_log_is_restored_under_any_name() {
     assert_eq!((log.topic_id(), log.log_start_offset(), log.log_end_offset()), (Some(id), 4, 10));
     assert_eq!((second.high_watermark(&other), second.was_soft_deleted(&other)), (8, true));
     assert!(!second.was_soft_deleted(&tp));
-    // Once the checkpoints are rewritten, they replace the offsets that were saved when the log was
-    // soft-deleted.
+    // Once the checkpoint files are rewritten, their offsets take precedence over the offsets that were saved
+    // when the log was soft-deleted.
     second.write_log_start_offsets([(&other, 6)].into_iter()).unwrap();
     second.write_high_watermarks([(&other, 8)].into_iter()).unwrap();
     drop((log, second));

@@ -150,8 +150,8 @@ pub(super) fn last_indexed(segment: &Segment) -> Result<(u64, Option<SegmentInde
     Ok((u64::from(start), index))
 }
 
-/// Returns the last indexed position up to `limit`, and the indexes truncated there in memory only. `None`
-/// means that the indexes must be rebuilt.
+/// Returns the file position of the last index entry at or before `limit`, and the segment's indexes without
+/// the later entries. The index files are not changed. `None` means that the indexes must be rebuilt.
 fn index_up_to(segment: &Segment, limit: u64) -> Result<(u64, Option<SegmentIndex>), StorageError> {
     let (dir, base) = (segment.dir(), segment.base_offset);
     let Some(mut index) = SegmentIndex::load(dir, base, segment.size())? else { return Ok((0, None)) };
@@ -187,7 +187,7 @@ struct PassResult {
     rebuilt: bool,
     /// The leader epochs that start in the scanned range.
     epochs: Vec<EpochStart>,
-    /// The latest epoch that the checkpoint confirms.
+    /// The latest leader epoch on which a batch and the leader epoch checkpoint agree.
     confirmed: i32,
     next_offset: i64,
     /// Position up to which the segment is valid.
@@ -269,7 +269,7 @@ impl Pass<'_> {
         if result.bad.is_some() {
             truncate_file(segment, result.good)?;
         }
-        // If the segment was truncated after a scan from its start, replace its index files. They may have
+        // If the whole segment was scanned and then truncated, rewrite its index files, because they may have
         // entries for the removed batches.
         self.apply_index(result.index, result.rebuilt || result.bad.is_some() && self.start == 0)?;
         let verified_bytes = match self.depth {

@@ -85,7 +85,7 @@ struct Model {
     open: BTreeMap<i64, (usize, i64)>,
     ended: Vec<Span>,
     sequences: BTreeMap<i64, i32>,
-    /// For each offset, the time by which it had been compacted.
+    /// For each offset, the time of the first compaction that covered it, in milliseconds.
     cleaned_at: BTreeMap<i64, i64>,
     /// Offset from which all records must be unchanged, because no cleaner run was allowed to compact that
     /// far.
@@ -167,8 +167,8 @@ impl Model {
         let limits = CleanerLimits { map_bytes: keys * SLOT, map_load_percent: 90, io_bytes: 100 };
         let cleaned = match task.run(&limits, &()) {
             Ok(cleaned) => cleaned,
-            // The cleaner stops if a transaction's marker is not below the high watermark, which requires
-            // `behind > 0`.
+            // The cleaner stops if a transaction's marker is not below the high watermark. That is possible
+            // only if the high watermark is behind the log end.
             Err(StorageError::CleaningStopped { reason, .. }) => {
                 assert!(behind > 0, "{reason}");
                 return;

@@ -55,11 +55,11 @@ fn clean_shutdown_does_not_rewrite_an_idle_log() {
         let point = log.close_clean().unwrap();
         let before = names(dir.path());
         let (mut log, _) = open(dir.path(), &config, start(OpenMode::Clean, point, 0));
-        // Remove the files, so that a rewrite would be visible.
+        // Delete the index files, so that the test can see whether the shutdown writes them again.
         index_files(dir.path()).iter().for_each(|file| fs::remove_file(file).unwrap());
         log.close_clean().unwrap();
         assert_eq!(names(dir.path()).len(), before.len() - 2, "{records} records");
-        // The next shutdown re-creates the missing files.
+        // If the index files are missing when the log is opened, the next shutdown re-creates them.
         let (mut log, _) = open(dir.path(), &config, start(OpenMode::Clean, point, 0));
         log.close_clean().unwrap();
         assert_eq!(names(dir.path()), before, "{records} records");

@@ -26,9 +26,9 @@ pub enum BindingState {
     /// The operator has not checked yet whether the ClusterRoleBinding exists.
     #[default]
     Unknown,
-    /// The binding exists, or the operator may not create it.
+    /// The ClusterRoleBinding exists, or the operator lacks permission to create it.
     Settled,
-    /// The binding does not exist.
+    /// The ClusterRoleBinding does not exist.
     Absent,
 }
 
@@ -110,16 +110,17 @@ pub async fn unbind(context: &Context, namespace: &str, cluster: &str, saved: &m
         Err(error) => Err(error),
     };
     match result {
-        // An operator that may not read bindings cannot have created one.
+        // A denied request counts as absent: an operator without permission to read ClusterRoleBindings
+        // cannot have created one.
         Ok(()) | Err(Error::NotFound | Error::Refused(_)) => *saved = BindingState::Absent,
         Err(error) => {
-            tracing::debug!(name, %error, "failed to revoke a ClusterRoleBinding; retrying")
+            tracing::debug!(name, %error, "failed to revoke the brokers' ClusterRoleBinding; retrying")
         }
     }
 }
 
-/// Removes all subjects from a binding, and deletes it if permitted. The chart does not permit that, because
-/// it would allow deleting any ClusterRoleBinding.
+/// Removes all subjects from a ClusterRoleBinding, and deletes it if permitted. The Helm chart does not grant
+/// the `delete` permission, because it would apply to every ClusterRoleBinding.
 async fn revoke(api: &Api<ClusterRoleBinding>, binding: &ClusterRoleBinding) -> Result<(), Error> {
     if binding.subjects.iter().flatten().next().is_none() {
         return Ok(());
@@ -143,7 +144,7 @@ pub async fn revoke_orphaned_bindings(context: Context) {
     }
     let api: Api<ClusterRoleBinding> = Api::all(context.client.clone());
     let ours = ListParams::default().labels(&format!("{}={MANAGER}", names::MANAGED_BY));
-    // An operator that may not read bindings cannot have created one.
+    // Ignore errors: an operator without permission to read ClusterRoleBindings cannot have created one.
     let Ok(found) = with_timeout(api.list(&ours)).await else { return };
     for binding in found {
         let name = binding.name_any();

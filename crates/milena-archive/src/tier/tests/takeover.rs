@@ -1,4 +1,5 @@
-//! Two copies of a partition write in the same leader epoch, and the second copy then takes the prefix over.
+//! Two clusters each have a copy of a partition and write to it in the same leader epoch. The second cluster
+//! then takes over the bucket prefix.
 
 use std::sync::Arc;
 
@@ -11,7 +12,8 @@ use crate::{
     tier::{LocalLog as _, Policy, TierError},
 };
 
-/// A token store that recognizes only the ownership tokens that its process has written.
+/// A store for the tokens that prove ownership of a bucket prefix. It persists nothing, so it recognizes only
+/// the tokens that this process has written.
 struct Volatile;
 
 impl TokenStore for Volatile {
@@ -34,7 +36,8 @@ impl TokenStore for Volatile {
     }
 }
 
-/// Takes the prefix with a leader that has one record for each byte: the first in epoch 0, and the others in epoch 1.
+/// Acquires ownership of the bucket prefix and returns a leader. Its log has one record for each byte of
+/// `records`: the first in leader epoch 0, and the others in epoch 1.
 async fn take_prefix(bucket: &Bucket, records: &str, policy: &Policy) -> Arc<Node> {
     let ownership = Arc::new(Ownership::new(bucket.clone(), Box::new(Volatile), Renewal::BeforeWrites));
     ownership.acquire(Some(Uuid::new_v4())).await.unwrap();

@@ -116,8 +116,8 @@ impl Store {
     /// after the controller has run.
     ///
     /// The leader epoch is never lower than the epoch on disk. The newly adopted topics in `new` get exactly
-    /// the epoch on disk, which is safe because no client has seen them yet. If Kafka later runs on these
-    /// directories again, its next epoch is then higher than Milena's.
+    /// the epoch on disk, which is safe because no client has seen them yet. Keeping their epoch low ensures
+    /// that Kafka's next epoch is higher than Milena's if Kafka later runs on these directories again.
     pub fn pin(
         &mut self,
         adoption: &Adoption,
@@ -172,13 +172,13 @@ fn led_by(me: Member, leader_epoch: i32, before: &PartitionState) -> PartitionSt
 }
 
 impl AdoptedTopic {
-    /// Formats the config for logs.
+    /// Formats the topic's config as `key=value` pairs for log messages.
     fn settings(&self) -> String {
         let all = self.config.iter().map(|(name, value)| format!("{name}={}", value.as_str()));
         all.collect::<Vec<String>>().join(" ")
     }
 
-    /// Returns the number of partitions that clients see.
+    /// Returns the topic's partition count, which is its highest partition index plus 1.
     fn count(&self) -> i32 {
         self.partitions.keys().next_back().map_or(1, |last| last.saturating_add(1))
     }

@@ -17,8 +17,8 @@ impl Store {
         let is_restored = topic.earlier.is_some();
         let (id, object_name) = self.add(topic)?;
         if let Err(error) = self.decide() {
-            // The partitions could not be stored, so remove the new KafkaTopic again. A topic without
-            // partitions is unusable.
+            // Roll back the new KafkaTopic, because its partitions could not be stored and it is unusable
+            // without them.
             if is_restored {
                 self.remove(&object_name)?;
             } else {
@@ -133,7 +133,8 @@ impl Store {
         self.publish_purged();
     }
 
-    /// Clears the list of pending permanent deletions once the controller has recorded them.
+    /// Clears the list of topics that wait to be deleted permanently. Call this after the controller has
+    /// recorded their deletion.
     pub(super) fn forget_purged(&mut self) {
         if !std::mem::take(&mut self.purged.0).is_empty() {
             self.publish_purged();

@@ -3,8 +3,8 @@
 //!
 //! A leaving member becomes a *vacancy*: it is *away*, like a static member, and keeps its target assignment.
 //! A new member does not bump the group epoch. It takes the target of an away member with the same
-//! subscription, or waits without partitions as a *spare* until there is one. If either outlasts the grace
-//! period, partitions are reassigned as usual.
+//! subscription, or waits without partitions as a *spare* until such a member leaves. If a vacancy or a spare
+//! outlasts the grace period, partitions are reassigned as usual.
 //!
 //! This module only transfers targets. `reconcile` ensures that a partition has a single owner.
 
@@ -26,7 +26,7 @@ use crate::groups::log::{ConsumerRecord, CurrentAssignment, MemberMetadata, Memb
 /// assignor run removes it.
 const SPARE_MARK: Uuid = Uuid::nil();
 
-/// Returns whether one member can replace the other.
+/// Returns whether one member can take over the other's partitions in a rolling restart.
 fn is_interchangeable(one: &MemberMetadata, other: &MemberMetadata) -> bool {
     one.subscription == other.subscription
         && one.assignor == other.assignor
@@ -81,8 +81,9 @@ impl<R> Group<R> {
         }
         let mut records = Vec::new();
         if self.is_spare(id) {
-            // The leaving member was waiting to replace another. If an assignment is outstanding, the
-            // assignor may give it partitions, so remove it with an epoch bump as usual.
+            // The leaving member was waiting to replace another. If the group's next target assignment is not
+            // computed yet, the assignor may give this member partitions, so remove it with a group epoch
+            // bump as usual.
             if self.state.epoch() != self.state.target_epoch() {
                 return false;
             }
@@ -93,9 +94,8 @@ impl<R> Group<R> {
             let mut spares = others.filter(|(other, _)| self.is_spare(other));
             let has_successor =
                 spares.any(|(_, spare)| is_interchangeable(&spare.metadata, &member.metadata));
-            // A new member that waits to replace this one picks up the assignment only with its next
-            // heartbeat. If there is such a member, reserve the assignment for at least 2 heartbeat
-            // intervals.
+            // If a new member is waiting to replace the leaving member, reserve the assignment for at least 2
+            // heartbeat intervals, because the new member picks it up only with its next heartbeat.
             let to_learn_ms = cx.config.timeouts(&self.group_id).heartbeat_interval_ms;
             let least_ms = if has_successor { i64::from(to_learn_ms).saturating_mul(2) } else { 0 };
             let wait_ms = grace_ms.saturating_sub(silent_ms).max(least_ms);
@@ -165,7 +165,8 @@ impl<R> Group<R> {
         }
     }
 
-    /// Gives a waiting member the target assignment of the matching member that left longest ago.
+    /// If the new member `id` is waiting to replace another, gives it the target assignment of a departed
+    /// member with the same subscription. Prefers the member that left longest ago.
     pub(super) fn offer_vacancy(
         &mut self,
         id: &Arc<str>,
@@ -178,8 +179,8 @@ impl<R> Group<R> {
         });
         let until_ms = |id: &Arc<str>| self.deadlines.get(id).map(|deadlines| deadlines.session_ms);
         let Some(gone) = fitting.map(|(id, _)| id).min_by_key(|id| until_ms(id)).cloned() else { return };
-        // `UnreleasedPartitions` makes the member pick up its new target assignment although the epoch is
-        // unchanged.
+        // The group epoch does not change, so the member would not notice its new target assignment. The
+        // state `UnreleasedPartitions` makes it reconcile anyway.
         let current = CurrentAssignment { state: MemberState::UnreleasedPartitions, ..spare.current.clone() };
         let target = self.state.target(&gone);
         self.delete_member(&gone, records);

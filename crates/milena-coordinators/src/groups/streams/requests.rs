@@ -197,7 +197,7 @@ pub struct Heartbeat {
     pub status: Vec<Status>,
     /// The member's assignment, or `None` if it is unchanged.
     pub tasks: Option<Tasks>,
-    /// The topology epoch for which the member must send a description.
+    /// If set, the member must upload a description of its topology (KIP-1331) for this topology epoch.
     pub wants_description: Option<i32>,
     /// The current version of the group's interactive query endpoints.
     pub endpoints_epoch: i32,

@@ -210,8 +210,8 @@ impl Call {
             requester.carries_records.store(true, Ordering::Relaxed);
         }
         let rights = requester.rights(&node.authorizer);
-        // Other brokers are exempt from the memory budget, so that clients cannot block their transaction
-        // markers and share state.
+        // Requests from other brokers are exempt from the memory budget. Otherwise clients could fill the
+        // budget and block the brokers' requests for transaction markers and share group state.
         let is_member = requester.peer.member.get().is_some();
         let memory = if is_member { Reservation::unlimited() } else { node.request_memory.reservation() };
         Ok(Call { node: node.clone(), requester: requester.clone(), head, rights, memory })

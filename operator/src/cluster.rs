@@ -307,7 +307,7 @@ async fn apply_all(
     let served = findings.listeners.as_ref();
     saved.next_check =
         served.map(|served| served.next_check(cluster)).into_iter().chain(saved.next_check).min();
-    // Publish the listeners before creating the pods that need them.
+    // Write the listener config to its Secret before creating the pods that need it.
     let published = listeners::publish(context, observed, cluster, served, &mut saved.listeners).await;
     let desired = build::build(cluster, roll::evictable(observed, is_suspended), served)?;
     let cannot_read_secrets = served.is_some_and(|served| served.lacks_secret_access);

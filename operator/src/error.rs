@@ -5,8 +5,8 @@ use kube::core::Status;
 /// Why an operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Another replica is, or may be, the leader. Nothing was written.
-    #[error("this replica is not the leader")]
+    /// Another operator replica is, or may be, the leader. Nothing was written.
+    #[error("this operator replica is not the leader")]
     NotLeader,
     /// The namespace is being deleted, so there is nothing to do in it.
     #[error("the namespace is being deleted")]

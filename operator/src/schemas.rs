@@ -37,10 +37,12 @@ const REGISTERED_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 const REJECTED_RETRY_INTERVAL: Duration = Duration::from_secs(15);
 /// How long the result of a namespace check is cached.
 const NAMESPACE_CHECK_TTL: Duration = Duration::from_secs(10);
-/// Delay if the registry could not be asked or did not respond.
+/// Delay before retrying a KafkaSchema, for example if the schema registry was unreachable or did not
+/// respond.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// Starts the controller. Without the CRD or the RBAC permissions, the rest of the operator keeps working.
+/// Starts the KafkaSchema controller. If the KafkaSchema CRD or the RBAC permissions for it are missing, the
+/// rest of the operator keeps working.
 pub fn start(context: &Context, clusters: &Arc<Clusters>, claimed: &NamespaceClaims, clock: Clock) {
     let (schemas, keys) = (Cache::<KafkaSchema>::watch(context), Arc::new(Cache::<ClusterKey>::default()));
     tokio::spawn(enqueue_clusters(Arc::clone(&schemas), Arc::clone(&keys)));
@@ -81,7 +83,7 @@ fn cluster_of(schema: &KafkaSchema) -> (&str, &str) {
 
 /// The next scheduled check of an unchanged schema.
 struct ScheduledCheck {
-    /// The UID and generation of the schema and of its cluster at the last check.
+    /// The UID and generation of the KafkaSchema and of its KafkaCluster when the schema was last checked.
     basis: [Generation; 2],
     due: Instant,
 }
@@ -167,7 +169,8 @@ impl Reconciler for SchemasReconciler {
                 }
             }
             match self.report(object, &outcome, registration.compatibility()).await {
-                // The schema was deleted or re-created. The watch will deliver that.
+                // These errors mean that the KafkaSchema was deleted or re-created. Ignore them, because the
+                // watch will deliver that change.
                 Ok(()) | Err(Error::NotFound | Error::Conflict | Error::Terminating) => {}
                 Err(Error::Refused(why)) => {
                     tracing::warn!(

@@ -32,7 +32,7 @@ SOURCES = ["Milena", *(pytest.param(release, marks=pytest.mark.long) for release
 
 
 def has_controller(server):
-    """Kafka 1.1 responds before it has a controller, and librdkafka would not retry."""
+    """Returns whether a controller is elected. Kafka 1.1 responds before that, and librdkafka would not retry."""
     with wire.Connection(server.bootstrap) as connection:
         return struct.unpack(">i", connection.ask(wire.METADATA, 1, struct.pack(">i", 0))[-8:-4])[0] >= 0
 

@@ -10,7 +10,7 @@ from harness.records import Record, contents, in_order
 
 
 def platformatic(bootstrap):
-    # Version 2 requires Node.js 22.
+    # Pinned to version 1, because @platformatic/kafka 2 requires Node.js 22.
     install = ("npm", "install", "--silent", "--no-fund", "--no-audit", "@platformatic/kafka@1.35.0")
     script = DRIVERS / "platformatic_driver.mjs"
     return Driver(["node", clients.built("node", (script,), install) / script.name], bootstrap)
@@ -39,7 +39,7 @@ def test_find_hanging_checks_the_partitions_that_a_broker_follows(start_broker, 
     with wire.Connection(three.addresses[sorted(replicas).index(leader)]) as connection:
         hanging = wire.batch([b"hanging"], *connection.init_producer_id(), 0, wire.TRANSACTIONAL)
         assert connection.produce(name, 0, hanging) == (0, 1)
-    # This transaction is open too, but its coordinator knows it.
+    # Open a second transaction through the coordinator. It is not hanging, so the tool must not list it.
     admin.call("transaction", id=name, topic=name, records=[Record(b"open", partition=1).wire()], offsets=[])
 
     rows = tools.transactions(three.bootstrap, "find-hanging", "--broker-id", follower, "--max-transaction-timeout", 0)

@@ -40,13 +40,13 @@ FILES = {
     "volumes": [{"name": "files", "persistentVolumeClaim": {"claimName": "files"}}],
     "volumeMounts": [{"name": "files", "mountPath": "/files"}],
 }
-# Appends numbers for as long as /files/feed is there.
+# A shell script that keeps appending consecutive numbers to /files/in while the file /files/feed exists.
 FEED = "seq 1 50 >/files/in; n=50; while sleep 0.3; do if test -e /files/feed; then seq $((n + 1)) $((n + 50)) >>/files/in; n=$((n + 50)); fi; done"
 
 
 @pytest.fixture(scope="module")
 def space(operator):
-    """A cluster that authorizes only the test's own client by default, and a volume with an input file."""
+    """A namespace with a cluster whose only super user is the test's client, and a volume with an input file."""
     if not tools.are_there():
         pytest.skip("MILENA_KAFKA_TOOLS is not set")
     connect.load_images(connect.WORKER, connect.PLUGINS)

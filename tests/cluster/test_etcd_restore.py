@@ -125,7 +125,8 @@ def test_brokers_are_stopped_and_the_restore_is_declared(three, operator):
         moved, late = change_after_backup(three, wide, moves)
         three.run("annotate", "kafkacluster", NAME, "note=after-the-backup")
     before, id = states(three), three.get("kafkatopic", "late")["metadata"]["uid"]
-    # Keep one node down at first, choosing one that runs nothing essential.
+    # Choose a node to keep down after the etcd restore. It must not run the operator leader or a kube-system
+    # pod.
     busy = operators.busy_nodes(operator)
     brokers = {pod["metadata"]["name"]: pod["spec"]["nodeName"] for pod in three.list("pods")}
     away, node = next((name, node) for name, node in brokers.items() if node not in busy)
@@ -177,7 +178,7 @@ def test_restore_without_a_missing_broker(three, operator):
     until("a RestoredWithout Event is recorded", lambda: "RestoredWithout" in {event["reason"] for event in three.events("wide")})
     three.wait_ready("kafkatopic", "wide")
     wide.check()
-    # The broker returns after all, with state that is now obsolete.
+    # Start the broker that the restore was completed without. Its state is now obsolete.
     machine.tool("start-node", node.removeprefix("node-"))
     three.wait_ready("kafkacluster", NAME)
     until("all replicas are in sync", lambda: three.get("kafkacluster", NAME)["status"]["underReplicatedPartitions"] == 0)

@@ -32,7 +32,7 @@ def members(demo):
 def members_after_a_false_lease(demo):
     """Forges the brokers' Lease annotations and checks that replication still works.
 
-    Returns the annotations in which the operator publishes the cluster's members.
+    Returns the annotations in which the operator publishes its own and the brokers' public keys.
     """
     text = f"epoch=1 port=9091 key={FALSE_KEY}"
     for broker in range(3):
@@ -53,8 +53,8 @@ def test_editor_cannot_forge_broker_membership(demo):
         until("the RoleBinding takes effect", lambda: may("tried-editor", "patch", "milena.dev/kafkatopics"))
         for resource in ("kafkapartitions", "kafkaclusters/status"):
             assert not may("tried-editor", "patch", f"milena.dev/{resource}"), resource
-        # Retry if the operator fails over meanwhile, because its new leader changes the operator's key in the
-        # list of members.
+        # Retry if the operator fails over meanwhile, because the new leader publishes its own public key,
+        # which changes the annotations that are compared.
         for _ in range(3):
             before, after = members(demo), members_after_a_false_lease(demo)
             assert after == {**known, OPERATOR: after[OPERATOR]} and FALSE_KEY not in after[OPERATOR]

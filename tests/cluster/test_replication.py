@@ -9,7 +9,7 @@ from harness.wait import until
 
 @pytest.fixture
 def writes(demo):
-    """A checker that writes to a topic with 3 replicas and evenly spread leaders."""
+    """Yields a `Checker` that produces in the background to a topic with 3 replicas and evenly spread leaders."""
     demo.apply(topic("replicated", partitions=6, replicas=3, config={"min.insync.replicas": 2}))
     demo.wait_ready("kafkatopic", "replicated")
     with Checker("replicated") as checker:
@@ -22,7 +22,7 @@ def writes(demo):
 
 
 def await_elections(demo, broker, before):
-    """Waits for a new leader epoch on each partition the broker led. It can win again if it restarted quickly."""
+    """Waits for a new leader epoch on each partition that `broker` led, even if `broker` itself is reelected."""
     led = {one: state.leader_epoch for one, state in before.items() if state.leader == broker}
     assert led
 

@@ -21,7 +21,8 @@ const PRODUCER_BYTES: usize = 128;
 pub async fn handle(call: &Call, request: DescribeProducersRequest) -> DescribeProducersResponse {
     let (read, kind) = (AclOperation::Read, AclResourceType::Topic);
     call.prefetch_permissions(read, kind, request.topics.iter().map(|topic| topic.name.as_str())).await;
-    // If the metadata refresh fails, the client gets UNKNOWN_TOPIC_OR_PARTITION and retries.
+    // Ignore a failed metadata refresh. For a partition that is still unknown, the client gets
+    // UNKNOWN_TOPIC_OR_PARTITION and retries.
     let _ = call
         .node
         .catch_up_unless(|image| {

@@ -376,7 +376,8 @@ impl Copy {
         };
         let first = Batch::parse(&bytes)?.header.base_offset;
         if first < at && self.log.size_in_bytes() == 0 {
-            // The log start offset lies within a batch, which is copied whole.
+            // The source's log start offset lies within a batch. Batches are copied whole, so the destination
+            // log must start at that batch's base offset.
             self.log.truncate_fully_and_start_at(first, clock::now_ms())?;
         }
         match self.log.append_as_follower(&bytes, clock::now_ms())? {

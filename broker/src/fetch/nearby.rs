@@ -53,8 +53,8 @@ pub struct Nearby {
     /// from its IP address. Such a consumer may ignore redirects to a follower.
     unasked: Option<Arc<Peer>>,
     /// Whether the consumer opted in to follower fetching as Kafka requires: both `client.rack` and
-    /// `replica.selector.class` are set. A consumer that did not opt in is redirected only to a follower that
-    /// serves it as well as the leader would.
+    /// `replica.selector.class` are set. A consumer that did not opt in is redirected only to a follower
+    /// whose broker advertises the `NEARBY_READS` feature.
     is_chosen: bool,
     library: Library,
 }
@@ -136,7 +136,8 @@ impl Nearby {
         if self.is_chosen { Ok(()) } else { replica.check_in_sync() }
     }
 
-    /// Counts bytes that the consumer read in its own zone.
+    /// Adds `bytes` to the replica's count of same-zone fetch traffic, if this broker is in the consumer's
+    /// zone.
     pub(super) fn count(&self, replica: &Partition, bytes: usize) {
         if self.is_here && bytes > 0 {
             replica.traffic.count_fetched_nearby(bytes);

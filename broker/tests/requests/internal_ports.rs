@@ -46,7 +46,8 @@ fn frame(body: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Builds the messages of a caught-up follower that then announces a new leader.
+/// Builds forged replication messages, in which `follower` claims to have caught up and then announces a new
+/// leader.
 fn follower_leaves(partition: &PartitionInfo, follower: i32) -> Vec<u8> {
     let mut hello = Vec::new();
     hello.put_i16(0x4d49);
@@ -153,7 +154,8 @@ fn idle_connections_do_not_block_probes() {
     assert!(hear(port, probe).starts_with(b"HTTP/1.1 200"));
 }
 
-/// Returns whether an unknown key is accepted as a broker's.
+/// Returns whether `port` accepts a connection that claims to be from a broker but uses a newly generated
+/// key.
 async fn admitted(port: u16) -> bool {
     let connector = tokio_rustls::TlsConnector::from(Tls::new(&KeyPair::generate().unwrap()).unwrap().client);
     let tcp = tokio::net::TcpStream::connect(("127.0.0.1", port)).await.unwrap();

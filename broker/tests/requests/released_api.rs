@@ -35,7 +35,8 @@ fn former_names() {
     let _ = milena_node::coordinators::Coordinators::pass_on_through;
 }
 
-/// Variants can be imported through a re-export, but not through a type alias.
+/// Checks that the former names of enums are re-exports, because variants cannot be imported through a type
+/// alias.
 #[allow(unused_imports)]
 mod variants {
     use milena_admin::{MirrorOrder::*, Place::*};

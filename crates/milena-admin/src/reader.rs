@@ -64,7 +64,7 @@ pub enum Start {
     Offset(i64),
     /// The first record with at least this timestamp, in milliseconds since the Unix epoch.
     Time(i64),
-    /// This many offsets before the end.
+    /// The given number of offsets before the end of the partition.
     Last(i64),
 }
 

@@ -78,7 +78,8 @@ impl Reporter {
         });
     }
 
-    /// Removes completed deletions from the Lease's list of topics to delete permanently.
+    /// Updates the Lease's list of topics to delete permanently: removes each topic whose deletion has
+    /// completed, which is when `is_leaving` returns false.
     pub fn forget_deletions(&self, is_leaving: impl Fn(Uuid, Uuid) -> bool) {
         self.0.send_if_modified(|report| {
             let before = report.deleted_for_good.0.len();
@@ -163,12 +164,13 @@ impl Registration {
         self.to_send.store(bytes, Ordering::Relaxed);
     }
 
-    /// Reports the state of this broker's bucket access.
+    /// Reports in the Lease the state of this broker's access to object storage.
     pub fn report_object_storage(&self, state: String) {
         self.report.send_if_modified(|report| report.object_storage.replace(state.clone()) != Some(state));
     }
 
-    /// Publishes in the Lease this broker's tokens that prove the cluster's ownership of its bucket prefix.
+    /// Publishes this broker's owner tokens in the Lease. The tokens prove that the cluster owns its bucket
+    /// prefix.
     pub fn share_owner_tokens(&self, tokens: Vec<Uuid>) {
         self.report
             .send_if_modified(|report| std::mem::replace(&mut report.owner_tokens, tokens.clone()) != tokens);
@@ -222,13 +224,14 @@ struct LeaseRenewer {
     dirs: Vec<Arc<LogDir>>,
     found: StartupEvidence,
     states: watch::Sender<Registered>,
-    /// The Lease as this incarnation last wrote it.
+    /// The Lease as this process last wrote it.
     held: Option<Lease>,
     /// The Lease annotations that this process last wrote successfully. Unlike `held`, this field is not
     /// cleared when a write fails.
     written: BTreeMap<String, String>,
     patience: WriteTimeout,
-    /// The Lease as written by a process that superseded this one, and when that version was first seen.
+    /// Set if a newer process has taken over this broker's Lease: the Lease as that process wrote it, and
+    /// when this process first saw that version.
     rival: Option<(Lease, Instant)>,
     outage: Outage,
     forbidden: Forbidden,
@@ -289,8 +292,8 @@ impl LeaseRenewer {
                 () = until_write_delays_shutdown(&mut stops) => Err(Failure::Timeout),
             };
             let took = if done.is_ok() { began.elapsed() } else { Duration::ZERO };
-            // Pause after two slow renewals in a row. Otherwise a renewal would always be in flight, and the
-            // operator's writes to this Lease would always conflict.
+            // Pause after two slow Lease renewals in a row. Otherwise a renewal would always be in flight,
+            // and the operator's writes to this Lease would always conflict with it.
             let slow = took.min(std::mem::replace(&mut last_took, took));
             if slow >= ATTEMPT_TIMEOUT {
                 ticks.reset_after(slow + RENEW_INTERVAL);
@@ -422,8 +425,9 @@ impl LeaseRenewer {
     async fn replace(&mut self, before: Lease, epoch: i32, report: &LeaseReport) -> Result<(), Failure> {
         let mut lease = self.life.renewed(before.clone(), epoch, report, Timestamp::now());
         record::label_renewal(&mut lease, &before, &self.written);
-        // Add the `log-mark` annotation only after deciding whether this write is a plain renewal. The
-        // annotation changes often, and other brokers need not be notified of that.
+        // Add the `log-mark` annotation only after `label_renewal` has decided whether this write is a plain
+        // renewal, which other brokers are not notified of. The annotation changes often, and they do not
+        // need it.
         let lease = marked(lease, &self.dirs);
         let written =
             self.patience.wait_for(self.leases.replace(&self.life.place.pod, &parameters(), &lease)).await;
@@ -477,7 +481,7 @@ impl LeaseRenewer {
             Ok(Err(error)) => {
                 warn!(%error, "failed to release the Lease; leaving it to expire");
                 if !matches!(api_error::Failure::from(error), api_error::Failure::Unknown(_)) {
-                    // The release certainly failed, so this process still holds the Lease. The next start
+                    // Releasing the Lease certainly failed, so this process still holds it. The next start
                     // then needs the witness files to verify the data, so write the log end offsets to them
                     // again.
                     self.dirs.iter().for_each(|dir| dir.start_witness(false));

@@ -136,7 +136,7 @@ impl Session {
         self.deleted.get(|| cluster.deleted_topics()).await
     }
 
-    /// Invalidates the caches after a change.
+    /// Invalidates the session's cached responses after the user has changed something in the cluster.
     pub async fn forget(&self) {
         self.topics.forget().await;
         self.health.forget().await;

@@ -22,7 +22,7 @@ pub(crate) enum Key<'a> {
     Mode(&'a str),
     /// Soft-deletes the versions of a subject up to the version in the value.
     DeleteSubject(&'a str),
-    /// Removes soft-deleted versions.
+    /// Permanently removes a subject's soft-deleted versions.
     ClearSubject(&'a str),
     Context(&'a str),
     /// The key of a NOOP record. Milena stores the highest schema IDs ever assigned in its value, because

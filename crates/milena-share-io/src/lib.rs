@@ -154,7 +154,8 @@ impl Queues {
         });
     }
 
-    /// Updates the gauges.
+    /// Updates the gauges for share sessions, queues, in-flight records and records that await a dead-letter
+    /// write.
     pub fn refresh_metrics(&self) {
         let queues: Vec<_> = self.queues.lock().values().cloned().collect();
         let (mut in_flight, mut waiting) = (0, 0);

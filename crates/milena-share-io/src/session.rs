@@ -89,7 +89,7 @@ pub enum FetchAttempt {
     /// The records read were aborted, deleted or acquired by another consumer. Try again, because more may
     /// follow.
     Again,
-    /// Nothing is available until the session is [woken](Session::woken).
+    /// No records are available. Try again after [`Session::woken`] completes.
     Wait,
 }
 
@@ -213,8 +213,8 @@ impl Session {
         let entries = &mut self.state.lock().entries;
         let mut most = None;
         for id in added {
-            // Counting the hosted partitions visits every replica, so check the limit only for large
-            // sessions.
+            // Counting the partitions that this broker hosts visits every replica, so compute the session's
+            // partition limit only if the session is large.
             if entries.len() >= MAX_UNHOSTED_PARTITIONS
                 && entries.len()
                     >= *most.get_or_insert_with(|| MAX_UNHOSTED_PARTITIONS + view.hosted.counts().0)
@@ -329,7 +329,8 @@ impl Session {
         }
     }
 
-    /// Returns the session's handle to a partition's queue, and joins a new queue if necessary.
+    /// Returns the session's handle to the group's queue for a partition. Joins the queue if the session has
+    /// no usable handle.
     fn handle<'a>(
         &self,
         queues: &Arc<Queues>,

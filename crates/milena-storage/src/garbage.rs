@@ -56,7 +56,7 @@ impl Garbage {
         self.segments = self.segments.saturating_add(1);
     }
 
-    /// Returns the number of deleted segments and `.cut` files.
+    /// Returns the number of deleted segments. Each `.cut` file (data that recovery truncated) counts as one.
     pub fn segments(&self) -> usize {
         self.segments
     }
@@ -81,7 +81,8 @@ impl Garbage {
         Ok(())
     }
 
-    /// Retires a segment and tracks its open file, so that the file is not shrunk while it is being read.
+    /// Marks a segment as removed and tracks its open file, so that the file is not shrunk while it is being
+    /// read.
     pub(crate) fn track_readers(&mut self, segment: &Segment) {
         self.open.extend(segment.retire());
     }
@@ -156,7 +157,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let segment = segment(dir.path());
         let reader = segment.file().unwrap();
-        // Closing an idle file does not affect existing readers.
+        // The segment closes its own handle, as it does when idle. `reader` keeps the file open.
         segment.close_file();
         garbage(dir.path(), &segment).remove().unwrap();
         assert_eq!(dir.path().read_dir().unwrap().count(), 0);
@@ -167,8 +168,8 @@ mod tests {
     fn file_without_readers_is_freed_in_steps() {
         let dir = tempfile::tempdir().unwrap();
         let segment = segment(dir.path());
-        // Open the file separately, so that it does not count as a reader. The descriptor still shows the
-        // file's size after the file is deleted.
+        // Open the file directly instead of through the segment, so that `Garbage` does not see a reader. The
+        // descriptor still shows the file's size after the file is deleted.
         let witness = File::open(dir.path().join(file_name(0, "log"))).unwrap();
         garbage(dir.path(), &segment).remove().unwrap();
         assert!(witness.metadata().unwrap().len() <= STEP);

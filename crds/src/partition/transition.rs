@@ -6,7 +6,8 @@ use super::{Generation, Member, PartitionState, reassign};
 /// The error for a transition that is not allowed in the current state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransitionError {
-    /// Replicas or in-sync replicas are missing, repeated or unknown.
+    /// The resulting state would be invalid: its replica list or ISR has missing, repeated or unknown
+    /// brokers.
     #[error("the resulting state is invalid: {0}")]
     Invalid(&'static str),
     /// The broker is in neither ISR nor ELR, so it cannot be elected.
@@ -20,7 +21,7 @@ pub enum TransitionError {
     LeaderEpoch {
         /// The state's leader epoch.
         current: i32,
-        /// The leader epoch in which the change was requested.
+        /// The leader epoch of the leader that requested the change.
         claimed: i32,
     },
     /// A recovery election cannot elect the broker, because its disk is not the disk in its ISR or ELR entry,

@@ -120,7 +120,8 @@ pub(super) const fn long(min: i64) -> SettingType {
     SettingType::Long(Range::new(min, LONG))
 }
 
-/// Returns a synonym that has the same unit as the topic or group config.
+/// Returns a [`Synonym`] for the broker config `name`, which has the same unit as the topic or group config
+/// whose default it supplies.
 pub(super) const fn same(name: &'static str) -> Synonym {
     Synonym { name, unit: 1 }
 }

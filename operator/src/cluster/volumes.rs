@@ -48,7 +48,7 @@ pub struct Outcome {
     pub notes: Vec<FalseCondition>,
     /// Brokers that must restart for their file systems to grow, and since when they have been waiting.
     pub to_restart: BTreeMap<i32, Timestamp>,
-    /// Whether a change is in progress, which requires polling.
+    /// Whether a storage change is in progress, in which case the operator must poll the PVCs.
     pub in_progress: bool,
 }
 
@@ -77,7 +77,7 @@ pub async fn step(
         let survey = PoolClaims::of(pool, template.as_ref(), &found, Timestamp::now());
         let refused = resize(context, &api, pool, &survey).await?;
         if let Some((live, template)) = live.zip(template) {
-            // The requested volume size can be lowered again as long as the volumes have not reached it.
+            // The user may undo a size increase as long as the volumes have not grown to the template's size.
             let is_reached = survey.have_template_size || !stateful_sets::is_observed(live);
             let is_smaller = quantity::bytes(&pool.storage.size.0) < template.bytes();
             if is_smaller && is_reached {

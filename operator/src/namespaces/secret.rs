@@ -1,8 +1,9 @@
-//! Maintains a user's Secret in the application's namespace, with the delegate's credentials and the
-//! connection settings.
+//! Maintains a user's Secret in the application's namespace. The Secret holds the connection settings and the
+//! credentials of the user's delegate, which is the KafkaUser that the operator maintains for it in the
+//! cluster's namespace.
 //!
-//! That namespace owns the password. If the user provides a password or edits the Secret, it is copied to the
-//! delegate's Secret.
+//! The application's namespace owns the password. If the user provides a password or edits the Secret, the
+//! password is copied to the delegate's Secret.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Mutex};
@@ -49,7 +50,8 @@ const PASSWORD_POLL_INTERVAL: Duration = Duration::from_secs(300);
 pub struct SecretRequest {
     /// The KafkaUser in the application's namespace that the Secret is for.
     pub original: Arc<KafkaUser>,
-    /// The name of the delegate's Secret, if it has one.
+    /// The name of the Secret of the user's delegate (its KafkaUser in the cluster's namespace), if there is
+    /// one.
     pub source: Option<String>,
     /// The connection settings.
     pub settings: Settings,
@@ -96,7 +98,7 @@ impl Drop for AbortOnDrop {
 }
 
 impl UserSecrets {
-    /// Starts with no tracked Secrets and no watches.
+    /// Creates a tracker that has no Secrets and no watches yet.
     pub fn new(delegate_cache: Arc<DelegateCache>) -> Self {
         Self { delegate_cache, entries: Entries::default(), watches: HashMap::new() }
     }

@@ -87,7 +87,8 @@ async fn topic_syncs_in_both_directions(fixture: &Fixture) {
         .patch(TOPIC, at, json!({ "spec": { "partitions": 3, "config": { "retention.ms": 5000 } } }))
         .await;
     assert_eq!(fixture.wait_for_reason(TOPIC, at, "Ready").await["status"]["partitions"], 3);
-    // Change the delegate, as a broker does on behalf of a client.
+    // Change the delegate (the KafkaTopic in the cluster's namespace), as a broker does on behalf of a
+    // client.
     let altered = json!({ "partitions": 4, "config": { "retention.ms": null, "segment.ms": "70000" } });
     fixture.patch(TOPIC, &qualified_name(&delegate), json!({ "spec": altered })).await;
     let topic = fixture.wait_for(TOPIC, at, "grown", |topic| topic["status"]["partitions"] == 4).await;
@@ -151,8 +152,8 @@ async fn first_claimant_keeps_a_topic_name(fixture: &Fixture) {
     assert_eq!(fixture.id("shop/legacy").await, legacy);
 }
 
-/// The Lease does not advertise support for soft deletion, so the test writes a soft-deleted topic as the
-/// operator would.
+/// The fake broker's Lease does not advertise support for soft deletion, so the test writes a soft-deleted
+/// topic as the operator would.
 async fn only_the_owner_restores_a_deleted_topic(fixture: &Fixture) {
     let id = "11111111-2222-3333-4444-555555555555";
     fixture.topic("shop/private", json!({})).await;
@@ -180,8 +181,8 @@ async fn only_the_owner_restores_a_deleted_topic(fixture: &Fixture) {
     fixture.wait_for(TOPIC, "shop/private", "is restored", |topic| topic["status"]["topicId"] == id).await;
 }
 
-/// Changes a label so that the operator reads the Secret, and deletes the Secret at that moment. Returns the
-/// last password.
+/// Repeatedly changes a label of a user's Secret so that the operator reads the Secret, and deletes the
+/// Secret at that moment. Returns the last password that the operator generated.
 async fn a_secret_is_deleted_while_the_operator_reads_it(fixture: &Fixture) -> String {
     let mut password = String::new();
     for attempt in 0..8 {

@@ -32,7 +32,7 @@ def compaction(start, plan):
 
 
 def move(start, plan):
-    """Returns how far a move between log directories deviates from its limit, in percent, as the limit is raised."""
+    """Returns how far a move between log directories deviates from a low and then a high rate limit, in percent."""
     with start(directories=2) as server:
         topic = server.create()
         fill(server, topic, records=600, size=40_000)

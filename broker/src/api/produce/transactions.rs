@@ -44,7 +44,8 @@ pub enum Joins {
     Diverted,
 }
 
-/// Collects the partitions to verify with the coordinator.
+/// Collects the partitions of a Produce request that the transaction coordinator must verify or add to the
+/// transaction.
 #[derive(Default)]
 pub struct VerificationBuilder {
     partitions: Topics,
@@ -105,7 +106,7 @@ impl VerificationBuilder {
     }
 }
 
-/// Returns the transaction check for appends to partitions that are not verified with the coordinator.
+/// Returns the check that an append must pass if the transaction coordinator has not verified its partition.
 pub fn guard(call: &Call, request: &ProduceRequest) -> Guard {
     let verifies = call.node.config().transaction_verification;
     match transactional_id(request) {

@@ -34,7 +34,8 @@ pub struct Progress {
     pub unread: Option<i64>,
     /// The `client.id` of the assigned member.
     pub client: Option<String>,
-    /// The next unconsumed record, as filled in by [`crate::GroupWatch`]. `None` if the group has caught up.
+    /// The next record that the group has to consume, or `None` if the group has caught up.
+    /// [`crate::GroupWatch`] fills in this field.
     pub waiting: Option<PendingRecord>,
     /// For a share group, the ranges of records that were delivered to its members, at or after the group's
     /// start offset. The start offset itself is in the field `committed`.
@@ -91,7 +92,7 @@ impl CommitCoverage {
         }
     }
 
-    /// Returns true if a partition holds records but has no committed offset.
+    /// Returns true if the group has no committed offset in at least one partition that holds records.
     #[must_use]
     pub fn is_partly(&self) -> bool {
         self.begun_partitions < self.partitions

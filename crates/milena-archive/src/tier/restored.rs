@@ -1,5 +1,6 @@
-//! Partitions that begin with another cluster's restore point. They serve its objects in place at once, and copy them to their
-//! own prefix in the background, because the other cluster deletes them when the restore point expires.
+//! Partitions that were restored from another cluster's restore point. Such a partition serves reads
+//! immediately, from the objects in the other cluster's bucket prefix. It copies those objects to its own
+//! prefix in the background, because the other cluster deletes them when the restore point expires.
 
 use tracing::{error, info};
 

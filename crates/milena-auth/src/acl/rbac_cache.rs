@@ -98,14 +98,14 @@ impl RbacCache {
             .collect()
     }
 
-    /// Marks the decisions for an operation as in use, which delays their eviction.
+    /// Marks the cached RBAC decisions for an operation as in use, which delays their eviction.
     pub fn need(&mut self, operation: AclOperation, kind: AclResourceType, now: Duration) {
         for operation in implying(operation) {
             self.of.entry((kind, *operation)).or_default().needed = now;
         }
     }
 
-    /// Caches the result of an access review. Returns whether it reverses a cached decision.
+    /// Caches the result of an access review. Returns true if the cache held the opposite result.
     pub fn note(&mut self, question: &AccessReview, allowed: bool, now: Duration) -> bool {
         let names = self.of.entry((question.kind, question.operation)).or_default();
         let answer = Decision { allowed, since: now };

@@ -247,7 +247,7 @@ fn password(manifests: &[Manifest], user: &KafkaUser) -> Result<Option<String>, 
     let value = value
         .ok_or_else(|| format!("there is no Secret {name} with the key {key} among the applied files"))?;
     let password = String::from_utf8(value.0.clone()).ok();
-    // Trim the trailing newline that editors add, as in Kubernetes.
+    // Trim the trailing newline that editors add, as the operator does in Kubernetes.
     let password = password.map(|password| password.trim_end_matches(['\r', '\n']).to_owned());
     password
         .filter(|password| !password.is_empty())

@@ -74,7 +74,7 @@ pub struct Group<R> {
     description: Option<Bytes>,
     /// Earliest time to ask a member for the topology description again.
     description_due_ms: i64,
-    /// The current backoff between description requests, in milliseconds.
+    /// The current backoff before asking a member for the topology description again, in milliseconds.
     description_wait_ms: i64,
     /// The time of the next tick, which is no later than the group's earliest deadline.
     wake_at_ms: i64,
@@ -145,7 +145,8 @@ impl<R> Group<R> {
         records.push(self.record(record));
     }
 
-    /// Submits records for writing. Later responses of this group wait for them.
+    /// Submits records to be written to `__consumer_offsets`. Later responses of this group wait for the
+    /// write.
     fn write(&self, mut records: Vec<Record>, cx: &mut Context<'_, R>) {
         // The target assignments may not fit in one batch. Splitting the records into several batches is
         // safe, because the assignments take effect only with the last record.

@@ -1,12 +1,17 @@
 //! All transactional ids of one partition of `__transaction_state`.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
-use std::sync::Arc;
+use std::{
+    collections::{BTreeSet, HashMap, VecDeque},
+    sync::Arc,
+};
 
-use super::pause::Pause;
-use super::requests::Held;
-use super::transaction::{NO_TIMEOUT, Producer, State, Topics, Transaction};
-use super::{Error, Replay, record};
+use super::{
+    Error, Replay,
+    pause::Pause,
+    record,
+    requests::Held,
+    transaction::{NO_TIMEOUT, Producer, State, Topics, Transaction},
+};
 use crate::{DeletedTopic, Machine, Unavailable, Write, WriteId};
 
 /// Longest interval between checks for unused transactional ids (Kafka's
@@ -44,14 +49,14 @@ impl Config {
 /// The response to a transaction request: the producer id and epoch to use from now on.
 pub type Response = Result<Producer, Error>;
 
-/// An event for the log or for the task that sends markers.
+/// An event that the broker logs, or passes to the task that sends transaction markers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
     /// A producer was initialized.
     Initialized {
         /// The producer's transactional id.
         id: Arc<str>,
-        /// The producer.
+        /// The producer's id and epoch.
         producer: Producer,
     },
     /// A transaction timed out and is being aborted.
@@ -59,7 +64,7 @@ pub enum Event {
         /// The transactional id of the transaction.
         id: Arc<str>,
     },
-    /// There are markers to send.
+    /// There are commit or abort markers to send to partition leaders.
     MarkersDue,
 }
 
@@ -69,9 +74,9 @@ pub type Effects<R> = crate::Effects<R, Response, Event>;
 /// The in-memory state of a transactional id.
 #[derive(Debug)]
 pub(super) struct Slot {
-    /// The committed state.
+    /// The transactional id's latest state that is committed to `__transaction_state`.
     pub(super) now: Transaction,
-    /// Whether a change is being written.
+    /// Whether a new state of the transactional id is being written to `__transaction_state`.
     pub(super) is_changing: bool,
     /// When the open transaction times out.
     pub(super) times_out_ms: Option<i64>,
@@ -85,8 +90,8 @@ impl Slot {
         /// Estimated bytes of a hash table entry. The size is doubled, because a table that has just grown is
         /// less than half full.
         const SLOT_BYTES: usize = 2 * size_of::<(Arc<str>, Slot)>() + 32;
-        /// Estimated bytes of an open transaction: the first node of the map of topics, and the entry in
-        /// `timers` or `ending`.
+        /// Estimated memory overhead of an open transaction, in bytes: the first node of its map of topics,
+        /// and its entry in `timers` or `ending`.
         const OPEN_BYTES: usize = 640;
         const TOPIC_BYTES: usize = 192;
         const PARTITION_BYTES: usize = 12;
@@ -94,7 +99,8 @@ impl Slot {
         let topics = self.now.partitions.iter();
         let topics: usize =
             topics.map(|(name, indexes)| TOPIC_BYTES + name.len() + indexes.len() * PARTITION_BYTES).sum();
-        // Count the partitions twice, because they are copied into `unmarked` when the transaction ends.
+        // Count the partitions' memory twice, because they are copied into `unmarked` when the transaction
+        // ends.
         let open = if topics == 0 { 0 } else { 2 * (OPEN_BYTES + topics) + id.len() };
         SLOT_BYTES + id.len() + open
     }
@@ -104,7 +110,7 @@ impl Slot {
 #[derive(Debug)]
 struct Change<R> {
     id: Arc<str>,
-    /// The new state, or `None` to delete the id.
+    /// The new state, or `None` to delete the transactional id.
     next: Option<Transaction>,
     answer: Option<(R, Response)>,
 }
@@ -116,16 +122,16 @@ pub struct Coordinator<R> {
     pub(super) slots: HashMap<Arc<str>, Slot>,
     /// Sum of [`Slot::memory_bytes`] over `slots`.
     slot_bytes: usize,
-    /// Ids whose transaction is decided and still has markers to send.
+    /// Transactional ids whose transaction is committing or aborting and still has markers to send.
     pub(super) ending: BTreeSet<Arc<str>>,
     /// Ids whose transaction has an anchor, or is getting one.
     pub(super) anchored: BTreeSet<Arc<str>>,
-    /// The pause of commit markers, while a restore point is taken.
+    /// Set while commit markers are held back so that a restore point can be taken.
     pub(super) pause: Option<Pause>,
     /// When ongoing transactions time out.
     pub(super) timers: BTreeSet<(i64, Arc<str>)>,
     changes: HashMap<WriteId, Change<R>>,
-    /// Requests that wait for the pending change of their id to complete.
+    /// Requests that wait until the pending state change of their transactional id has been written.
     held: HashMap<Arc<str>, Vec<Held<R>>>,
     /// The deadlines of the requests in `held`, in ascending order.
     held_until: VecDeque<(i64, Arc<str>)>,
@@ -160,7 +166,7 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Returns the wall-clock time.
+    /// Converts the monotonic time `now_ms` to wall-clock time.
     pub(super) fn wall_clock_ms(&self, now_ms: i64) -> i64 {
         now_ms.saturating_add(self.ahead_ms)
     }

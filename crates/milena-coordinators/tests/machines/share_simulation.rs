@@ -40,7 +40,8 @@ struct World {
     written: u64,
     /// The leader's pending write to the share coordinator: reply token, state version and state.
     writing: Option<(u64, u64, State)>,
-    /// All writes so far, any of which may be duplicated.
+    /// Every state that was sent to the share coordinator so far. The simulation may deliver any of them
+    /// again.
     sent: Vec<State>,
     /// The lock holder and lock deadline of each record.
     locks: BTreeMap<i64, (&'static str, i64)>,

@@ -63,7 +63,8 @@ fn crc_detects_every_bit_flip_after_the_magic() {
 
 #[test]
 fn an_emptied_batch_has_no_records() {
-    // Compaction keeps the last batch of a producer without its records.
+    // Compaction produces such batches: it keeps the header of a producer's last batch even if it removes all
+    // of the batch's records.
     let mut header = Batch::parse(&produced(Compression::None)).unwrap().header;
     header.record_count = 0;
     let emptied = with_records(header, &[]);

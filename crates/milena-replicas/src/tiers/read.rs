@@ -33,7 +33,8 @@ impl Partition {
         from_disk: impl Fn(FetchFrom) -> Result<Fetched, PartitionError>,
     ) -> Result<Fetched, PartitionError> {
         let Some(archived) = self.archived() else {
-            // A broker that was started without its bucket lets the consumer wait, as during an outage.
+            // The requested records may be in the bucket, but this broker was started without object storage.
+            // Let the consumer wait, as during an outage of the bucket.
             if from.offset < self.reader().log_start_offset() && self.may_have_remote_records() {
                 return Ok(Fetched { is_from_bucket: true, ..self.check_fetch(from)? });
             }
@@ -93,7 +94,8 @@ impl Partition {
         self.error(code, error.to_string())
     }
 
-    /// Returns whether requests for old records must wait until this leader has read the manifest.
+    /// Returns whether requests for old records must wait until this leader has read the partition's manifest
+    /// from the bucket.
     pub fn awaits_manifest(&self) -> bool {
         self.is_leader()
             && (self.is_held() || self.log_start_with(self.reader().log_start_offset()).is_none())
@@ -134,7 +136,8 @@ impl Partition {
     pub fn earliest_offset(&self) -> Result<FoundOffset, PartitionError> {
         match self.starts() {
             Ok((start, _)) => Ok(self.found_at(start)),
-            // A follower reports its local log start offset.
+            // A follower that does not know the start offset in the bucket reports its local log start
+            // offset.
             Err(_) if !self.is_leader() => Ok(self.earliest_local_offset()),
             Err(error) => Err(error),
         }
@@ -186,7 +189,7 @@ impl Partition {
     /// Like [`Partition::offset_for_time`], but searches the bucket first.
     ///
     /// # Errors
-    /// Also fails if the bucket is unavailable or its data is corrupt.
+    /// Fails like [`Partition::offset_for_time`], or if the bucket is unavailable or its data is corrupt.
     pub async fn search_time(&self, reach: Reach, time_ms: i64) -> Result<FoundOffset, PartitionError> {
         loop {
             let (start, local_start) = self.starts()?;
@@ -208,8 +211,8 @@ impl Partition {
     /// # Errors
     /// As [`Partition::search_time`].
     pub async fn search_max_timestamp(&self, reach: Reach) -> Result<FoundOffset, PartitionError> {
-        // Search the disk before reading the manifest. Records that leave the disk in between are then in the
-        // manifest, so the search misses none.
+        // Search the disk before reading the manifest, which lists the segments in the bucket. Records that
+        // leave the disk in between are then in the manifest, so the search misses none.
         let on_disk = self.max_timestamp_offset(reach)?;
         let (start, local_start) = self.starts()?;
         let (Some(archived), Some(manifest)) = (self.archived(), self.manifest()) else { return Ok(on_disk) };

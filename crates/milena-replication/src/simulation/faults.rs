@@ -42,8 +42,8 @@ impl World {
         }
     }
 
-    /// Kills all other brokers to force the election of `broker`, which lacks a committed record because a
-    /// rule is disabled.
+    /// Kills all other brokers to force the election of `broker`, which lacks a committed record because the
+    /// test has disabled a safety rule.
     pub fn expose(&mut self, broker: usize) {
         if self.exposed.replace(broker).is_some() {
             return;
@@ -102,8 +102,8 @@ impl World {
         node.boot += 1;
         node.disk.logs.iter_mut().for_each(|log| log.lose_power(&mut self.rng));
         if !node.disk.marker && self.profile.odds.restore == 0 && self.rng.percent(30) {
-            // The last known partition states are lost because they were not synced. A real broker also
-            // starts without them, and syncs them only at a clean shutdown.
+            // The broker loses its file of last known partition states, because the file was not synced. A
+            // real broker syncs it only at a clean shutdown, so it can start without those states too.
             node.disk.memory.fill(None);
         }
         let ends: Vec<i64> = node.disk.logs.iter().map(crate::LogView::log_end).collect();
@@ -146,7 +146,7 @@ impl World {
             process.draining = true;
             self.trace(|| format!("broker {broker} drains"));
         } else {
-            // No other broker took over leadership in time.
+            // Simulate a shutdown in which no other broker takes over leadership in time.
             self.stop(broker);
         }
     }
@@ -158,7 +158,7 @@ impl World {
         }
     }
 
-    /// Cuts one connection, or heals all connections.
+    /// Cuts the broker's connection to another broker or to the API server, or heals all connections.
     fn cut(&mut self, broker: usize) {
         if self.rng.percent(40) {
             self.trace(|| "all connections are healed".to_owned());
@@ -220,7 +220,8 @@ impl World {
         self.trace(|| "the topic is soft-deleted and undeleted".to_owned());
         for broker in 0..self.nodes.len() {
             if self.nodes[broker].process.is_some() && self.rng.percent(50) {
-                // The broker closes and reopens the log, which has the same effect on the log as a restart.
+                // This broker sees the deletion, so it closes and reopens the log. Simulate that with a
+                // restart, which has the same effect on the log.
                 self.end(broker);
                 self.start(broker);
             }

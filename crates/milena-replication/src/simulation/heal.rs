@@ -7,7 +7,8 @@ use super::log::Log;
 use super::world::World;
 use crate::{Leader, LogView};
 
-/// Maximum number of times that every broker and operator runs before the cluster must have converged.
+/// Maximum number of rounds that the cluster may take to converge. Each round runs every broker and operator
+/// once.
 const MAX_ROUNDS: usize = 100;
 
 impl World {
@@ -100,13 +101,13 @@ impl World {
             }
             let member = Member { broker: i32::try_from(broker).unwrap(), generation: node.generation() };
             if !state.isr.contains(&member) {
-                return Some(format!("broker {broker} is not in the ISR as {member}"));
+                return Some(format!("broker {broker} has no ISR entry for its current log ({member})"));
             }
             let own = &node.disk.logs[partition];
             let from = own.log_start().max(log.log_start());
             let same = (from..log.log_end()).all(|offset| own.record(offset) == log.record(offset));
-            // If a broker changed an outdated state after an etcd restore, two brokers may have led in the
-            // same epoch.
+            // Allow different records if the safety guarantees are void: a broker changed an outdated
+            // partition state after an etcd restore, so two brokers may have led in the same epoch.
             let same = same || self.checker.is_void(partition);
             if own.log_end() != log.log_end() || !same {
                 return Some(format!("the log of broker {broker} differs from the leader's log"));
@@ -123,7 +124,8 @@ impl World {
         !restored && (0..self.partitions).all(|partition| self.needs_administrator(partition))
     }
 
-    /// Returns whether every ISR and ELR member has lost its disk.
+    /// Returns whether every ISR and ELR member has lost its disk, so that no leader can be elected without
+    /// an administrator.
     fn needs_administrator(&self, partition: usize) -> bool {
         let state = self.store.state(partition);
         let members: Vec<&Member> = state.isr.iter().chain(&state.elr).collect();

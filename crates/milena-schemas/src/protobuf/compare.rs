@@ -227,8 +227,8 @@ impl<'a> Comparison<'a> {
 
 /// Checks that the fields of each oneof in the reader are also mutually exclusive in the writer.
 fn check_oneofs(reader: &Message, written: &BTreeMap<i32, &Field>, found: &mut Findings) {
-    // For each oneof of the reader: how many of its fields the writer has outside any oneof, and which of the
-    // writer's oneofs contain its other fields.
+    // One entry for each oneof in the reader schema. It says where the writer schema has that oneof's fields:
+    // the number that are outside any oneof, and the oneofs that contain the rest.
     let mut origins = vec![(0, HashSet::new()); reader.oneofs.len()];
     for field in &reader.fields {
         if let Some((loose, oneofs)) = field.oneof.and_then(|index| origins.get_mut(index))

@@ -25,8 +25,8 @@ impl AbortedRanges {
         aborted
     }
 
-    /// Processes the next batch in log order. `commit` is the marker's outcome, or `None` if the batch is not
-    /// a marker.
+    /// Updates the open and aborted transactions with the next batch in log order. `commit` is `Some(true)`
+    /// for a commit marker, `Some(false)` for an abort marker, and `None` for any other batch.
     pub(super) fn note(&mut self, header: &BatchHeader, commit: Option<bool>) {
         let producer = header.producer_id;
         match commit {
@@ -64,7 +64,8 @@ impl AbortedRanges {
 pub(super) struct SeenTransactions(HashSet<i64>);
 
 impl SeenTransactions {
-    /// Records a data batch, whether it is retained or removed.
+    /// Notes that the producer of a transactional batch has data before its next marker. Call this for every
+    /// data batch, whether compaction retains or removes it.
     pub(super) fn data(&mut self, header: &BatchHeader) {
         if header.is_transactional() {
             self.0.insert(header.producer_id);

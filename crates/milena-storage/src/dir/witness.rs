@@ -34,7 +34,7 @@ const SEQUENCE_BYTES: usize = 8;
 /// Size in bytes of one log's entry in the witness file: the log end offset (8 bytes), the partition (4
 /// bytes) and the topic name, padded with zeros.
 const SLOT_BYTES: usize = 264;
-/// Maximum size of a witness file that is read, in bytes: about a million logs.
+/// Maximum size of a witness file that startup reads, in bytes. That is enough for about a million logs.
 const MAX_BYTES: u64 = 256 << 20;
 
 /// The result of comparing the logs with the end offsets that the previous process recorded in shared memory
@@ -71,7 +71,7 @@ struct State {
     sequence: u64,
     /// Number of per-log slots in the witness file, including released ones.
     slots: u64,
-    /// File positions of the slots that logs have released.
+    /// Byte positions of the witness file's slots that logs have released and that can be reused.
     free: Vec<u64>,
 }
 

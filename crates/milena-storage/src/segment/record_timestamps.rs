@@ -9,9 +9,9 @@ use crate::error::StorageError;
 /// Cached result of scanning a segment's record timestamps.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ScannedTimestamps {
-    /// Position up to which the segment was scanned.
+    /// Byte position up to which the segment was scanned for record timestamps.
     to: u64,
-    /// Largest timestamp found.
+    /// Largest record timestamp in the scanned part of the segment.
     newest: i64,
 }
 

@@ -72,7 +72,8 @@ pub struct Node {
     pub epoch: AtomicI32,
     pub high_watermark: AtomicI64,
     pub remote: Mutex<RemoteTracker>,
-    /// Whether a proposed remote state takes effect immediately, without a control plane.
+    /// Whether a proposed change of the partition's `RemoteState` (whether it has records in the bucket)
+    /// takes effect immediately, without a control plane.
     pub records_at_once: AtomicBool,
     _dir: tempfile::TempDir,
 }
@@ -265,7 +266,7 @@ impl LocalLog for Node {
     }
 }
 
-/// Runs the keeper until it has nothing left to upload, expire or compact.
+/// Runs the leader's tiered storage task (`keeper`) until it has nothing left to upload, expire or compact.
 pub async fn settle(keeper: &mut Keeper, policy: &Policy) {
     for _ in 0..1000 {
         let before = keeper.local.remote();

@@ -1,8 +1,10 @@
-//! Simulates restore points under load (rule 23). Three exactly-once pipelines read one topic and write three others, while
-//! leaders and coordinators move, the bucket fails, logs are compacted, and records and topics are deleted. All of that also
-//! happens between the steps of a cut. Restores to any retained restore point are events, too.
+//! Simulates restore points under load (rule 23). Three exactly-once pipelines read one topic and write three
+//! others, while leaders and coordinators move, the bucket fails, logs are compacted, and records and topics
+//! are deleted. These events also happen between the steps of taking a restore point. The simulation also
+//! restores from the retained restore points.
 //!
-//! Logs, keepers, marks and the cut protocol are the real code; the coordinators are a model. `MILENA_SEEDS=17..18` repeats a run.
+//! The logs, the tiered storage tasks and the restore point protocol are the real code; the coordinators are
+//! a model. `MILENA_SEEDS=17..18` repeats a run.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -81,12 +83,15 @@ struct Leader {
 
 #[derive(Default)]
 struct Pipeline {
-    /// The group's committed offset. `position` is the input offset that the open transaction has reached.
+    /// The input offset that the pipeline's consumer group has committed.
     committed: i64,
+    /// The input offset that the open transaction has reached.
     position: i64,
-    /// Whether the transaction commits, and the partitions that lack its marker.
+    /// Set while a transaction is ending: whether it commits, and the partitions that still need its commit
+    /// or abort marker.
     ending: Option<(bool, Vec<usize>)>,
-    /// Whether the transaction committed while a restore point had paused commits.
+    /// Whether the transaction's commit markers are held back, because commits are paused for a restore
+    /// point.
     is_held: bool,
 }
 
@@ -104,7 +109,7 @@ struct World {
     faults: Faults,
     clock: Arc<AtomicI64>,
     leaders: BTreeMap<usize, Leader>,
-    /// Deposed leaders whose keepers still run.
+    /// Deposed leaders whose tiered storage tasks are still running.
     zombies: Vec<(usize, Leader)>,
     pipelines: [Pipeline; PIPELINES],
     coordinator_epoch: i32,
@@ -562,8 +567,8 @@ impl Simulation {
         for (topic, leader) in &mut world.leaders {
             let (history, _) = History::read(&bucket, folder(*topic)).await.unwrap();
             let (kept, pinned) = (history.at(last.sequence.unwrap()), history.pinned_objects());
-            // Objects that only restore points needed are deleted at once. The uploads of deposed leaders may
-            // wait for the daily search for orphans.
+            // Objects that were kept only for the expired restore points are deleted at once. Objects that
+            // deposed leaders uploaded may remain until the daily search for orphaned objects.
             for later_ms in [10, DAY_MS + 20] {
                 settle(&mut leader.keeper, &topic_policy(*topic, self.now_ms() + later_ms)).await;
                 let manifest = leader.node.manifest().unwrap();

@@ -119,7 +119,7 @@ impl<R> Group<R> {
             return;
         }
         if member.is_awaiting_response() {
-            // The session restarts when the pending request gets its response.
+            // Suspend the member's session timeout until its pending request gets a response.
             member.session_deadline_ms = NEVER;
             return;
         }

@@ -126,7 +126,7 @@ impl<R> Group<R> {
             generation_id: member.current.epoch,
             protocol_type: Some(CONSUMER.to_owned()),
             protocol_name: member.protocol().map(|protocol| protocol.name.clone()),
-            // There is no leader, because the coordinator assigns.
+            // The group has no leader, because the coordinator computes the assignment.
             leader: String::new(),
             skip_assignment: false,
             member_id: id.to_string(),

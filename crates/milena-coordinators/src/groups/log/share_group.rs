@@ -61,7 +61,7 @@ pub struct StatePartitions {
     pub initializing: NamedPartitions,
     /// Partitions whose state is initialized in `__share_group_state`. Only these are assigned to members.
     pub initialized: NamedPartitions,
-    /// The ids and names of topics whose state is being deleted and may still exist.
+    /// The ids and names of topics whose state in `__share_group_state` is being deleted and may still exist.
     pub deleting: BTreeMap<Uuid, String>,
 }
 
@@ -123,7 +123,8 @@ impl ShareRecord {
     }
 }
 
-/// Encodes the group epoch. Unlike in a consumer group record, the hash is not a tagged field.
+/// Encodes the group epoch and the metadata hash. Unlike in a consumer group record, the hash is not a tagged
+/// field.
 fn encode_epoch(epoch: GroupEpoch) -> Vec<u8> {
     let mut out = Vec::with_capacity(15);
     put_i16(&mut out, VERSION);

@@ -69,7 +69,7 @@ pub type OffsetsResponse = Result<Failures, Refusal>;
 /// A group as ShareGroupDescribe shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {
-    /// Kafka's name for the state.
+    /// Kafka's name for the group's state.
     pub state: &'static str,
     /// The group's epoch.
     pub epoch: i32,

@@ -1,5 +1,5 @@
 //! The KafkaUser resource: a principal with credentials, ACLs and quotas. The fields follow Strimzi's.
-// Clippy mistakes printer columns of the same type for duplicated attributes.
+// This lint is allowed because Clippy mistakes printer columns of the same type for duplicated attributes.
 #![allow(clippy::duplicated_attributes)]
 
 use std::collections::BTreeMap;

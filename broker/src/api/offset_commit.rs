@@ -191,7 +191,8 @@ pub fn fill(answers: &mut [OffsetCommitResponseTopic], outcome: Result<Vec<Commi
     }
 }
 
-/// Like [`fill`], for a commit that was proxied to a mirror's source. Returns false if it was not proxied.
+/// Copies the results of a commit that was proxied to a mirror's source cluster into the response, for the
+/// partitions that have no error yet. Returns false if the commit was not proxied.
 pub fn fill_proxied(answers: &mut [OffsetCommitResponseTopic], passed: Result<Codes, NotProxied>) -> bool {
     let (codes, of_others) = match passed {
         Ok(codes) => (codes, 0),

@@ -151,7 +151,8 @@ async fn join_transaction(
     if code == 0 {
         let has_ended = !adds && partition.guard(producer).is_some_and(|later| later != now);
         // If the transaction has ended, fail before the offsets reach the group coordinator. Otherwise the
-        // log would reject their append, which also discards the changes that the coordinator made after it.
+        // log would reject the offsets, and a rejected write also discards all of the coordinator's later
+        // changes.
         return match has_ended {
             true => Err(Error::CoordinatorNotAvailable.code()),
             false => Ok(if adds { unasked } else { now }),
@@ -177,7 +178,7 @@ async fn commit_for(
     let groups = &coordinators.groups;
     let group_id = commit.group_id.clone();
     // Check the producer epoch before the offsets reach the group coordinator. Otherwise the log could reject
-    // their append, which also discards the changes that the coordinator made after it.
+    // the offsets, and a rejected write also discards all of the coordinator's later changes.
     if let Some(partition) = groups.replica_of(&group_id).filter(|partition| partition.is_leader())
         && partition.check_producer(producer, None).is_err()
     {

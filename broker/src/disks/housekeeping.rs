@@ -34,7 +34,8 @@ pub struct Housekeeping {
 }
 
 impl Housekeeping {
-    /// Checks the clock and the disks. Runs before logs are opened.
+    /// Checks whether the clock has jumped since the previous run, and reserves free space for the kubelet if
+    /// a log directory is on the node's file system. Runs before logs are opened.
     pub fn begin(node: &Node) -> Housekeeping {
         doubts::resume(&node.dirs, clock::now_ms());
         node.metrics.restored_from_snapshot.set(node.dirs.were_restored().into());
@@ -91,7 +92,7 @@ impl Housekeeping {
             let all: Vec<Arc<Partition>> = view.hosted.replicas().cloned().collect();
             for dir in dirs.in_service() {
                 if let Err(error) = checkpoint(dir, &all) {
-                    error!(%error, "cannot write checkpoints; restarts will be slower until this is fixed");
+                    error!(%error, "cannot write a log directory's offset checkpoint files; restarts will be slower until this is fixed");
                     dir.fail(&error);
                 }
             }
@@ -132,8 +133,8 @@ impl Housekeeping {
         dirs.raise_mark();
     }
 
-    /// Schedules a checkpoint after a replica was removed. Checkpoints are rewritten in full from the
-    /// remaining replicas.
+    /// Schedules a write of the offset checkpoint files after a replica was removed. The files are rewritten
+    /// in full, which drops the removed replica's entries.
     pub fn schedule_checkpoint(&mut self) {
         self.since_checkpoint = Duration::MAX;
     }

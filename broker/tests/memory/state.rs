@@ -18,7 +18,8 @@ use super::{
     responses::text,
 };
 
-/// Size of a state budget in bytes: an eighth of the memory limit that `start` sets.
+/// Size in bytes of each memory budget for producer, transaction or group state: an eighth of the memory
+/// limit that `start` sets.
 const BUDGET: u64 = 4 << 20;
 
 fn start(args: &[&str]) -> Process {

@@ -66,7 +66,8 @@ pub enum Condition {
 }
 
 impl Cluster {
-    /// Checks every partition.
+    /// Finds the partitions that have no leader, have out-of-sync replicas, or cannot read their tiered
+    /// records.
     ///
     /// # Errors
     /// Fails if no broker responds.

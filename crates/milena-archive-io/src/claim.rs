@@ -85,7 +85,7 @@ fn read_file(node: &Node) -> Option<(String, Claim)> {
 fn remember(node: &Node, url: &Location, claim: &Claim) {
     let (Some(file), Ok(bytes)) = (file(node), serde_json::to_vec(&(url.to_string(), claim))) else { return };
     if let Err(error) = block_in_place(|| private_file::replace(&file, &bytes)) {
-        warn!(file = %file.display(), %error, "failed to cache the bucket claim; the next start must read it from the bucket");
+        warn!(file = %file.display(), %error, "failed to cache the bucket's cluster.json on disk; the next start must read it from the bucket");
     }
 }
 
@@ -101,8 +101,8 @@ pub(super) fn has_logs(node: &Node) -> bool {
     names.any(|name| name.topic() != "__cluster_metadata")
 }
 
-/// Reads the prefix's claim (`cluster.json`, which names the owner), or writes a claim if there is none.
-/// Adopts the claim if it names this cluster.
+/// Returns the bucket prefix's claim (`cluster.json`, which names the owner), and caches it in memory and on
+/// disk. Writes a claim if there is none. Fails if the claim names another cluster.
 pub(super) async fn acquire_claim(storage: &Storage, node: &Node) -> Result<Claim, BucketError> {
     let (bucket, url) = (&storage.ungated, storage.ungated.location());
     let cluster_id = node.control.image().borrow().cluster_id.to_string();
@@ -139,15 +139,17 @@ pub(super) async fn acquire_claim(storage: &Storage, node: &Node) -> Result<Clai
             }
             None => match known.clone().filter(|known| known.has_same_names(&own)) {
                 Some(known) => {
-                    // Skip the check for a disposable copy of another cluster (`--copy-of`), because deleting
-                    // such a copy empties its bucket prefix.
+                    // Accept an empty bucket prefix for a disposable copy of another cluster (`--copy-of`),
+                    // because deleting such a copy empties its prefix.
                     if !known.is_copy() {
                         check_not_empty(bucket)
                             .await
                             .inspect_err(|error| storage.gate.set(Err(error.clone())))?;
                     }
                     // An administrator deletes `cluster.json` to let a fenced cluster take over the bucket
-                    // prefix. Only a cluster that still owns the prefix keeps its incarnation ID.
+                    // prefix. A new incarnation ID in that file completes the takeover, because it
+                    // invalidates the previous owner's token in `owner.json`. So keep the old ID only if this
+                    // cluster still owns the prefix.
                     let is_owner =
                         storage.was_open.load(Ordering::Relaxed) && storage.ownership.fenced().is_none();
                     let incarnation = if is_owner { known.incarnation } else { own.incarnation };
@@ -233,9 +235,10 @@ async fn plan_restore(storage: &Storage, node: &Node) -> Result<Option<RestorePl
     Ok(Some(beginning))
 }
 
-/// Returns whether the ISR of any of the topic's partitions lists this broker with its current disk. If that
-/// disk has no logs, the topic has never been used: it was just created from a KafkaTopic that a deleted
-/// cluster of the same name left behind.
+/// Returns whether the ISR of any of the topic's partitions lists this broker with its current disk.
+///
+/// If so, and the disk has no logs, the topic has never been used. This happens when the topic was just
+/// created from a KafkaTopic that a deleted cluster of the same name left behind.
 fn is_in_any_isr(topic: &Topic, me: Member) -> bool {
     topic.partitions.iter().flatten().any(|state| state.isr.contains(&me))
 }
@@ -245,9 +248,9 @@ fn is_in_any_isr(topic: &Topic, me: Member) -> bool {
 pub(super) async fn open_gate(storage: &Storage, node: &Node) -> Result<(), BucketError> {
     let verdict = async {
         let claim = acquire_claim(storage, node).await?;
-        // After a crash or on an empty volume, this cluster could have been restored from a backup so recent
-        // that its ownership token for the bucket is still valid. Wait before writing, so that the original
-        // cluster, if it still runs, can replace the token.
+        // A start after a crash or on an empty volume looks the same as a restore from a backup. If the
+        // backup is recent, it has the token that currently proves ownership of the bucket prefix. So wait
+        // before writing: if the original cluster still runs, it can replace the token meanwhile.
         if let Some(claimant) = &storage.claimant
             && !storage.has_yielded.load(Ordering::Relaxed)
             && !claim.is_restoring()
@@ -283,7 +286,8 @@ pub(super) async fn maintain_ownership(storage: &Storage, node: &Node) {
 }
 
 /// Periodically checks that `cluster.json` still names this cluster as the bucket prefix's owner, and renews
-/// the ownership token. Returns only when the check or the renewal is denied.
+/// the token in `owner.json` that fences clones of the cluster. Returns only when the check or the renewal is
+/// denied.
 async fn renew_until_denied(
     storage: &Storage,
     node: &Node,
@@ -313,7 +317,7 @@ async fn renew_until_denied(
             Err(refusal @ BucketError::Denied(_)) => return refusal,
             // Debug level is enough, because a bucket failure already shows in the `ObjectStorage` condition,
             // and an API server failure shows when this broker renews its Lease.
-            Err(error) => debug!(%error, "cannot check the ownership of the prefix; retrying"),
+            Err(error) => debug!(%error, "cannot check who owns the bucket prefix; retrying"),
             Ok(()) => {}
         }
     }

@@ -60,8 +60,8 @@ pub(super) async fn fetch_all(broker: &Services) -> Result<BTreeMap<String, Grou
             // them.
             fetch(broker, id, &samples).await?;
             let groups = list(broker, id).await?;
-            // Fetch the sample groups again, because ListGroups also silently omits `__consumer_offsets`
-            // partitions that moved to another broker meanwhile.
+            // Check again with OffsetFetch that the broker still serves each of its `__consumer_offsets`
+            // partitions. ListGroups also silently omits partitions that moved to another broker meanwhile.
             fetch(broker, id, &samples).await?;
             fetch(broker, id, &groups).await
         };

@@ -59,7 +59,8 @@ pub struct CatchUp {
 }
 
 impl CatchUp {
-    /// Creates the handle and its reader, which the caller must run.
+    /// Creates a [`CatchUp`] and the reader that fetches current resourceVersions from the API server for it.
+    /// The caller must run the reader.
     pub fn new(
         client: Client,
         place: &BrokerIdentity,

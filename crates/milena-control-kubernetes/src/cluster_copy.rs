@@ -109,8 +109,8 @@ impl CopyWatch {
         if let Ok(Ok(None)) = timeout(TIMEOUT, clusters.get_opt(&self.cluster)).await {
             return true;
         }
-        // Brokers may not read namespaces, but a terminating namespace rejects a create request with a
-        // distinct cause.
+        // Brokers may not read namespaces, so find out whether the namespace is terminating by creating a
+        // Lease as a dry run. A terminating namespace rejects that with the cause `NamespaceTerminating`.
         let metadata = ObjectMeta { generate_name: Some("milena-".to_owned()), ..ObjectMeta::default() };
         let (lease, dry_run) =
             (Lease { metadata, spec: None }, PostParams { dry_run: true, field_manager: None });

@@ -129,7 +129,7 @@ impl Controller {
         let last = now.saturating_add(FIRST_BROKERS_TIMEOUT).unwrap_or(Timestamp::MAX);
         self.disks.unheard.retain(|broker, _| unheard.contains(broker));
         for broker in unheard {
-            // A clock that jumped backward must not extend the wait.
+            // Cap the deadline, so that topic creation does not wait longer if the clock jumps backward.
             let until = self.disks.unheard.entry(broker).or_insert(last);
             *until = last.min(*until);
         }
@@ -140,8 +140,8 @@ impl Controller {
         }
     }
 
-    /// Returns the reason not to create a topic empty if the brokers' disks have, or may have, records of a
-    /// topic with its name.
+    /// Returns why a new topic must not be created as an empty topic: the brokers' disks have, or may have,
+    /// records of an earlier topic with the same name. Returns `None` if it can be created.
     pub(crate) fn find_records(
         &self,
         cluster: &Cluster,
@@ -150,7 +150,7 @@ impl Controller {
     ) -> Option<TopicReadiness> {
         if self.disks.waits {
             let message = format!(
-                "{} not reported the topics on disk yet",
+                "{} not reported yet which topics are on disk",
                 brokers(self.disks.unheard.keys().copied().collect())
             );
             return Some(TopicReadiness::not_ready("WaitingForBrokers", message));
@@ -173,8 +173,8 @@ impl Controller {
             [] => None,
             _ if !unheard.is_empty() => {
                 let message = format!(
-                    "found records of an earlier topic with this name on disk: {}. However, {} not reported the topics on \
-                     disk yet. Start all brokers, or {choose}",
+                    "found records of an earlier topic with this name on disk: {}. However, {} not reported yet which \
+                     topics are on disk. Start all brokers, or {choose}",
                     self.list(&found),
                     brokers(unheard)
                 );

@@ -107,7 +107,8 @@ pub(crate) struct CachedTopic {
     pub(crate) object: Arc<KafkaTopic>,
     /// The status that is being written.
     pub(crate) sent: Option<KafkaTopicStatus>,
-    /// The value of the election annotation that is being removed because it was handled.
+    /// The value of the `milena.dev/elect-leaders` annotation, while a write that removes the handled
+    /// annotation is in flight.
     pub(crate) election_request_sent: Option<String>,
 }
 
@@ -383,7 +384,8 @@ impl Controller {
         }
     }
 
-    /// Reports that an annotation could not be removed, so that the topic is reconciled again.
+    /// Reports that the annotation of a handled one-time request could not be removed from a KafkaTopic, so
+    /// that the topic is reconciled again.
     pub fn answer_failed(&mut self, name: &str) {
         self.dirty.insert(name.to_owned());
     }
@@ -463,8 +465,9 @@ impl Controller {
         }
     }
 
-    /// Checks whether a topic's partitions have a KafkaTopic. If not, the topic is deleted if its deletion
-    /// was observed, and is otherwise missing.
+    /// Checks whether a topic's partitions have a KafkaTopic. If they have none and its deletion was
+    /// observed, schedules their deletion. If they have none for an unknown reason, marks the topic as
+    /// missing.
     fn find_owner(&mut self, id: Uuid) {
         let has_data = self.chunks.chunks_of(id).next().is_some();
         if !has_data {
@@ -472,8 +475,9 @@ impl Controller {
             self.pending_deletions.remove(&id);
             self.deleted_objects.remove(&id);
         } else if self.ids.contains_key(&id) {
-            // A KafkaTopic has this id. If the earlier KafkaTopic's deletion has yet to be recorded, that
-            // still happens. Otherwise the topic was restored, so forget that it was ever deleted.
+            // A KafkaTopic has this topic id. If an earlier KafkaTopic with the id was deleted and the
+            // deletion is not recorded yet, let it proceed. Otherwise the topic was restored, so forget any
+            // earlier deletion.
             self.orphans.remove(&id);
             if !self.pending_deletions.contains(&id) {
                 self.forget_deletion(id);

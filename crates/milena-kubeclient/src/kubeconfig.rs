@@ -58,7 +58,8 @@ pub fn read(files: &[PathBuf], context: Option<&str>) -> Result<Access, Error> {
 fn load(path: &Path) -> Result<Kubeconfig, Error> {
     let mut file = Kubeconfig::read_from(path).map_err(|error| match error {
         KubeconfigError::ReadConfig(error, path) => Error::File { path, error },
-        // The parser's message quotes nearby lines, which may contain credentials.
+        // Report only the error's position, because the parser's message quotes nearby lines, which may
+        // contain credentials.
         KubeconfigError::Parse(error) => {
             let position =
                 error.location().map(|at| format!(" at line {}, column {}", at.line(), at.column()));

@@ -34,7 +34,7 @@ const MIN_PROGRESS_BYTES: usize = 64 * 1024;
 pub struct Frame {
     /// The frame without its length prefix.
     pub bytes: Bytes,
-    /// The reservation, to be released after the request has been handled.
+    /// The request's reservation in the memory budget, to be released after the request has been handled.
     pub memory: Option<OwnedSemaphorePermit>,
 }
 
@@ -101,8 +101,8 @@ impl FrameReader {
     async fn reserve_memory(&mut self, wanted: usize, limits: &Limits) {
         let whole = self.buffer.len().saturating_add(wanted);
         if whole > self.counted.max(FIRST_READ) {
-            // Release the old reservation first. Requests that hold one while waiting for more could
-            // deadlock.
+            // Release the smaller memory reservation first. Requests that hold memory while they wait for
+            // more could deadlock.
             self.memory = None;
             self.memory = limits.request(whole).await;
             self.counted = whole;
@@ -169,8 +169,9 @@ impl FrameReader {
     async fn fill(&mut self, connection: &mut Connection, wanted: usize) -> Option<io::Result<usize>> {
         let trusted = MAX_PREALLOCATION.saturating_sub(self.buffer.len());
         self.buffer.reserve(if trusted > 0 { wanted.min(trusted) } else { wanted });
-        // Do not read past the end of a large request. The start of the next request would keep the large
-        // buffer allocated, outside the budget, while it waits for its own reservation.
+        // Do not read past the end of a large request. Otherwise the next request's first bytes would keep
+        // the large buffer allocated while that request waits for memory, and the memory budget would not
+        // count the buffer.
         let is_large = self.buffer.len().saturating_add(wanted) > LARGEST_FIRST_READ;
         let mut room = (&mut self.buffer).limit(if is_large { wanted } else { usize::MAX });
         // Disable Tokio's cooperative budget, whose `Pending` would look like an empty socket. `FairShare`

@@ -225,11 +225,11 @@ impl Replica {
         self.stand_down()
     }
 
-    /// Stops leading or following until the next state is learned. Returns whether the replica gave up a
-    /// role.
+    /// Stops leading or following until the replica learns the next partition state. Returns whether the
+    /// replica gave up a role.
     ///
-    /// ISR changes may still be in flight, so a leader that regains the same epoch behaves as after a restart
-    /// (rule 10).
+    /// A leader's ISR changes may still be in flight. If it leads again in the same epoch, it therefore
+    /// assumes that they may still take effect, as it does after a restart (rule 10).
     pub fn stand_down(&mut self) -> bool {
         if let Role::Leader(leader) = &self.role {
             self.former = self.former.max(leader.epoch());

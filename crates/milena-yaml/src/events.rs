@@ -1,7 +1,8 @@
 //! Streams a YAML text as events with line numbers.
 //!
-//! This is the only use of a parser other than `serde_yaml`, which cannot do the job: it buffers a whole document before it
-//! returns anything, and it exposes neither the position of a node nor the source text of a number.
+//! This module uses `granit_parser`; all other code parses YAML with `serde_yaml`. That crate does not work
+//! here, because it buffers a whole document before it returns anything, and it exposes neither the position
+//! of a node nor the source text of a number.
 
 use std::borrow::Cow;
 
@@ -19,11 +20,11 @@ pub enum Event<'a> {
         /// The number of the scalar's anchor, or 0 if it has none.
         anchor: usize,
     },
-    /// The start of a sequence, with its anchor.
+    /// The start of a sequence, with the number of its anchor, or 0 if it has none.
     SequenceStart(usize),
     /// The end of a sequence.
     SequenceEnd,
-    /// The start of a mapping, with its anchor.
+    /// The start of a mapping, with the number of its anchor, or 0 if it has none.
     MappingStart(usize),
     /// The end of a mapping.
     MappingEnd,

@@ -4,8 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// When brokers are upgraded to a new image.
-// The schema marks this object as atomic, because `upgrade: {}` does not mean the same as omitting `upgrade`.
-// Otherwise, if a user removes the last field, server-side apply stores null instead of `{}`.
+// The schema marks this object as atomic. Without that, server-side apply stores null instead of `{}` when a
+// user removes the last field, and `upgrade: {}` does not mean the same as omitting `upgrade`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]

@@ -51,8 +51,8 @@ pub const CASES: &[Case] = &[
         "a",
         "{cluster: demo, partitions: 3, config: {flush.ms: '9223372036854775807', cleanup.policy: 'compact,delete'}}",
     ),
-    // Changes that cannot be applied are accepted and reported in the status. Otherwise tools would delete
-    // and re-create the topic.
+    // The API server accepts changes that Milena cannot apply, such as fewer partitions, and the status
+    // reports them. If it rejected them, deployment tools would delete and re-create the topic.
     topic("a", "{cluster: demo, partitions: 2}"),
     topic("a", "{cluster: demo, partitions: 4}"),
     topic("a", "{cluster: demo2, partitions: 4}"),

@@ -19,7 +19,7 @@ pub struct DesiredObject {
     pub object: DynamicObject,
 }
 
-/// Returns the name that most of these objects have.
+/// Returns `<name>-connect`, the name of most Kubernetes objects that belong to a KafkaConnect.
 pub fn base_name(connect: &KafkaConnect) -> String {
     format!("{}-connect", connect.name_any())
 }

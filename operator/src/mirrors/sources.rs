@@ -67,7 +67,8 @@ impl Sources {
     }
 }
 
-/// Validates a name, which becomes part of an API path where `../` would escape the namespace.
+/// Returns whether `name` is a valid Secret name. The name becomes part of an API path, where `../` would
+/// escape the namespace.
 fn is_name_of_secret(name: &str) -> bool {
     name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.chars().all(|letter| {

@@ -12,12 +12,12 @@ const MINOR_UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between progress updates during reassignments.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The summary that was last published.
+/// The summary of a cluster's partitions that was last published to the metrics and the cluster status.
 #[derive(Default)]
 pub struct PublishedSummary {
     summary: Summary,
     at: Instant,
-    /// When the summary was last compared.
+    /// When the current partition summary was last compared with the published summary.
     checked_at: Instant,
     /// When to publish a change of the summary that was postponed to limit the update rate.
     due: Option<Instant>,
@@ -57,7 +57,7 @@ impl PublishedSummary {
         handle.wake_objects.notify_one();
     }
 
-    /// Returns when to check again if no event arrives.
+    /// Returns when to check the partition summary for changes again if no event arrives.
     pub fn next_check(&self) -> Option<Instant> {
         // Poll while partitions are moving. Brokers report the progress in their Lease renewals, which wake
         // no task.

@@ -9,7 +9,8 @@ use super::{super::Call, BY_TOPIC_ID};
 
 const WRITE: AclOperation = AclOperation::Write;
 
-/// Returns whether Kubernetes must be asked about one of the request's topics or its transactional ID.
+/// Returns whether authorizing the request needs a Kubernetes access review, because no RBAC result is cached
+/// for one of its topics or for its transactional ID.
 pub fn needs_prefetch(call: &Call, request: &ProduceRequest) -> bool {
     call.rights.uses_rbac() && {
         let (topics, id) = (topics(call, request), transactional_id(request));

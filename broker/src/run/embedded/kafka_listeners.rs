@@ -159,7 +159,7 @@ fn wrong(setting: &str, value: &str, allowed: &str) -> String {
     format!("--config {setting}: '{value}' is not supported; allowed: {allowed}")
 }
 
-/// Returns a listener's security protocol from the map, or else its name.
+/// Returns a listener's security protocol from `listener.security.protocol.map`, or else the listener's name.
 fn protocol_of<'a>(name: &'a str, protocols: &'a str) -> &'a str {
     let mut pairs = protocols.split(',').filter_map(|pair| pair.trim().split_once(':'));
     pairs.find(|(listener, _)| listener.eq_ignore_ascii_case(name)).map_or(name, |(_, protocol)| protocol)

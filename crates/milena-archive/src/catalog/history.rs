@@ -30,8 +30,9 @@ pub struct History {
     /// Sequence number of the latest restore point at which the partition's contents differed from the
     /// previous restore point.
     changed_at: u64,
-    /// The partition's log start offset and compacted offset, with one entry per change. If an entry applies
-    /// to a restore point, `segments` has all of the partition's segments for that restore point.
+    /// The partition's log start offset and compacted offset over time, with one entry per change of its
+    /// contents. A restore point that an entry here covers also has its complete list of segments in
+    /// `segments`.
     states: Vec<Entry<State>>,
     segments: Vec<Entry<Segment>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -120,7 +121,7 @@ impl History {
         manifest.origins.clone_from(&self.origins);
         manifest.segments = segments.map(|entry| entry.value).collect();
         manifest.segments.sort_by_key(|segment| segment.start);
-        // The file comes from the bucket, so it gets the same validation as a manifest.
+        // Validate the manifest by encoding and decoding it, because it was built from data in the bucket.
         Manifest::decode(&manifest.encode()).ok()
     }
 

@@ -26,7 +26,7 @@ pub struct RestorePoints {
     /// The restore points by time in milliseconds. They are immutable, so each is read once.
     points: BTreeMap<i64, Point>,
     deleted_topics: Vec<Uuid>,
-    /// The highest sequence number known to be used.
+    /// The highest restore point sequence number that is known to have been used.
     last_sequence: u64,
 }
 

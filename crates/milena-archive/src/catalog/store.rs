@@ -34,7 +34,8 @@ pub struct Summary {
     pub groups: usize,
     /// Number of users with ACLs or quotas.
     pub users: usize,
-    /// See [`Catalog::sequence`].
+    /// The restore point's sequence number, or `None` if it is not a consistent cut of the cluster. See
+    /// [`Catalog::sequence`].
     pub sequence: Option<u64>,
     format: u32,
 }

@@ -1,4 +1,5 @@
-//! One replica's view of its partition's objects, shared by the [`Keeper`](super::Keeper) and readers.
+//! One replica's view of its partition's records in the bucket. It is shared by the partition's tiering task
+//! ([`Keeper`](super::Keeper)) and readers.
 
 use std::sync::{
     Arc, OnceLock,

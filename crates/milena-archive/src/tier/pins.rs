@@ -26,7 +26,7 @@ pub(super) struct Pins {
     pub(super) holds: AtomicUsize,
     /// Whether the partition's tiering task postponed work because a restore point is saving the partition.
     pub(super) keeper_waits: AtomicBool,
-    /// Whether a failed restore point may have left an unlisted object in the bucket.
+    /// Whether a failed restore point may have uploaded an object that `restore-points.json` does not list.
     pub(super) has_orphans: AtomicBool,
     pub(super) saved: Mutex<Option<Box<Saved>>>,
     seen: Mutex<Option<Box<SeenHistory>>>,
@@ -35,7 +35,7 @@ pub(super) struct Pins {
 /// A cached summary of `restore-points.json`. It shows whether the file has entries that only expired restore
 /// points need, without a request to the bucket.
 struct SeenHistory {
-    /// The leader epoch in which the file was read, and the file's revision.
+    /// The leader epoch in which `restore-points.json` was read, and the file's revision.
     version: (i32, u64),
     past_ranges: BTreeSet<(u64, u64)>,
 }
@@ -60,7 +60,8 @@ impl ArchivedLog {
     pub(super) fn waits_for_restore_point(&self) -> bool {
         self.is_marked() && {
             self.pins.keeper_waits.store(true, Ordering::SeqCst);
-            // Check again, because the restore point may have finished before it could see the flag.
+            // Check again, because the restore point may have finished before `keeper_waits` was set. It
+            // would then not wake the tiering task.
             self.is_marked()
         }
     }

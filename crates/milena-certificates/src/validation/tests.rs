@@ -39,7 +39,7 @@ fn expired_certificates_that_clients_do_not_need_are_ignored() {
     let ended_between = judged(&[&shown, &late, &last]);
     assert!(matches!(ended_between, Err(Unusable::Ended(who, _)) if who.contains("between")));
     assert!(matches!(judged(&[&shown, &early]), Err(Unusable::TooEarly(..))));
-    // A self-signed root is not checked, because clients use their own copy of it.
+    // An expired self-signed root in the chain is accepted, because clients use their own copy of the root.
     let directly = signed(&params("localhost", -1, 90), &own, &ended, &old);
     assert_eq!(judged(&[&directly, &last]), taken);
     let late = signed(&params("localhost", -90, -1), &own, &middle, &between);

@@ -1,8 +1,8 @@
 //! Verifies the brokers of a metadata image against the members object: the KafkaPartitions object whose
 //! annotations register each broker's address and public key.
 //!
-//! This applies once the KafkaCluster reports that the members are known. Until then the operator is of an
-//! earlier release, and the Leases are trusted.
+//! Verification starts once the KafkaCluster's `Members` condition is true. Until then the operator is of an
+//! earlier release, and the addresses and keys in the brokers' Leases are trusted.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -96,7 +96,8 @@ impl Members {
         })
     }
 
-    /// Returns the registration that this broker still has to write for the given broker epoch, if any.
+    /// Returns this broker's address and public key for the given broker epoch, if it still has to register
+    /// them in the KafkaPartitions object `<cluster>-members`.
     pub fn unwritten(&self, image: &ClusterImage, epoch: i32) -> Option<Registration> {
         let address = self.place.pod_ip.as_ref().and_then(|address| address.parse::<IpAddr>().ok());
         let endpoint = image.brokers.get(&self.place.broker)?.internal;

@@ -34,8 +34,9 @@ const LIST_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Returns whether the operator is new enough to remove the renewal label when it marks a Lease as dead.
 /// Brokers then need not watch each other's renewals.
 pub fn operator_detects_failures(cluster: &KafkaCluster) -> bool {
-    // Only newer operators set the KafkaCluster's `Members` condition, and an older operator removes it with
-    // its first status update. The condition therefore proves that a newer operator is running.
+    // Only operators after 0.1.0 set the KafkaCluster's `Members` condition, and an older operator removes it
+    // with its first status update. The condition therefore proves that the running operator is newer than
+    // 0.1.0.
     members::are_known(cluster)
 }
 

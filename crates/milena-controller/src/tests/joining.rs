@@ -167,8 +167,8 @@ fn replicas_stay_in_different_racks() {
         assert_eq!(racks.len(), 3, "{replicas:?}");
     }
     assert_eq!((counts(&world, &["a"]), leaders(&world, &["a"])), (vec![12; 6], vec![4; 6]));
-    // A third broker joins rack `a`. Each partition has one replica per rack, so it gets a third of that
-    // rack's 24 replicas.
+    // A third broker joins rack `a`. Each partition has one replica per rack, so the new broker gets a third
+    // of that rack's 24 replicas.
     set_brokers(&mut world, 7, &[]);
     world.start(6, true);
     set_racks(&mut world, &["a", "b", "c", "a", "b", "c", "a"]);

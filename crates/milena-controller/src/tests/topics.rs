@@ -144,7 +144,8 @@ fn first_topics_stop_waiting_after_timeout() {
     world.now = deadline;
     world.settle();
     assert_eq!(world.reason("a"), "Ready");
-    // Only the first topics wait. Later topics do not wait for new or lost brokers.
+    // Only a new cluster's first topics wait for brokers to start. Later topics do not wait for new or lost
+    // brokers.
     world.create("b", 2);
     world.settle();
     assert_eq!((world.reason("b"), world.controller.next_deadline()), ("Ready".to_owned(), None));
@@ -282,7 +283,8 @@ fn a_missing_topic_is_kept_for_a_day_and_reported() {
     assert_eq!((missing.len(), missing[0].partitions), (1, 2));
     assert_eq!(missing[0].topic_id, id.to_string());
     assert!(world.notes.iter().any(|note| note.reason == "TopicMissing"));
-    // A new operator continues from the time in the KafkaCluster's status.
+    // After a restart, the operator reads from the KafkaCluster's status since when the topic has been
+    // missing, so the deadline for deleting its data stays the same.
     let mut cluster = world.cluster.clone().unwrap();
     cluster.missing.insert(id, missing[0].since.clone());
     world.set_cluster(Some(cluster));
@@ -374,7 +376,7 @@ fn conflict_on_one_object_leaves_no_gap_in_a_new_or_growing_topic() {
                 world.create("a", 530);
             }
             // A new topic starts in KafkaPartitions object 1, because its first 64 partitions do not fit into
-            // object 0. Shift the failing object accordingly.
+            // object 0. In that case, add 1 to the index of the object whose write conflicts.
             world.step_with_conflict(failing + u32::from(initial == 0));
             if restarts {
                 world.restart_controller();

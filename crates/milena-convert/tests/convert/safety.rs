@@ -1,4 +1,5 @@
-//! Conversion never makes a listener more public, and never silently picks the wrong cluster or file.
+//! Converting manifests to Milena's resources never makes a listener more public, and never silently picks
+//! the wrong cluster or file.
 
 use milena_convert::{Converted, Options, convert, yaml};
 use serde_json::{Value, json};

@@ -1,19 +1,21 @@
 //! The records of `__transaction_state`, as Kafka writes them.
 //!
 //! The key is version 0 followed by the transactional id. The value is `TransactionLogValue`, version 0 or 1.
-//! Version 1 is written, which Kafka 3.8 and later can read. It has Kafka's tagged fields and 4 more.
+//! Milena writes version 1, which Kafka 3.8 and later can read, and adds 3 tagged fields of its own to
+//! Kafka's.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 
 use super::transaction::{Anchor, Generation, Producer, State, Topics, Transaction};
-use crate::LogRecord;
-use crate::groups::log::codec::{
-    Reader, put_compact_string, put_i16, put_i32, put_i64, put_string, put_varint,
+use crate::{
+    LogRecord,
+    groups::log::{
+        DecodeError, EncodeError,
+        codec::{Reader, put_compact_string, put_i16, put_i32, put_i64, put_string, put_varint},
+    },
 };
-use crate::groups::log::{DecodeError, EncodeError};
 
 const KEY: i16 = 0;
 const VALUE: i16 = 1;

@@ -413,8 +413,8 @@ impl Sim {
         }
     }
 
-    /// Checks that acknowledged offsets are stored with their metadata, and that stored offsets were
-    /// requested.
+    /// Checks that each acknowledged offset commit is stored with its metadata, and that no stored offset is
+    /// higher than the offsets that clients have sent.
     fn check_offsets(&self) {
         for (index, acknowledged) in &self.acknowledged {
             let partition = i32::try_from(*index).unwrap();

@@ -43,7 +43,7 @@ pub enum Broken {
     Recovery,
     /// A recovery election waits for every broker that it queries (rule 8).
     RecoveryWaits,
-    /// A recovery election changes only the new leader's ISR entry (rule 8).
+    /// A recovery election keeps the other ISR and ELR members as candidates for later elections (rule 8).
     RecoveryKeeps,
     /// A broker saves its last known partition states, so that they survive a restart (rule 13).
     Remember,

@@ -145,8 +145,8 @@ impl LogDirs {
         }
     }
 
-    /// Returns whether records were written since the `log-mark` counter, which reveals restores from volume
-    /// snapshots, was last raised.
+    /// Returns whether records were written since the `log-mark` counter was last raised. The counter cannot
+    /// reveal a restore from a volume snapshot that loses only those records.
     pub fn is_beyond_mark(&self) -> bool {
         self.dirs_maintaining_mark().any(|dir| dir.disk.has_written())
     }

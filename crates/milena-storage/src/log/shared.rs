@@ -44,8 +44,8 @@ pub(crate) struct Shared {
     /// The leader epoch cache.
     pub(crate) epochs: RwLock<LeaderEpochs>,
     undecided: Mutex<Undecided>,
-    /// Whether any transaction is open or has a marker that the high watermark has not passed. Logs without
-    /// transactions then need no lock.
+    /// Whether any transaction is open or has a marker that the high watermark has not passed. While this is
+    /// false, the last stable offset can be read without locking `undecided`.
     has_undecided: AtomicBool,
     /// Offset below which everything is synced to disk.
     pub(crate) recovery_point: Mutex<i64>,
@@ -144,7 +144,8 @@ impl Shared {
         self.log_end_offset.store(offset, Ordering::Release);
     }
 
-    /// See [`Log::durable_end`](super::Log::durable_end).
+    /// Returns the offset below which records are as durable as `flush.messages` requires. See
+    /// [`Log::durable_end`](super::Log::durable_end).
     pub(crate) fn durable_end(&self, flush_messages: i64) -> i64 {
         let end = self.log_end_offset();
         if flush_messages == i64::MAX {

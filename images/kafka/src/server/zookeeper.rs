@@ -1,6 +1,6 @@
 //! A ZooKeeper stub for programs that wait for ZooKeeper's port. It responds to health checks and proxies
-//! sessions to this container's broker. Like a controller port, it also tells other containers which
-//! container runs the brokers.
+//! sessions to this container's broker. Other containers of this image also ask it which container runs the
+//! brokers, as they would ask on a Kafka controller port (see `peers`).
 
 use std::sync::Arc;
 

@@ -105,7 +105,7 @@ pub fn disruption_budget(cluster: &ResolvedCluster, evictable: Evictable) -> Pod
 }
 
 /// Returns a selector for pods that are not terminating. A pod must leave its Services before it disappears,
-/// because a client that connects in between never gets a response.
+/// because a client that is routed to a pod that no longer exists never gets a response.
 fn reachable_selector(cluster: &str) -> BTreeMap<String, String> {
     let mut pods = selector(cluster);
     pods.insert(names::REACHABLE.to_owned(), true.to_string());

@@ -46,7 +46,7 @@ pub struct UpgradeTarget<'a> {
     pub retry: Option<&'a str>,
     /// Whether a broker with the current image has been out of sync for too long.
     pub is_overdue: bool,
-    /// Whether at least one broker is ready and all have the current image.
+    /// Whether at least one broker is ready and all broker pods use the current pod templates.
     pub has_served: bool,
 }
 
@@ -56,9 +56,9 @@ pub struct UpgradeTarget<'a> {
 pub struct BrokerCounts {
     /// The desired number of brokers.
     pub wanted: usize,
-    /// Brokers that have the current image.
+    /// Number of brokers whose pods already have the image that is in the pod templates.
     pub taken: usize,
-    /// Brokers that have the current image, are ready and have caught up.
+    /// Number of brokers that have the image in the pod templates, are ready and have caught up.
     pub in_sync: usize,
 }
 
@@ -72,11 +72,11 @@ pub enum Progress {
     Done,
     /// The upgrade may not start or continue yet.
     Waiting(Wait),
-    /// No broker is in sync with the new image yet.
+    /// The upgrade has started, but no broker that runs the new image has caught up yet.
     FirstBroker,
     /// The remaining brokers are being upgraded.
     Rolling,
-    /// The first broker was rolled back.
+    /// The upgrade was rolled back, because the first broker to get the new image did not catch up in time.
     RolledBack,
 }
 

@@ -39,7 +39,7 @@ impl Disks {
     }
 }
 
-/// The states of topic `a`.
+/// Returns the partition states of topic `a`.
 fn states(image: &ClusterImage) -> Vec<Option<PartitionState>> {
     image.topic("a").map_or(Vec::new(), |topic| topic.partitions.to_vec())
 }
@@ -111,7 +111,7 @@ fn copies_are_merged_by_newest_state() {
         memory.remember(&seen(&[(epoch, epoch), (1, 1)]));
     }
     drop((dirs, memory));
-    // The other copy has fewer writes, but a newer state of the second partition.
+    // Give the second directory a cache file with fewer writes, but a newer state of the second partition.
     fs::remove_file(disks.file(1)).unwrap();
     let mut alone = at(disks.file(1)).unwrap();
     alone.remember(&seen(&[(5, 5), (4, 4)]));

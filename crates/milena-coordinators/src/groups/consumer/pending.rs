@@ -139,8 +139,8 @@ impl<R> Group<R> {
             interval_ms = usual_ms;
         }
         // librdkafka waits only one heartbeat interval for a response, and does not notice that it missed
-        // one. If the last interval was shortened, the member may therefore miss this assignment, so repeat
-        // it until the member reports owning it.
+        // one. If the previous response gave the member a shortened interval, the member may therefore miss
+        // this assignment. Repeat the assignment until the member reports owning it.
         if self.shortened_interval.remove(id) && has_changed {
             self.unconfirmed.insert(id.clone());
         }

@@ -73,7 +73,8 @@ impl<R> Writes<R> {
                 Completion::GroupDeleted(Some(token)) => {
                     replies.push((token, Response::DeleteGroup(Err(error))));
                 }
-                // For the other completions, the group stores any waiting request and fails it itself.
+                // For the other kinds of write, any waiting request is stored in the group, which fails the
+                // request itself.
                 _ => {}
             }
         }

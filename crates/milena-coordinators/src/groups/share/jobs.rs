@@ -97,9 +97,9 @@ impl<R> Group<R> {
         self.running.as_ref().is_some_and(|running| matches!(running.purpose, Purpose::DeleteGroup))
     }
 
-    /// Returns whether the assignor must wait until the share coordinators have applied the running state
-    /// change. It does not wait for a retry of a failed initialization, so that the other partitions can be
-    /// assigned.
+    /// Returns whether the assignor must wait because the share coordinators are still applying a change to
+    /// the group's share state. It does not wait for a retry of a failed initialization, so that the other
+    /// partitions can be assigned.
     pub(super) fn blocks_assignment(&self) -> bool {
         self.running.as_ref().is_some_and(|running| !matches!(running.purpose, Purpose::SubscribedAgain))
     }

@@ -52,7 +52,7 @@ struct TaskPlacement<'a> {
     has_state: bool,
     /// The members that have the task's state, best candidate first.
     holders: Vec<(Claim, Reverse<i64>, usize)>,
-    /// The processes that the task has been assigned to so far.
+    /// The Kafka Streams processes that already have this task in any role, so must not get it again.
     processes: Vec<usize>,
 }
 

@@ -15,7 +15,8 @@ impl<R> Group<R> {
         if self.is_dead {
             return Err(Error::CoordinatorNotAvailable);
         }
-        // An admin client, or an older producer that is fenced only by its transaction.
+        // Skip the membership check for an admin client's commit to an empty group, and for an older
+        // transactional producer that names no member and is fenced only by its transaction.
         if (request.generation_id < 0 && self.is_empty()) || (in_transaction && !request.names_member()) {
             return Ok(());
         }

@@ -75,8 +75,8 @@ pub struct KafkaPartitionsSpec {
 
 impl KafkaPartitionsSpec {
     /// Returns the keys of the partitions that brokers must not serve, because their stored state may be
-    /// outdated. These are the partitions in `held`. If the operator has not yet processed the `declared`
-    /// etcd restore for this object, they are all of its partitions.
+    /// outdated. Normally these are the partitions in `held`. Returns all partitions if `declared`, the id of
+    /// an etcd restore, has not been processed for this object by the operator yet.
     pub fn not_settled(&self, declared: Option<&str>) -> impl Iterator<Item = &String> {
         let all = declared.is_some_and(|declared| declared != self.restored);
         let every = all.then(|| self.partitions.keys());

@@ -74,7 +74,8 @@ pub async fn listen<F: Future<Output = ()> + Send + 'static>(
         bound => bound?,
     };
     let bound = listener.local_addr()?;
-    // The IPv4 port is only free if IPv6 sockets do not also serve IPv4 (`net.ipv6.bindv6only`).
+    // Also listen on IPv4. This bind succeeds only if the IPv6 socket does not already serve IPv4, as with
+    // `net.ipv6.bindv6only=1`.
     if is_any && let Ok(second) = bind_ipv4(bound.port()).await {
         tokio::spawn(accept(second, serve_connection.clone()));
     }

@@ -55,7 +55,8 @@ async fn adopt(client: &Client, namespace: &str, release: &str) -> Result<(), Er
     Ok(())
 }
 
-/// Checks the installation and prints the result.
+/// Checks that the CRDs are installed and that an operator replica renews the leader Lease, and prints the
+/// result.
 pub async fn check(args: &Args) -> ExitCode {
     match find_leader(args).await {
         Ok(replica) => {

@@ -15,7 +15,8 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::watch::trim;
 
-/// A one-time request in an annotation that was handled, fully or in part.
+/// A one-time request that a user made through an annotation, and that the operator has handled fully or in
+/// part.
 pub struct HandledRequest<'a> {
     /// Namespace of the object.
     pub namespace: &'a str,
@@ -28,13 +29,14 @@ pub struct HandledRequest<'a> {
     /// The pending requests in the annotation, as they were read before handling them. If they have changed
     /// since, the annotation is not removed.
     pub text: &'a str,
-    /// The part of the annotation's value that was handled and must not run again.
+    /// The part of the request annotation's value that the operator has handled and must not run again.
     pub carried_out: &'a str,
-    /// The part of the annotation's value that is still pending.
+    /// The part of the request annotation's value that the operator has not handled yet.
     pub left: Option<&'a str>,
 }
 
-/// Records a request as handled and removes it from the annotation. Returns the updated object.
+/// Records in the object's status that a one-time request was handled, and removes the request from the
+/// annotation through which the user made it. Returns the updated object.
 ///
 /// # Errors
 /// [`Error::Conflict`] if the annotation has changed in the meantime.

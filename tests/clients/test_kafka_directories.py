@@ -206,7 +206,8 @@ def test_there_and_back(kafka, start_broker, admin_of):
     stop(kafka)
     assert not kafka.errors(), "\n".join(kafka.errors())
 
-    # Back on Milena, Kafka's changes are visible and the stray topic is restored.
+    # Back on Milena, Kafka's changes are visible. The topic `own`, which Kafka marked as stray, is served
+    # again.
     milena.start()
     admin = admin_of(milena)
     topics = admin.call("list_topics")
@@ -254,7 +255,7 @@ def age(kafka, topic, magics):
 
 
 def test_legacy_message_formats(kafka, start_broker, admin_of):
-    """Long-lived clusters have these formats in topics with unlimited retention, and Kafka still reads them."""
+    """Long-lived clusters have pre-0.11 formats in topics with unlimited retention. Kafka still reads them."""
     kafka.start()
     admin = admin_of(kafka)
     ages = {"oldest": (0,), "older": (1,), "upgraded": (0, 1)}

@@ -83,8 +83,8 @@ pub struct Manager {
 }
 
 impl Manager {
-    /// Creates a manager. It assigns followers to `peers`, and reports the partitions that `coordinators`
-    /// cannot load.
+    /// Creates a manager. `peers` fetches records for the follower replicas. The partitions that
+    /// `coordinators` cannot load are reported to the control plane as unserved.
     pub fn new(peers: Arc<Peers>, coordinators: Arc<Coordinators>, moves: Arc<Moves>) -> Manager {
         let node = peers.node.clone();
         let (dirs, images) = (node.dirs.clone(), node.control.image());

@@ -57,9 +57,10 @@ impl<'a> Placement<'a> {
             return Ok(only.dir.clone());
         }
         match self.dirs.holding(tp).as_slice() {
-            [] if self.dirs.has_unavailable_dirs() && is_expected_to_have_log(me, state) => {
-                Err("its log directory is unavailable: restore the directory, or delete the topic".to_owned())
-            }
+            [] if self.dirs.has_unavailable_dirs() && is_expected_to_have_log(me, state) => Err(
+                "the partition's log directory is unavailable: restore the directory, or delete the topic"
+                    .to_owned(),
+            ),
             [] => self.choose(wished).ok_or_else(|| "no log directory is online".to_owned()),
             [one] => Ok((*one).clone()),
             several => {
@@ -68,7 +69,10 @@ impl<'a> Placement<'a> {
                 }
                 let paths: Vec<String> =
                     several.iter().map(|dir| dir.partition_path(tp).display().to_string()).collect();
-                Err(format!("it is in several log directories: {}; remove all but one", paths.join(", ")))
+                Err(format!(
+                    "it is in several log directories: {}; remove all but one of these copies",
+                    paths.join(", ")
+                ))
             }
         }
     }

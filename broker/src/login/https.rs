@@ -8,7 +8,7 @@ use milena_http::{Client, ClientConfig, error_chain, read_body};
 
 /// Maximum document size in bytes.
 const MAX_DOCUMENT: usize = 1 << 20;
-/// Idle connection timeout. It is short because keys are fetched rarely.
+/// Idle connection timeout. It is short because the OAuth issuer's signing keys are fetched rarely.
 const IDLE: Duration = Duration::from_secs(10);
 
 /// An HTTPS client that verifies server certificates.

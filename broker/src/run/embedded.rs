@@ -78,8 +78,8 @@ pub async fn serve(
     let given = Values::new(given).map_err(|error| format!("--config: {error}"))?;
     let mut lowest = Listener::bind(cli.listen, "--listen").await?;
     cli.listen.set_port(lowest.address().port());
-    // The lock on the first broker's directory also guards the metadata. A directory written by Kafka already
-    // has a node ID.
+    // Open the first broker's directories before the cluster metadata, because their lock also guards the
+    // metadata. If a directory already has a node ID, as those written by Kafka do, the broker keeps it.
     let main_path = &main_dir(&cli)?.to_owned();
     let elsewhere = || cli.data_dir.iter().find_map(|dir| node_id(dir).ok().flatten());
     let (first_id, cluster_id) =
@@ -283,7 +283,8 @@ fn open_cluster(data_dir: &Path, first: &LogDir) -> Result<Embedded, String> {
     Embedded::open(files, id).map_err(|error| error.to_string())
 }
 
-/// Returns the broker count from `--brokers`, else from the KafkaCluster, else from the number of node IDs.
+/// Returns the broker count from `--brokers`, else from the KafkaCluster, else `named`, which is the number
+/// of IDs listed in `--config node.id`.
 fn number_of_brokers(cli: &Cli, embedded: &Embedded, named: Option<i32>) -> Result<i32, String> {
     let wanted = embedded.cluster().spec.brokers;
     match cli.brokers.map(i32::from) {
@@ -328,7 +329,9 @@ fn settings(cli: &Cli, embedded: &Embedded, given: &Values) -> Result<Values, St
 
 fn address(cli: &Cli, id: i32) -> Result<std::net::SocketAddr, String> {
     let port = u16::try_from(id).ok().and_then(|id| cli.listen.port().checked_add(id));
-    let port = port.ok_or_else(|| format!("--listen {}: there is no port for broker {id}", cli.listen))?;
+    let port = port.ok_or_else(|| {
+        format!("--listen {}: the port of broker {id} (this port plus {id}) would exceed 65535", cli.listen)
+    })?;
     Ok(std::net::SocketAddr::new(cli.listen.ip(), port))
 }
 

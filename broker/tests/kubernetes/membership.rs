@@ -77,7 +77,8 @@ impl Scene {
         self.clear_members_condition().await;
     }
 
-    /// Writes the registry of member keys, which the operator creates before brokers start.
+    /// Creates the object that lists the public keys of the operator and the brokers, and sets the `Members`
+    /// condition, as the operator does before brokers start.
     async fn members_are_known(&self, operator: &KeyPair) {
         let spec = KafkaPartitionsSpec { cluster: "demo".to_owned(), ..KafkaPartitionsSpec::default() };
         let mut object = KafkaPartitions::new(&object_name("demo"), spec);

@@ -29,8 +29,8 @@ use tracing::{debug, warn};
 
 use super::{MANAGER, api_error::Failure, broker_identity::BrokerIdentity};
 
-/// Timeout for reads, and for writes unless writes have been slow. The outcome of a write that timed out is
-/// unknown.
+/// Timeout for API server requests. Writes get a longer timeout while they are slow. The outcome of a write
+/// that timed out is unknown.
 const ISR_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of attempts to patch one KafkaPartitions object. Each retry omits the ISR changes that
 /// conflicted.
@@ -224,8 +224,8 @@ impl Isr {
 /// After a broker dies, all leaders write the same objects, and concurrent writes to one object make the API
 /// server retry. Each broker therefore starts at a different object.
 fn first_object_index(broker: i32, objects: usize) -> usize {
-    // The fractional parts of `broker` times the golden ratio spread the starting points evenly, however many
-    // brokers there are.
+    // Multiply the broker id by the golden ratio and keep the fractional part. This spreads the brokers
+    // evenly over the objects, however many brokers there are.
     let turn = u64::from(broker.unsigned_abs()).wrapping_mul(0x9e37_79b9) & 0xffff_ffff;
     let objects = u64::try_from(objects).unwrap_or(0);
     usize::try_from(turn.saturating_mul(objects) >> 32).unwrap_or(0)

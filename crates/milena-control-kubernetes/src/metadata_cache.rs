@@ -48,11 +48,12 @@ pub struct MetadataCache {
     broker_epoch: i32,
     resumable: bool,
     copies: Copies,
-    /// Whether the files must be rewritten, because a write failed or this incarnation has not written yet.
+    /// Whether the cache files must be rewritten in full, because a write failed or this broker process has
+    /// not written them yet.
     rewrite: bool,
     /// Whether writing the newest metadata image to disk failed.
     missed: bool,
-    /// Whether the disk is out of date because of a failed write.
+    /// Whether the cache files are out of date because a write to them failed.
     behind: Arc<AtomicBool>,
     outage: Outage,
     /// Partitions for which the API server had an older state than the cache. Each is logged once.
@@ -180,7 +181,7 @@ impl MetadataCache {
                 self.image.remove_topic(id);
             }
             Record::BrokerEpoch { epoch } => self.broker_epoch = epoch,
-            // Sequence numbers are consumed while the file is read, and change no metadata.
+            // This record only marks the end of a write to the cache file. It changes no metadata.
             Record::Written { .. } => {}
         }
     }
@@ -232,8 +233,8 @@ impl MetadataCache {
         Offline::named(self.refused.iter().filter_map(key).collect())
     }
 
-    /// Returns a flag that is set while a failed write needs a retry. A shutdown must not be marked as clean
-    /// while it is set.
+    /// Returns a flag that is set while a failed write to the cache files needs a retry. A shutdown must not
+    /// be marked as clean while it is set.
     pub fn behind(&self) -> Arc<AtomicBool> {
         self.behind.clone()
     }

@@ -50,7 +50,8 @@ pub trait Machine: Sized {
     /// Handles expired deadlines.
     fn tick(&mut self, now_ms: i64, effects: &mut Effects<Self::Token, Self::Response, Self::Event>);
 
-    /// Reports that a write is committed (below the high watermark), with its first record at `base_offset`.
+    /// Tells the coordinator that the write `id` is committed (below the high watermark), with its first
+    /// record at `base_offset`.
     fn written(
         &mut self,
         id: WriteId,
@@ -59,7 +60,7 @@ pub trait Machine: Sized {
         effects: &mut Effects<Self::Token, Self::Response, Self::Event>,
     );
 
-    /// Reports topics whose deletion the control plane has recorded.
+    /// Tells the coordinator that the control plane has recorded the deletion of these topics.
     fn topics_deleted(
         &mut self,
         topics: &[DeletedTopic],

@@ -14,7 +14,8 @@ use crate::node::Node;
 
 /// Interval between checks on a client that is not reading.
 const STALLED_READER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum time that a client may stop reading while the response budget is full.
+/// Maximum time that a client may stop reading while unread responses fill
+/// `milena.queued.max.response.bytes`.
 const STALLED_READER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Writes a small response that is already encoded as one byte slice.
@@ -25,8 +26,8 @@ pub async fn write_bytes(connection: &Connection, node: &Node, mut bytes: &[u8])
             Ok(written) => bytes = bytes.get(written..).unwrap_or_default(),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 if waits.is_none() {
-                    // Produce requests do not wait for the response budget, so their unread responses count
-                    // against the request memory pool instead.
+                    // Produce requests are not held back by the memory limit for unread responses, so their
+                    // unread responses count against the request memory pool instead.
                     let reservation = node.request_memory.reserve(memory).map_err(io::Error::other)?;
                     let mut waiting = node.limits.responses.waiting();
                     waiting.holds(memory);
@@ -86,7 +87,8 @@ pub async fn write_frame(
     Ok(())
 }
 
-/// Waits until the socket is writable. The time limit is short only while the response budget is full.
+/// Waits until the socket is writable. Fails after `connections.max.idle.ms`, or as early as
+/// `STALLED_READER_TIMEOUT` if unread responses fill `milena.queued.max.response.bytes`.
 async fn until_writable(connection: &Connection, node: &Node) -> io::Result<()> {
     let max_idle = node.config().max_idle;
     let begun = Instant::now();

@@ -45,7 +45,8 @@ function deadLetters({ topic, newest, problem }) {
     { name: "Time", wide: true, cell: ({ time }) => (time === null ? "–" : zonedTime(time)) },
     { name: "Reason", grow: true, cell: ({ reason }) => line(reason ?? "–") },
   ];
-  const none = problem ? `The topic cannot be read: ${line(problem)}` : "None among the topic's newest records.";
+  const nothing = "No dead letters among the topic's newest records.";
+  const none = problem ? `The topic cannot be read: ${line(problem)}` : nothing;
   return h(
     "section",
     { key: "dead letters" },

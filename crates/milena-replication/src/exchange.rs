@@ -58,7 +58,7 @@ pub enum LeaderResponse {
         /// The leader's largest epoch that is at most the epoch of the follower's last record, or -1 if there
         /// is none.
         epoch: i32,
-        /// End offset of that epoch in the leader's log.
+        /// End offset of `epoch` in the leader's log.
         end_offset: i64,
     },
     /// The leader cannot verify any of the follower's records. The follower discards its log and starts at

@@ -46,11 +46,11 @@ pub enum StorageError {
     WrongOwner {
         /// The data directory.
         path: PathBuf,
-        /// `cluster` or `broker`.
+        /// Which ID differs: `cluster` or `broker`.
         what: &'static str,
-        /// The ID stored on disk.
+        /// The cluster or broker ID that is stored in the data directory.
         stored: String,
-        /// The ID that this broker was started with.
+        /// The cluster or broker ID that this broker was started with.
         given: String,
     },
     /// The offset is not between the log start offset and the log end offset.
@@ -118,7 +118,7 @@ pub enum StorageError {
         path: PathBuf,
         /// Free bytes at the last measurement.
         free: u64,
-        /// Reserved bytes.
+        /// Bytes that `log.dir.reserved.bytes` keeps free.
         reserved: u64,
     },
     /// The log was closed for a clean shutdown. It rejects appends, because the next startup skips recovery
@@ -133,7 +133,7 @@ pub enum StorageError {
     CleaningStopped {
         /// The log's directory.
         path: PathBuf,
-        /// Why the run ended.
+        /// Why the compaction was aborted.
         reason: &'static str,
     },
     /// The log was deleted.

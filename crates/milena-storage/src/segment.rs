@@ -65,7 +65,7 @@ pub(crate) struct Segment {
     /// The transaction index, loaded on first use.
     aborted: Mutex<Option<AbortedTable>>,
     scanned_timestamps: Mutex<ScannedTimestamps>,
-    /// Write-back progress.
+    /// How much of the `.log` file has been written back from the page cache to disk.
     pub(crate) write_back: WriteBackState,
 }
 

@@ -1,4 +1,4 @@
-//! Tests that apply to both implementations.
+//! Tests that apply to both the Linux implementation and the portable fallback.
 
 use std::{
     fs::{self, File},

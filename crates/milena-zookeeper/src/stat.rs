@@ -1,4 +1,4 @@
-//! Node metadata.
+//! The metadata of a ZooKeeper node (znode).
 
 use crate::jute::Frame;
 

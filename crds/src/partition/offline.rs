@@ -99,7 +99,7 @@ impl FromStr for Offline {
         };
         match text {
             "*" => Ok(Self::All),
-            text if text.len() > MAX_TEXT => Err(parse_error("the list of partitions is too long", "")),
+            text if text.len() > MAX_TEXT => Err(parse_error("the partition list exceeds 32 KiB", "")),
             text => read().ok_or_else(|| parse_error("not a list of partitions", text)),
         }
     }

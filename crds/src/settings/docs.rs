@@ -139,8 +139,8 @@ fn is_shown_with_topics(setting: &Setting) -> bool {
     setting.update == Update::Dynamic && TOPIC_SETTINGS.iter().any(is_default_of)
 }
 
-/// Writes a table row for each reason, with the configs that share the reason. A config name that ends in a
-/// dot is a prefix.
+/// Writes a table of ignored or rejected configs, with one row for all configs that are ignored or rejected
+/// for the same reason. A config name that ends in a dot is a prefix.
 fn write_rows_by_reason(page: &mut String, settings: impl Iterator<Item = (&'static str, &'static str)>) {
     let mut found = BTreeMap::<_, Vec<String>>::new();
     for (why, name) in settings {

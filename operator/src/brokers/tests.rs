@@ -134,7 +134,8 @@ fn connected_broker_survives_foreign_lease_release_or_deletion() {
         assert!(brokers.next_expiry(SECOND).is_some());
         drop(connection);
         assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Dead, "the process has disconnected");
-        // If the broker does not repair its Lease in time, it counts as dead even though it is connected.
+        // If the broker does not re-acquire its released or deleted Lease in time, it counts as dead even
+        // though it is connected.
         let _connection = brokers.connected().hold(0);
         assert_eq!(liveness(&brokers, 0, SECOND * 4), Liveness::Dead);
     }
@@ -159,7 +160,7 @@ fn terminated_container_means_dead() {
         let mut brokers = running();
         assert_eq!(brokers.apply_pod("demo", &pod(0, terminated(finished)), SECOND), dead, "{finished}");
         assert_eq!(liveness(&brokers, 0, SECOND) == Liveness::Dead, dead);
-        // The next incarnation is not affected.
+        // The old container's termination does not make the restarted broker count as dead.
         brokers.apply_lease("demo", &lease(0, 2, 2), true, SECOND);
         assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Alive);
     }
@@ -239,7 +240,7 @@ fn dead_broker_is_marked_once_per_epoch() {
     brokers.apply_lease("demo", &noted, true, SECOND);
     assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Dead, "an annotation is not a renewal");
     assert!(brokers.unmarked(SECOND).is_empty());
-    // The next incarnation briefly keeps the annotation of the previous incarnation.
+    // After the broker restarts, its Lease briefly keeps the `believed-dead` annotation of the old process.
     let mut next = lease(0, 2, 1);
     next.metadata.annotations.clone_from(&noted.metadata.annotations);
     brokers.apply_lease("demo", &next, true, SECOND);
@@ -370,7 +371,8 @@ fn broker_without_key_uses_client_port() {
     newer.metadata.annotations.as_mut().unwrap().insert("milena.dev/internal-endpoint".to_owned(), note);
     brokers.apply_lease("demo", &newer, true, SECOND);
     assert_eq!(address(&brokers), "127.0.0.1:9091");
-    // A broker of the first release takes over and leaves unknown annotations in place.
+    // A broker of Milena's first release takes over the Lease. It has no internal port, but leaves the
+    // `internal-endpoint` annotation in place.
     newer.spec.as_mut().unwrap().lease_transitions = Some(3);
     brokers.apply_lease("demo", &newer, true, SECOND);
     assert_eq!(address(&brokers), "127.0.0.1:9092");
@@ -396,7 +398,8 @@ fn late_response_restores_no_old_epoch_or_deleted_lease() {
     assert!(epochs(&brokers).is_empty());
 }
 
-/// Returns a membership object with these annotations.
+/// Returns the KafkaPartitions object `demo-members`, whose annotations register the brokers' addresses and
+/// keys.
 fn members(annotations: &[(&str, &str)]) -> KafkaPartitions {
     let annotations: BTreeMap<_, _> = annotations.iter().copied().collect();
     let metadata = json!({ "name": "demo-members", "annotations": annotations });
@@ -438,7 +441,7 @@ fn registration_overrides_lease_address_and_key() {
     let registration = format!("epoch=1 address=10.0.0.5 port=9091 key={own}");
     brokers.apply_members(Some(&members(&[("milena.dev/broker-0", &registration)])));
     assert_eq!(process(&brokers), (Some("10.0.0.5:9091".to_owned()), Some(own)));
-    // A broker of the first release.
+    // A broker of Milena's first release is registered without an internal port or key.
     brokers.apply_members(Some(&members(&[("milena.dev/broker-0", "epoch=1 address=10.0.0.5")])));
     assert_eq!(process(&brokers), (Some("10.0.0.5:9092".to_owned()), None));
 }

@@ -28,7 +28,8 @@ const DEFAULTS: [(&str, &str); 9] = [
     ("status.storage.replication.factor", "-1"),
     ("exactly.once.source.support", "enabled"),
     ("consumer.isolation.level", "read_committed"),
-    // With Kafka's default of 5 minutes, tasks wait that long even if the worker is back within seconds.
+    // How long the tasks of a departed worker stay unassigned. With Kafka's default of 5 minutes, they wait
+    // that long even if the worker is back within seconds.
     ("scheduled.rebalance.max.delay.ms", "15000"),
     // Commit often, because the status shows committed offsets and lag.
     ("offset.flush.interval.ms", "10000"),
@@ -49,7 +50,7 @@ const LOG_PATTERN: &str = "%d{ISO8601} %p %X{connector.context}%m (%c)%n";
 /// The workers' group id and internal topics.
 pub struct Storage {
     pub group: String,
-    /// Each topic's config key and name.
+    /// The config key and the name of each internal topic (configs, offsets and status).
     pub topics: [(&'static str, String); 3],
 }
 
@@ -138,7 +139,8 @@ pub fn settings(
         ),
         (format!("config.providers.{PROVIDER}.param.allowed.paths"), FOLDER.to_owned()),
     ]);
-    // The start script appends this value to the image's plugin directories.
+    // `plugin.path` is passed in `MILENA_PLUGIN_PATH` instead, so that the start script can append it to the
+    // image's plugin directories.
     all.remove("plugin.path");
     Ok((all, named))
 }

@@ -130,11 +130,11 @@ pub async fn keep_connected(
     }
 }
 
-/// Decides how soon to reconnect after a connection closes.
+/// Decides how soon to reconnect to a broker: immediately, unless two connections in a row were short-lived.
 ///
-/// A dying process with thousands of open files closes this connection some milliseconds before its listening
-/// socket, so it may accept one more short-lived connection. A broker at its connection limit closes every
-/// connection immediately.
+/// One short-lived connection is expected from a dying process. With thousands of open files, it closes its
+/// connections some milliseconds before its listening socket, so it may accept one more. A broker at its
+/// connection limit closes every connection immediately, so further attempts are delayed.
 #[derive(Default)]
 pub struct ReconnectPolicy {
     was_brief: bool,

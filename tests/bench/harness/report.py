@@ -121,7 +121,7 @@ def write_plot(results, folder):
 
 
 def latency_series(results):
-    """Returns each server's per-second latencies from the last round."""
+    """Returns each server's per-second latencies from the last repetition of the benchmark."""
     series = {}
     for row in ROWS:
         for name, rounds in results.get(f"{row.group}: {row.title}", {}).items():

@@ -181,7 +181,7 @@ def operator_killed(scene, _broker):
         os.kill(process, signal.SIGKILL)
 
     def is_back():
-        """Requires only one restarted replica to be ready, because the other's node may be stopped."""
+        """Returns whether any restarted operator pod is ready. The other pod's node may be stopped."""
         again = [name for name, process in running.items()
                  if machine.find_pid(name, scene.operator.name) not in (None, process)]
         pods = (scene.operator.get("pod", name) for name in again)

@@ -9,7 +9,7 @@ from harness import reads
 
 
 class Watch:
-    """Records the watch events of a namespace from the time of its creation."""
+    """Records the watch events for one kind in a namespace, starting when this object is created."""
 
     def __init__(self, space, kind, labels=""):
         path = reads.path(space.name, kind)

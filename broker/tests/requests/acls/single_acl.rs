@@ -48,8 +48,8 @@ const REFUSALS: [i16; 4] = [29, 30, 31, 53];
 fn opened(broker: &Guarded, topics: &refused::Topics) -> BTreeSet<String> {
     let more = |case: &&refused::Case| {
         let mut client = broker.connect(RESTRICTED_HOST);
-        // A test case panics if the response reveals more than it should without the ACL under test. That
-        // also counts as allowed.
+        // A test case panics if the response reveals more than it should without the ACL under test. Such a
+        // panic also shows that the ACL allows the API.
         let Ok(answer) = catch_unwind(AssertUnwindSafe(|| (case.ask)(&mut client, topics))) else {
             return true;
         };

@@ -11,7 +11,7 @@ use super::store;
 use crate::bucket::{Bucket, BucketError, OWNER_OBJECT, Version};
 
 const NAME: &str = "cluster.json";
-/// The folders below its prefix that a cluster writes to.
+/// The folders that a cluster writes to, relative to its bucket prefix.
 const FOLDERS: [&str; 2] = ["topics", store::FOLDER];
 const MAX_CONCURRENT_DELETIONS: usize = 16;
 
@@ -75,7 +75,7 @@ pub struct RestorePlan {
 pub struct RestoredTopic {
     /// The topic's ID in the cluster that it is restored or copied from.
     pub origin_id: Uuid,
-    /// The partition count in the origin.
+    /// The topic's partition count in the cluster that it is restored or copied from.
     pub partitions: i32,
     /// Whether the topic was tiered in the origin cluster, so that the bucket has its records.
     pub tiered: bool,
@@ -119,7 +119,8 @@ impl Claim {
         bucket.put_if(NAME, self.encode()?, was).await.map(drop)
     }
 
-    /// Runs [`Bucket::check_conditions`] on the claim object, which must currently hold this claim.
+    /// Checks that the bucket enforces conditional writes, by attempting writes to `cluster.json` that it
+    /// must reject. That object must currently hold this claim.
     ///
     /// # Errors
     /// See [`Bucket::check_conditions`].
@@ -131,8 +132,8 @@ impl Claim {
         serde_json::to_vec(self).map(Bytes::from).map_err(|error| BucketError::Denied(error.to_string()))
     }
 
-    /// Returns whether both claims have the same cluster ID and name, as a cluster and its restored backup
-    /// do.
+    /// Returns whether two versions of `cluster.json` have the same cluster ID and KafkaCluster name, as
+    /// those of a cluster and of its restored backup do.
     pub fn has_same_names(&self, other: &Claim) -> bool {
         self.cluster_id == other.cluster_id && self.name == other.name
     }

@@ -134,7 +134,8 @@ pub struct BrokerInfo {
     pub host: Option<Arc<str>>,
     /// Port for clients.
     pub port: u16,
-    /// Address for other brokers, if it differs from the advertised one. DNS names may resolve late.
+    /// Address for other brokers, if it differs from the advertised one. It is the pod's IP address, because
+    /// a new pod's DNS name may not resolve yet.
     pub pod_ip: Option<Arc<str>>,
     /// Failure domain (`broker.rack`).
     pub rack: Option<Arc<str>>,
@@ -154,7 +155,7 @@ pub struct BrokerInfo {
 /// A topic and the state of each of its partitions, in partition order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
-    /// Topic id; all bits zero is never used.
+    /// Topic id. It is never the nil UUID.
     pub id: Uuid,
     /// Kafka's name of the topic.
     pub name: Arc<str>,
@@ -190,8 +191,8 @@ impl Topic {
         self.origin.is_some() && self.partitions.iter().flatten().any(|state| state.mirror.is_none())
     }
 
-    /// Returns whether all partitions are known to be copied from the source of the KafkaMirror with this
-    /// name.
+    /// Returns whether every partition has a known state and is currently being mirrored by the KafkaMirror
+    /// with this name.
     pub fn follows(&self, mirror: &str) -> bool {
         self.partitions
             .iter()

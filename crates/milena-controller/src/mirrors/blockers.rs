@@ -30,7 +30,8 @@ pub(super) fn store_topic_blockers(record: &mut MirrorRecord, snapshot: &MirrorS
     }
 }
 
-/// Groups the failed checks that `skipped` does not match by reason, and returns one obstacle per reason.
+/// Returns the failed checks that block a cutover or failback, as one obstacle per failure reason. Omits the
+/// checks that match `skipped`.
 pub(super) fn obstacles(
     record: &MirrorRecord,
     snapshot: &MirrorSnapshot<'_>,

@@ -23,7 +23,7 @@ fn replicas(world: &World) -> Vec<Vec<i32>> {
     world.states("a").into_iter().map(|state| state.replicas).collect()
 }
 
-/// Returns the number of annotations other than the pin annotation.
+/// Returns the number of annotations on the KafkaTopic `a`, not counting `milena.dev/pinned`.
 fn annotations(world: &World) -> usize {
     world.topics["a"].metadata.annotations.iter().flatten().filter(|(name, _)| *name != names::PINNED).count()
 }

@@ -196,7 +196,8 @@ impl<R> Group<R> {
         self.state == State::Empty
     }
 
-    /// Returns whether the group can be dropped from memory: it has no members, pending members or record.
+    /// Returns whether the group can be dropped from memory: it has no members or pending members, and is not
+    /// stored in `__consumer_offsets`.
     pub(crate) fn is_unused(&self) -> bool {
         self.is_empty() && self.pending_members.is_empty() && !self.persisted
     }

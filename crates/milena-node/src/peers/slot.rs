@@ -110,7 +110,8 @@ impl Slot {
 
     /// Returns which replication throttle applies to this follower, if any. Only an out-of-sync follower is
     /// throttled: if the topic's throttled replicas include this leader (KIP-73), or if the follower is
-    /// copying the whole log. Also adds newly produced bytes to `growth`.
+    /// copying the whole log. In the second case, also records newly produced bytes in `growth`, because they
+    /// may be sent on top of the throttle rate.
     pub(super) fn throttled_by(&mut self) -> Option<Throttled> {
         let partition = self.partition.as_ref().filter(|_| self.state == State::Ready)?;
         let (state, follower) = (partition.state(), self.fetch.replica);
@@ -146,7 +147,7 @@ impl Slot {
         };
         if self.partition.as_ref().is_none_or(|known| !Arc::ptr_eq(known, &partition)) {
             self.sent.clear();
-            // Register before reading the log, so that no append is missed.
+            // Register for the partition's notifications before reading the log, so that no append is missed.
             partition.add_exchange(&self.news);
             self.partition = Some(partition.clone());
         }

@@ -1,5 +1,5 @@
-//! Types and helpers for defining shapes: one line per field, in wire order, with the names and version
-//! ranges from Kafka's `*Request.json` files.
+//! Types and helpers for defining the wire layout (shape) of a request: one line per field, in wire order,
+//! with the names and version ranges from Kafka's `*Request.json` files.
 
 /// The wire layout of an API's request body.
 #[derive(Debug)]

@@ -216,8 +216,8 @@ impl World {
                 let version = self.store.put(decided_on, write.spec);
                 self.check_transitions(newest);
                 // Records that are lost through the removal of an ISR member are normally exempt from the
-                // durability check. They are not exempt if one of these rules is disabled, because the run
-                // must detect that loss.
+                // durability check. They are not exempt if the run deliberately disables one of the safety
+                // rules listed below, because it must then detect that loss.
                 let broken = [Broken::LeaderShrinks, Broken::RecoveryKeeps, Broken::LeaderEndsMoves];
                 let by_rule = self.broken.is_none_or(|rule| !broken.contains(&rule));
                 self.forgive_removal(version.is_some() && by_rule, &before);

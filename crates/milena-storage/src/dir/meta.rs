@@ -13,7 +13,7 @@ use crate::{
 
 const FILE_NAME: &str = "meta.properties";
 
-/// The file's content.
+/// The content of `meta.properties`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Meta {
     pub(super) cluster_id: String,

@@ -55,7 +55,7 @@ fn data_after_corruption_is_saved() {
         assert_eq!(kept(&dir), [(format!("{:020}.{NOW}.cut", 3), all[3 * len..].to_vec())], "{mode:?}");
         assert_eq!(report.set_aside, [dir.join(format!("{:020}.{NOW}.cut", 3))]);
         assert_eq!(log.reader().set_aside_bytes(), u64::try_from(7 * len).unwrap());
-        // The saved data is not served and does not affect the next startup.
+        // The data in the `.cut` file is not served and does not affect the next startup.
         drop(log);
         let (log, report) = open(&dir, &config(), start(mode, 0, 0));
         assert!(!report.lost_bytes() && report.set_aside.is_empty(), "{report:?}");

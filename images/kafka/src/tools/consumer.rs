@@ -40,7 +40,8 @@ pub async fn run(words: &[String]) -> CliResult {
     done
 }
 
-/// Creates the formatter. Properties override the deserializer options, which override the file.
+/// Creates the record formatter. `--property` and `--formatter-property` override the `--*-deserializer`
+/// options, which override the `--formatter-config` file.
 fn formatter(flags: &Flags) -> CliResult<Formatter> {
     let from_file = flags.value("formatter-config").map(read_properties).transpose()?;
     let mut properties = BTreeMap::from_iter(from_file.unwrap_or_default());

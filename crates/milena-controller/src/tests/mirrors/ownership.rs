@@ -1,5 +1,5 @@
-//! A mirror's takeover of existing topics, and persisted mirror records that are older than their partitions'
-//! states.
+//! Tests a mirror's takeover of existing topics, and what happens if a mirror's stored progress
+//! (`MirrorRecord`) is older than its partitions' states.
 
 use std::time::Duration;
 
@@ -9,14 +9,15 @@ use milena_crds::mirror::{ComparedPartition, Serving, TopicsReport};
 
 use super::fixture::{Fixture, NAME};
 
-/// Advances the mirror by a step in which every broker sends the same topics report.
+/// Advances the mirror by a step in which every broker reports the same findings about topic ownership.
 fn step_with(fixture: &mut Fixture, topics: &TopicsReport) {
     let mut reports = fixture.reports(&[]);
     reports.values_mut().for_each(|all| all[0].found.topics = topics.clone());
     fixture.step(&reports);
 }
 
-/// Returns a fixture in which the mirror has started to claim `existing`, a topic with two partitions.
+/// Returns a fixture in which the mirror has started to take over `existing`, a local topic with two
+/// partitions.
 fn claiming() -> Fixture {
     let mut fixture = Fixture::new();
     fixture.world.create("existing", 2);

@@ -28,8 +28,8 @@ const SPARE_IN_LOG: &[u8] = b"\0\0\0\0\0\0\0\0\0\x05spare";
 /// The sentinel session timeout that marks a departed member's reserved assignment (a vacancy) in a group
 /// record. A coordinator without vacancy support expires it immediately.
 const VACANT_IN_LOG: i32 = -1;
-/// Interval between checks for new partitions, which the coordinator performs on behalf of a leader that has
-/// left.
+/// Interval between checks for new partitions in the subscribed topics. The coordinator performs them after
+/// the group leader has left.
 const PARTITIONS_CHECK_INTERVAL_MS: i64 = 5_000;
 
 /// The vacancies (assignments reserved after their member left) and spares (new members waiting for a

@@ -170,7 +170,7 @@ fn operator_gets_time_to_remove_dead_brokers() {
     assert_eq!(due, begun + OPERATOR_GRACE);
     health.expire_operator_grace(due);
     assert_eq!((health.peer_health(1, &key(0)), health.next_due()), (PeerHealth::Dead, None));
-    // A broker that reconnects and disappears again counts as a new death.
+    // If the broker reconnects and then dies again, the operator gets a new grace period to react.
     assert!(health.on_follower_connected(1, due));
     health.on_no_process(1, &led_by(1, &[1, 2]), due);
     assert_eq!(health.peer_health(1, &key(0)), PeerHealth::Well);

@@ -110,7 +110,7 @@ pub enum AuthenticationType {
     /// SASL/OAUTHBEARER with a Kubernetes ServiceAccount token.
     #[serde(rename = "serviceaccount")]
     ServiceAccount,
-    /// SASL/OAUTHBEARER with a token from another issuer.
+    /// SASL/OAUTHBEARER with a token from an OAuth provider.
     #[serde(rename = "oauth")]
     OAuth,
     /// SASL/SCRAM-SHA-512. The password is never sent.
@@ -232,7 +232,7 @@ pub struct CertificateAndKeySecret {
     pub key: String,
 }
 
-/// Returns the key that cert-manager and `kubectl create secret tls` use.
+/// Returns the Secret key under which cert-manager and `kubectl create secret tls` store a certificate.
 fn tls_crt() -> String {
     "tls.crt".to_owned()
 }

@@ -30,7 +30,7 @@ const MIN_WRITE_INTERVAL: Duration = Duration::from_secs(1);
 /// Grace period after a KafkaCluster is deleted. If a tool re-creates it within this time, its brokers keep
 /// running.
 const RECREATION_GRACE_PERIOD: Duration = Duration::from_secs(5);
-/// Delay after a failure.
+/// Delay before retrying a failed write of the backup Secrets.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Delay after the API server rejected a request.
 const REJECTED_WRITE_DELAY: Duration = Duration::from_secs(60);

@@ -108,8 +108,8 @@ pub struct DelegateRecord {
     pub of: ObjectName,
     /// UID of the object that the delegate represents.
     pub uid: String,
-    /// The delegate's own UID. It is only set while deleting the KafkaTopic or KafkaUser that the delegate
-    /// represents must also delete the delegate.
+    /// The delegate's own UID. It is set only if the delegate must be deleted together with the KafkaTopic or
+    /// KafkaUser that it represents.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delegate_uid: Option<String>,
     /// The last spec that the delegate had in common with the KafkaTopic that it represents. It is the base
@@ -155,10 +155,10 @@ impl<K: Kind> Delegate<K> {
         Some(Arc::new(Self { object: object.clone(), of, record }))
     }
 
-    /// Returns whether this delegate must be deleted with the KafkaTopic or KafkaUser that it represents. If
-    /// so, and that object is missing, it was deleted, even if no operator saw the deletion. Returns false
-    /// for a delegate that was restored from a backup and has a new UID, because the object that it
-    /// represents may not be restored yet.
+    /// Returns whether this delegate must be deleted with its original, the KafkaTopic or KafkaUser that it
+    /// represents. If true, a missing original counts as deleted, even if no operator saw the deletion.
+    /// Returns false for a delegate that was restored from a backup and has a new UID, because its original
+    /// may not be restored yet.
     pub fn is_bound(&self) -> bool {
         self.record.delegate_uid.is_some() && self.record.delegate_uid == self.object.uid()
     }

@@ -60,7 +60,7 @@ def play(port, steps):
 
 
 def later(client):
-    """Sends two more SaslHandshakes: one within 1 second of the last, which must fail, and one after that second."""
+    """Sends a SaslHandshake within 1 second of the previous one, which must fail. Waits 1.1 s and sends another."""
     before, answer = client.chosen_at, client.choose("PLAIN")
     if time.monotonic() - before >= 1:
         raise TooSlow

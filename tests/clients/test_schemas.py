@@ -249,7 +249,7 @@ def test_validation_of_keys_headers_tombstones_and_compressed_batches(shared, na
 
 
 def test_transaction_passes_validation(shared, name):
-    """The first batch waits for both the transaction coordinator and a registry lookup."""
+    """The first batch must wait twice: for the coordinator to verify the transaction, and for a schema lookup."""
     broker, registry = shared
     admin = Admin(broker.bootstrap)
     admin.create(name, confluent_value_schema_validation="true")

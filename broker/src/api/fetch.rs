@@ -92,7 +92,8 @@ async fn reserve_memory<'a>(limits: &'a Limits, asking: &mut FetchParams) -> Opt
     let mut reserved = limits.responses.waiting();
     if asking.version < UNCONVERTED_VERSION {
         limits.responses.room().await;
-        // Reserve for two copies of the records: one as read from the log, and one after conversion.
+        // Reserve memory for two copies of the records: one as read from the log, and one after conversion to
+        // the old message format.
         reserved.holds(asking.max_bytes.saturating_mul(2));
     } else {
         asking.memory_bytes =

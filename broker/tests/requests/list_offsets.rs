@@ -149,7 +149,7 @@ fn only_the_leader_serves_consumers() {
                 "{time} at {broker}, for debugging"
             );
         }
-        // A leader epoch mismatch is reported first.
+        // A leader epoch mismatch takes precedence over NOT_LEADER_OR_FOLLOWER, so followers report it too.
         assert_eq!(list_at(&three, broker, -1, 1_000, -2).0, unknown_epoch);
     }
 }

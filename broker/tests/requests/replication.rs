@@ -177,7 +177,8 @@ fn deleted_records_do_not_come_back_with_another_leader() {
             ![-1, leader.parse().unwrap()].contains(&partition.leader_id.0)
         });
         assert_eq!(earliest_at(&mut three.connect(three.leader(0)).unwrap(), -1), start);
-        // The next DeleteRecords would not wait for a stopped broker, so restart it and let it catch up.
+        // Restart the old leader and let it rejoin the ISR. The next iteration checks all replicas, and
+        // DeleteRecords does not wait for a stopped broker.
         three.done(&["start", leader]);
         three.until("all replicas are in sync", all_in_sync);
     }

@@ -64,7 +64,7 @@ async fn records_are_written_and_read_from_every_start_position() {
         outcome.unwrap();
     }
 
-    // A following reader receives new records.
+    // A reader with `follow` set receives records that are produced after it starts.
     let follow = Query { follow: true, ..Query::new("sample", Start::Latest, 0) };
     let mut reader = Reader::new(&cluster, follow).await.unwrap();
     writer.add(&record("new", "new", 1)).await.unwrap();

@@ -1,5 +1,5 @@
-//! A partition's manifest, which is the source of truth for its records in the bucket, and the valid changes
-//! to it. Only [`Manifest::read`] does I/O.
+//! A partition's manifest, which is the source of truth for the partition's records in the bucket. This
+//! module also defines the valid changes to a manifest. Only [`Manifest::read`] does I/O.
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -34,9 +34,9 @@ pub struct Manifest {
     /// record, or if an earlier release wrote the manifest.
     #[serde(default)]
     pub remote_version: u32,
-    /// ID of the last prefix takeover after which a leader verified this manifest. When a cluster takes the
-    /// prefix over from another cluster, each leader must verify that the manifest's records match its log
-    /// (rule 22).
+    /// When a cluster takes over a bucket prefix from another cluster, each partition leader must verify that
+    /// the manifest's records match its log (rule 22). This is the ID of the last takeover for which this
+    /// manifest was verified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) takeover: Option<Uuid>,
     /// Log end offset at the first upload of a compacted partition. The segments below it are the *baseline*.
@@ -264,7 +264,7 @@ impl Manifest {
         self.start = start;
     }
 
-    /// Replaces the source segments of a compacted segment with that segment.
+    /// Inserts `cleaned`, the output of compaction, in place of the segments that its offset range covers.
     pub fn replace(&mut self, cleaned: Segment, delete_at_ms: i64) {
         self.retire_where(|old| old.start >= cleaned.start && old.end <= cleaned.end, delete_at_ms);
         let at = self.segments.partition_point(|segment| segment.start < cleaned.start);

@@ -130,8 +130,8 @@ pub enum StartError {
     /// The key pair for the internal protocol cannot be generated.
     #[error(transparent)]
     Key(#[from] NoKeyPair),
-    /// The watch task exited before it published an image.
-    #[error("cannot watch the cluster's objects")]
+    /// The task that watches the cluster's objects exited before it published the first metadata image.
+    #[error("the task that watches the cluster's objects exited before the metadata was loaded")]
     Ended,
 }
 
@@ -179,8 +179,8 @@ impl Kubernetes {
         internal_port: u16,
         api_server: Access,
     ) -> Result<Kubernetes, StartError> {
-        // A control plane node that vanishes does not close its connections, and TCP takes 15 minutes to give
-        // up.
+        // Set timeouts, because a Kubernetes control plane node that vanishes does not close its connections,
+        // and TCP takes 15 minutes to give up.
         let api_server = Access {
             connect: CONNECT_TIMEOUT,
             answer: Some(RESPONSE_TIMEOUT),
@@ -505,9 +505,9 @@ impl ControlPlane for Kubernetes {
         let known = self.check_objects_known();
         async move {
             known?;
-            // A topic that a Kafka client deletes is deleted permanently. Tell the operator so only after the
-            // deletion succeeded, and only for this UID, because topics deleted through Kubernetes must stay
-            // restorable.
+            // A topic that a Kafka client deletes is deleted permanently, whereas a topic deleted through
+            // Kubernetes must stay restorable. So ask the operator for permanent deletion only after this
+            // request has deleted the KafkaTopic, and only for that object's UID.
             if let Some(uid) = self.topics.delete(id).await? {
                 self.registration.delete_for_good(id, uid);
             }

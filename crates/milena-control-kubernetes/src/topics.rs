@@ -336,9 +336,9 @@ fn parameters() -> PostParams {
 /// When a request may be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Retry {
-    /// After any transient failure, because the request is idempotent.
+    /// Retry after any transient failure, because the request is idempotent.
     Always,
-    /// Only after a failure that certainly had no effect, because the request is not idempotent.
+    /// Retry only after a failure that certainly had no effect, because the request is not idempotent.
     IfNotApplied,
 }
 

@@ -182,9 +182,9 @@ impl Leases {
             return;
         }
         (seen.since, seen.asked) = (now, None);
-        // A broker delays its first Lease renewal until it has checked the stored partition states against
-        // its own (rule 13), and must not be elected before that. A probe response therefore replaces that
-        // first renewal only if the other brokers cannot renew their Leases either.
+        // A broker delays its first Lease renewal until it has compared the partition states in the API
+        // server with its cached states (rule 13), and must not be elected before that. So a probe response
+        // counts as that first renewal only if the other brokers cannot renew their Leases either.
         seen.changed |= others_are_stuck && seen.is_stuck(now);
     }
 

@@ -26,7 +26,7 @@ impl Rebalance {
         let seconds = seconds.and_then(|text| text.parse().ok()).unwrap_or(i64::MAX);
         let next = now.checked_add(SignedDuration::from_secs(seconds)).unwrap_or(Timestamp::MAX);
         let is_due = self.due.is_some_and(|due| due <= now);
-        // A clock that jumped backward must not delay the next round.
+        // A clock that jumped backward must not delay the next preferred leader elections.
         let due = if is_due { next } else { self.due.map_or(next, |due| due.min(next)) };
         (is_due, Self { due: Some(due) })
     }

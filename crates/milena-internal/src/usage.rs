@@ -19,8 +19,8 @@ use crate::frame;
 
 /// API key of the request, far above Kafka's range.
 pub(crate) const KEY: i16 = 0x4d4e;
-/// Number of partitions that a usage response lists for their size. The response lists as many further
-/// partitions for their traffic.
+/// A usage response lists this many of the broker's largest partitions, plus this many of its busiest other
+/// partitions.
 pub const HEAVIEST: usize = 128;
 
 /// A request for a broker's disk usage and traffic.
@@ -36,11 +36,11 @@ pub struct Response {
     pub epoch: i64,
     /// The file systems of the broker's log directories. Empty while their usage is unknown.
     pub disks: Vec<Disk>,
-    /// Whether any of these file systems is too full to accept produce requests.
+    /// Whether any file system in `disks` is too full to accept produce requests.
     pub full: bool,
     /// Total size of the logs that the broker serves, in bytes.
     pub logs: u64,
-    /// Total traffic of those logs, in bytes per second.
+    /// Total produce and consume traffic of the logs that the broker serves, in bytes per second.
     pub traffic: u64,
     /// The largest and busiest partitions, as selected by [`heaviest`].
     pub partitions: Vec<PartitionUsage>,
@@ -96,7 +96,7 @@ pub fn notable(mut origins: Vec<Origin>, partitions: &[PartitionUsage]) -> Vec<O
 /// The usage of one file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Disk {
-    /// Capacity, in bytes.
+    /// Capacity of the file system, in bytes.
     pub size: u64,
     /// Space that is not available for writing, in bytes. Includes files that are not logs.
     pub used: u64,

@@ -224,8 +224,8 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         "remote.log.delete.on.disable",
         SettingType::Bool,
         "false",
-        "Delete the topic's data in the bucket when remote.storage.enable is turned off, which is otherwise \
-         rejected. A compacted topic keeps its records in the bucket.",
+        "Allow turning off remote.storage.enable, and delete the topic's data in the bucket when it is turned \
+         off. A compacted topic keeps its records in the bucket.",
     ),
     setting("remote.storage.enable", SettingType::Bool, "false", "Keep closed segments in the cluster's bucket.")
         .from(&[same("log.remote.storage.enable")]),

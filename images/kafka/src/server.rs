@@ -138,13 +138,14 @@ pub enum Event {
     ControlRequest(ControlRequest),
     /// Another container asks this container to run its broker.
     Joins {
-        /// The joining container's configured broker ID, if any.
+        /// The broker ID that the requesting container is configured with, if any.
         id: Option<i32>,
-        /// The joining container's broker configuration.
+        /// The configuration of the broker that the other container asks this container to run.
         guest: Guest,
-        /// The address at which the joining container reached this container.
+        /// This container's IP address on the connection from the requesting container.
         reached: IpAddr,
-        /// Receives the broker ID or the reason for rejection.
+        /// Channel for the response to the requesting container: its broker ID, or the reason for rejecting
+        /// it.
         answer: oneshot::Sender<Result<i32, String>>,
     },
     /// A guest container has disconnected. This container runs the guest's broker, which has this ID.
@@ -198,7 +199,9 @@ async fn serve(settings: Settings) -> CliResult {
                 guest::serve_unless_host(&plan, point, &mut election).await.map(|()| Some(election))
             }
             Role::Controller => {
-                say!("milena: brokers need no controller; this container only provides broker discovery");
+                say!(
+                    "milena: brokers need no controller; this controller container only provides broker discovery"
+                );
                 log_started(&plan, plan.id);
                 pending().await
             }

@@ -68,7 +68,7 @@ fn matches_requirement(requirement: &NodeSelectorRequirement, value: Option<&str
         "NotIn" => !is_named(),
         "Exists" => value.is_some(),
         "DoesNotExist" => value.is_none(),
-        // Volumes do not use the remaining operators, Gt and Lt.
+        // A volume's node affinity does not use the remaining selector operators, `Gt` and `Lt`.
         _ => false,
     }
 }

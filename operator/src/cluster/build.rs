@@ -1,4 +1,4 @@
-//! Step 3: builds the desired Kubernetes objects of a KafkaCluster. Does no I/O.
+//! Step 3 of reconciling a KafkaCluster: builds its desired Kubernetes objects. Does no I/O.
 
 mod config;
 mod external_access;

@@ -16,7 +16,8 @@ use crate::error::Error;
 
 /// The taint that marks a node as shut down.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
-/// Time that a deleted node has to register again with its disks.
+/// How long a broker's pod must stay unscheduled before its node can count as lost. A deleted node may
+/// register again with its disks in that time.
 const NODE_RETURN_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 /// Suffixes of labels that identify a single node: `kubernetes.io/hostname`, and labels of local disk drivers
 /// such as `topology.topolvm.io/node` and `openebs.io/nodename`. Zone labels do not count, because a zone

@@ -27,7 +27,8 @@ pub async fn find(
     pods: &[Pod],
 ) -> Result<Option<PodFailure>, Error> {
     let pod_of = |name: &str| pods.iter().find(|pod| pod.name_any() == name);
-    // One request is enough, because a StatefulSet stops at the first rejected pod.
+    // Look up Events only for the first missing pod, because a StatefulSet stops creating pods at the first
+    // one that is rejected.
     if let Some(name) = cluster.pools.pods.values().find(|name| pod_of(name).is_none()) {
         let set = name.rsplit_once('-').map_or("", |(set, _)| set);
         if let Some(why) =

@@ -1,4 +1,4 @@
-//! Step 5: writes the status and Events of a KafkaCluster.
+//! Step 5 of reconciling a KafkaCluster: writes its status and Events.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -59,7 +59,7 @@ pub struct ReconcileResult {
     pub built: Option<ResolvedCluster>,
     /// The problem that prevents applying the spec.
     pub problem: Option<Invalid>,
-    /// Conditions for upgrades and volumes.
+    /// Conditions with status `False` that the upgrade and volume steps of the reconcile reported.
     pub notes: Vec<FalseCondition>,
     /// The state of the rolling restart.
     pub roll: RollStatus,
@@ -173,7 +173,8 @@ fn readiness(
             Some(why) => no("ScaleDownBlocked", scale_down_blocked(blocked, &why)),
         };
     }
-    // The spec of a paused cluster is not applied, so compare with the StatefulSets.
+    // The spec of a paused cluster is not applied, so take the expected number of brokers from its
+    // StatefulSets.
     let wanted = match is_paused(cluster) && sets.are_observed() {
         true => i32::try_from(sets.pod_names().len()).unwrap_or(i32::MAX),
         false => cluster.spec.broker_count(),
@@ -352,8 +353,8 @@ fn restored_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condi
 }
 
 /// Returns the `Members` condition, which tells brokers to stop trusting the keys and addresses in each
-/// other's Leases. Once set, the condition stays. Otherwise it would disappear whenever a starting broker has
-/// not registered its key yet.
+/// other's Leases. The condition is first set when all members have registered their keys. It then stays,
+/// even while a starting broker has not registered its key yet.
 fn members_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
     (summary.has_all_members || members::are_known(cluster)).then(|| {
         let object = members::object_name(&cluster.name_any());

@@ -1,4 +1,5 @@
-//! Reconciles a KafkaConnect: applies its objects, finds its workers, and deletes connectors whose objects are gone.
+//! Reconciles a KafkaConnect: applies its Kubernetes objects, finds its workers, and deletes connectors whose
+//! KafkaConnector is gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -294,7 +295,8 @@ impl ConnectReconciler {
         Ok(())
     }
 
-    /// Publishes the workers for the connectors' reconcilers.
+    /// Shares the ready workers' addresses, the referenced Secret values and the consumer group lags with the
+    /// KafkaConnector reconcilers.
     async fn publish_workers(&self, ready: BTreeMap<String, SocketAddr>, listing: Option<&Listing>) {
         let connect = self.object.as_ref();
         let is_sink = |one: &Value| one.pointer("/info/type").is_some_and(|kind| kind == "sink");

@@ -1,9 +1,9 @@
 //! Maintains the membership object, which has the keys by which brokers and the operator authenticate each
 //! other; see [`Members`].
 //!
-//! Brokers register themselves. The operator registers brokers of earlier releases: it trusts the process at
-//! the address of the broker's pod, regardless of the Lease. This runs in the background, and elections never
-//! wait for it.
+//! Brokers register their own keys. Brokers of earlier releases do not, so the operator registers them. It
+//! trusts the process that listens at the address of the broker's pod, not what the broker's Lease claims.
+//! Registration runs in the background, and leader elections never wait for it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -34,7 +34,8 @@ const MEMBERS_WRITE_RETRY_DELAY: Duration = Duration::from_millis(250);
 pub struct MembersUpdateInProgress(Arc<AtomicBool>);
 
 impl Liveness {
-    /// Starts updating the membership object in the background, unless an update is already running.
+    /// Starts a background update of the object that lists the brokers' and the operator's keys and
+    /// addresses, unless an update is already running.
     pub fn update_members(&self) {
         let (missing, cluster) = self.membership_changes();
         let Some(cluster) = cluster.filter(|_| missing != MembershipChanges::default()) else { return };
@@ -83,7 +84,7 @@ async fn write_members(
             namespace = handle.name.0,
             name = handle.name.1,
             broker,
-            "registering a broker by its pod address"
+            "registering a broker as a cluster member, identified by its pod address"
         );
         (annotation_of(Member::Broker(broker)), json!(registration.to_string()))
     });
@@ -106,7 +107,8 @@ async fn verify(context: &Context, unverified: &UnverifiedBroker) -> Option<(i32
                 key.inspect_err(|error| tracing::debug!(broker, %error, "cannot verify a broker's key"));
             Some(Endpoint { port: at.port(), key: key.ok()? })
         }
-        // Brokers of the first release have no internal port.
+        // Brokers of Milena's first release have no internal port, so they are registered without a port and
+        // key.
         ProbeOutcome::Refused if port.is_none() => None,
         ProbeOutcome::Refused | ProbeOutcome::Unreachable => return None,
     };

@@ -1,6 +1,6 @@
-//! TLS credentials of the external metrics server. The leader keeps a CA in a Secret and publishes its
-//! certificate in the APIService. Each replica uses the CA to sign its own certificates, which it only keeps
-//! in memory.
+//! TLS credentials of the external metrics server. The leading operator replica keeps a CA in a Secret and
+//! publishes the CA's certificate in the APIService. Each operator replica uses the CA to sign its own
+//! certificates, which it keeps only in memory.
 
 use std::error::Error;
 use std::net::SocketAddr;
@@ -30,7 +30,7 @@ use crate::clock::unix_time;
 use crate::context::Context;
 use crate::secrets::text;
 
-/// Annotation of the Secret with the leader's address and port.
+/// Annotation on the metrics server's Secret that holds the address and port of the leading operator replica.
 pub const LEADER_ADDRESS: &str = "milena.dev/working-replica";
 /// Polling interval for the Secret, the APIService and the API server's certificates.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
@@ -39,21 +39,21 @@ const REFRESH_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// The certificates that one replica presents and trusts.
+/// The certificates that one operator replica presents and trusts when it serves external metrics.
 pub struct Credentials {
     pub server: Arc<ServerConfig>,
-    /// Client config for connections to the leader.
+    /// TLS client config for connections to the leading operator replica.
     pub client: Arc<ClientConfig>,
     pub replicas: ClientVerifier,
     pub front_proxy: FrontProxy,
 }
 
-/// Returns the name of the Service and the Secret, which the chart creates.
+/// Returns the name of the external metrics server's Service and Secret, which the Helm chart creates.
 pub fn object_name(context: &Context) -> String {
     format!("{}-scaling", context.lease.1)
 }
 
-/// Returns the host name that the API server expects in a replica's certificate.
+/// Returns the host name that the API server expects in the external metrics server's certificate.
 pub fn host_name(context: &Context) -> String {
     format!("{}.{}.svc", object_name(context), context.lease.0)
 }
@@ -63,7 +63,8 @@ pub fn secrets(context: &Context) -> Api<Secret> {
     Api::namespaced(context.client.clone(), &context.lease.0)
 }
 
-/// Keeps `current` up to date until the operator stops. While the API server is down, the last value is kept.
+/// Keeps the metrics server's TLS credentials in `current` up to date until the operator stops. While the API
+/// server is down, the last credentials are kept.
 pub async fn keep_refreshed(
     context: Context,
     own_address: SocketAddr,

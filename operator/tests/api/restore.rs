@@ -58,8 +58,8 @@ async fn clusters_are_restored_and_recreated() {
     );
 }
 
-/// Returns a backup that appears to come from another Kubernetes cluster, with objects that its KafkaCluster
-/// does not need.
+/// Takes a backup and edits it so that it appears to come from another Kubernetes cluster. Also adds objects
+/// that the KafkaCluster does not need, to test pruning.
 async fn take_backup(space: &TestNamespace) -> Vec<Value> {
     space.found("Pod", "demo-0").await;
     let mut objects = backup::take(&space.client, space.name).await;
@@ -115,7 +115,8 @@ async fn recreated_cluster_keeps_its_identity(space: &TestNamespace, before: &Id
         Value::Null,
         "the partitions are not restored copies, so they must not be held"
     );
-    // Objects that outlived one KafkaCluster are owned by the next if it sets `deleteWithCluster`.
+    // Objects that outlived a deleted KafkaCluster become owned by the re-created KafkaCluster if it sets
+    // `deleteWithCluster`.
     space.apply("KafkaCluster", "demo", cluster(true)).await;
     space.wait_until_owned(&[RETAINED_SECRETS[0], RETAINED_SECRETS[1], ("KafkaPartitions", "demo-0")]).await;
 }
@@ -196,7 +197,8 @@ async fn partitions_wait_for_brokers(space: &TestNamespace) {
 
 async fn cluster_is_restored_from_git(client: &Client, objects: &[Value], before: &Identity) {
     let space = TestNamespace::empty(client, "from-git").await;
-    // The operator had a different name in the original cluster. The custom resources are restored last.
+    // Restore the custom resources last, and edit the RoleBinding as if the operator had a different name in
+    // the original Kubernetes cluster.
     let mut objects = objects.to_vec();
     objects.sort_by_key(|one| one["apiVersion"] == "milena.dev/v1alpha1");
     let binding = objects.iter_mut().find(|one| one["metadata"]["name"] == "demo-operator-secrets").unwrap();

@@ -14,9 +14,11 @@ import sys
 import threading
 import time
 
-# Number of topics in a group. Each group has its own connections and Produce requests.
+# The topics are split into groups of this size. Each group of topics has its own connections and Produce
+# requests.
 GROUP = 125
-# Number of a group's topics that each attempt writes to before it sends the rest. The selection rotates.
+# Number of topics that each attempt probes, out of a group of `GROUP` topics. The rest are written only after
+# a probe succeeds. Each attempt probes different topics.
 PROBED_TOPICS = 8
 # Seconds between attempts. It is half of Kafka's `retry.backoff.ms`, because recovery takes two requests: one
 # for a few topics, and one for the rest.

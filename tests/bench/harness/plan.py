@@ -8,7 +8,8 @@ class Plan:
     """The size or duration of each measurement."""
 
     rounds: int = 3
-    # Bytes per throughput row, for 1,000-byte records and for small records.
+    # Bytes to transfer in each throughput measurement: `large` for records of 1,000 bytes or more, `small`
+    # for smaller records.
     large: int = 2_000_000_000
     small: int = 600_000_000
     warm: int = 4_000_000_000

@@ -68,7 +68,7 @@ pub struct AppliedFile {
     read: Stamp,
     /// The file's modification time and length when it was last polled.
     seen: Stamp,
-    /// The KafkaMirrors and Secrets in the file.
+    /// The KafkaMirrors and Secrets that this manifest file defines. They are reloaded when the file changes.
     followed: Vec<Manifest>,
 }
 

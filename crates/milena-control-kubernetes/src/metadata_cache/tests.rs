@@ -201,7 +201,8 @@ fn stale_states_are_reported_until_a_newer_state_arrives() {
             memory.remember(&image(&[topic(1, "a", &[Some(state(leader_epoch, partition_epoch)), None])]));
         assert_eq!((shown.older, memory.older()), (1, Offline::named([key].into())));
     }
-    // A partition that is on hold after an etcd restore has no visible state, but its cached state is kept.
+    // After an etcd restore, the metadata image has no state for a partition until its latest state is
+    // recovered. The cache keeps the partition's state in the meantime.
     let shown = memory.remember(&image(&[topic(1, "a", &[None, None])]));
     assert_eq!((shown.older, shown.topic("a").unwrap().partition(0)), (1, None));
     assert_eq!(memory.shared().load().state(&key), Some(&state(5, 8)));
@@ -335,8 +336,8 @@ fn an_unknown_format_is_rejected() {
     assert!(error.to_string().contains("format 2"), "{error}");
 }
 
-/// A mutated file is read as far as it is valid, or rejected with its path in the error, and can be written
-/// again.
+/// A randomly corrupted cache file is read as far as it is valid, or rejected with its path in the error. The
+/// cache can be written again afterward.
 #[test]
 fn a_mutated_file_is_read_as_far_as_it_is_valid() {
     let dir = tempfile::tempdir().unwrap();
@@ -386,7 +387,7 @@ proptest! {
         let second = image(&[topic(1, "a", &[Some(state(2, 2))])]);
         memory.remember(&second);
         let length = fs::metadata(&path).unwrap().len();
-        // The last record is the sequence number, and the data precedes it.
+        // The cache file's last line holds the sequence number. The cached data ends where that line starts.
         let content = fs::read(&path).unwrap();
         let number = content.trim_ascii_end().iter().rposition(|byte| *byte == b'\n').unwrap() + 1;
         let stated = u64::try_from(number).unwrap();

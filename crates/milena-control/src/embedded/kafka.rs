@@ -23,7 +23,7 @@ use quorum::{Quorum, QuorumTopic};
 /// The topics to adopt from data directories that Apache Kafka wrote.
 #[derive(Debug, Default)]
 pub struct Adoption {
-    /// Topics with data in the directories.
+    /// The topics that have data in the directories that Apache Kafka wrote.
     pub topics: Vec<AdoptedTopic>,
     /// Position reached in Kafka's metadata log, or `None` if the topics were inferred from directories
     /// alone.
@@ -49,8 +49,9 @@ impl Adoption {
         self.topics.iter().any(|topic| topic.id == id)
     }
 
-    /// Finds the topics to adopt. `seen` is the previously read position in Kafka's metadata log, and `fresh`
-    /// is whether the object store was just created.
+    /// Finds the topics to adopt from Apache Kafka's data directories. `seen` is the previously read position
+    /// in Kafka's metadata log, and `fresh` is whether this process has just created standalone mode's
+    /// metadata store.
     ///
     /// # Errors
     /// The directory cannot be read.

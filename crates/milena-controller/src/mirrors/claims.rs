@@ -38,14 +38,15 @@ type Outcomes<'a> = BTreeMap<Uuid, Vec<(&'a Partition<'a>, Option<ClaimOutcome>)
 /// it.
 #[derive(Debug, Default)]
 pub(super) struct Claimer {
-    /// The number of the current claim attempt, and when this operator first saw it.
+    /// The number of the mirror's current attempt to take over existing topics, and when this operator first
+    /// saw that attempt.
     attempt: Option<(i64, Duration)>,
     retry_at: Duration,
 }
 
 impl Claimer {
-    /// Advances the mirror's takeover of existing topics, and returns the partitions that should get
-    /// `mirror=`.
+    /// Advances the mirror's takeover of existing topics. Returns the partitions that should start following
+    /// the source cluster, which the caller records as `mirror=` in their partition states.
     pub(super) fn advance(
         &mut self,
         plan: &mut MirrorPlan,
@@ -77,7 +78,8 @@ impl Claimer {
             .collect()
     }
 
-    /// Returns the delay until the next broker poll, or `None` if the mirror is not claiming any topic.
+    /// Returns the delay until brokers are next polled for their progress, or `None` if the mirror is not
+    /// taking over any existing topic.
     pub(super) fn next_look(&mut self, claims: &Claims, now: Duration) -> Option<Duration> {
         let is_active = !claims.topics.is_empty();
         is_active.then(|| (self.age(claims, now) / 10).clamp(POLL_INTERVAL.0, POLL_INTERVAL.1))
@@ -143,10 +145,10 @@ fn differs(partitions: &[(&Partition<'_>, Option<ClaimOutcome>)]) -> bool {
     partitions.iter().any(|(_, outcome)| *outcome == Some(ClaimOutcome::Differs))
 }
 
-/// Returns whether brokers can stop blocking writes to a topic that the mirror is taking over. They can if a
-/// log differs from the source's, so that the takeover has failed, or if all leaders have seen `mirror=` in
-/// their partition state. A leader that was unblocked before it saw `mirror=` would accept client writes in
-/// between.
+/// Returns whether brokers can stop blocking writes to a topic that the mirror is taking over. They can if
+/// the takeover has failed because a log differs from the source's, or if all leaders know that their
+/// partitions now follow the source (`mirror=` in the partition state). A leader that was unblocked earlier
+/// would accept client writes until it learned that.
 fn is_finished(partitions: &[(&Partition<'_>, Option<ClaimOutcome>)]) -> bool {
     differs(partitions) || partitions.iter().all(|(_, outcome)| *outcome == Some(ClaimOutcome::Follows))
 }

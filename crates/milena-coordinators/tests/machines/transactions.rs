@@ -38,11 +38,11 @@ enum Op {
     Move(usize),
     /// The coordinator sends a commit or abort marker.
     Send(usize),
-    /// A marker arrives at its partition.
+    /// A commit or abort marker arrives at its partition.
     Arrive(usize),
-    /// A marker arrives late.
+    /// A commit or abort marker arrives after its request has timed out or its coordinator was replaced.
     ArriveLate(usize),
-    /// The request that carries a marker times out in flight.
+    /// The coordinator's request with a commit or abort marker times out while it is still in flight.
     GiveUp(usize),
     Advance(i64),
 }
@@ -381,7 +381,8 @@ impl Sim {
         }
     }
 
-    /// Sends one marker to a partition that has no outstanding marker from this coordinator.
+    /// Sends one pending commit or abort marker to a partition for which this coordinator has no marker in
+    /// flight.
     fn send(&mut self, choice: usize) {
         let mut due = Vec::new();
         for untold in self.coordinator.markers() {

@@ -99,8 +99,9 @@ async fn truncate_at(offset: i64) -> (i64, i64) {
     count_valid_batches(&got[head..])
 }
 
-/// Counts the old and new batches that a client would accept. Asserts that their offsets are consecutive and
-/// that the old batches come first.
+/// Counts the batches that a client would accept: those appended before the log was truncated (old), and
+/// those appended after (new). Asserts that their offsets are consecutive and that the old batches come
+/// first.
 fn count_valid_batches(bytes: &[u8]) -> (i64, i64) {
     let (mut old, mut new) = (0, 0);
     for batch in Batches::new(bytes) {

@@ -21,10 +21,11 @@ use super::{Coordinators, TRANSACTIONS_TOPIC};
 const MARKER_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 /// How long another broker may take to list its transactions.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
-/// The states in which a coordinator will still send markers.
+/// The transaction states in which the coordinator has yet to write commit or abort markers.
 const OPEN_STATES: [State; 3] = [State::Ongoing, State::PrepareCommit, State::PrepareAbort];
 
-/// Forwards to a mirror's source cluster the partitions that a produce request adds to a transaction.
+/// When a produce request adds partitions to a transaction, forwards that addition to a mirror's source
+/// cluster.
 pub trait PartitionRelay: Send + Sync {
     /// Adds the partitions to the transaction in the mirror's source cluster, and returns that cluster's
     /// error code. If the method or its future returns `None`, only the local transaction coordinator handles
@@ -96,8 +97,8 @@ impl Orphans {
         if open.is_empty() {
             return;
         }
-        // Unmark these partitions as free of orphaned transactions before the await below. If the task is
-        // canceled there, the next call must check them again.
+        // Remove these partitions from `clean`, the set without orphaned transactions, before the await
+        // below. If the task is canceled there, the next call must check them again.
         open.iter().for_each(|(_, led, ..)| _ = self.clean.remove(led));
         let topic = view.image.topic(TRANSACTIONS_TOPIC).cloned();
         let is_settled = std::mem::replace(&mut self.coordinated_by, topic.clone()) == topic;
@@ -121,7 +122,7 @@ impl Orphans {
                     partition,
                     producer,
                     first,
-                    "aborted a mirrored transaction left open by a cutover without the source cluster"
+                    "aborted a mirrored transaction that was left open by a cutover while the source was unavailable"
                 );
             }
         }

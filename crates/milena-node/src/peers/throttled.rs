@@ -35,8 +35,9 @@ pub(super) struct Growth {
 }
 
 impl Growth {
-    /// Takes the current log size, and adds any growth to the bytes that may be sent in addition to the
-    /// throttle rate. A log that shrinks through retention does not reduce those bytes.
+    /// Records the log's current size. Any growth since the last call is added to the allowance: the bytes
+    /// that may be sent in addition to the throttle rate. A log that shrinks through retention does not
+    /// reduce the allowance.
     pub(super) fn look(&mut self, size: u64) {
         let grown = self.size.replace(size).map_or(0, |before| size.saturating_sub(before));
         self.unsent = self.unsent.saturating_add_unsigned(grown);
@@ -58,7 +59,8 @@ impl Growth {
     }
 }
 
-/// Partitions (by slot number) that wait for a replication throttle.
+/// Partitions that wait for a replication throttle, identified by their slot number in the replication
+/// session.
 #[derive(Default)]
 pub(super) struct HeldBack {
     named: Vec<u32>,

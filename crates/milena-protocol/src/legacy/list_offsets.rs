@@ -23,7 +23,8 @@ fn is_same_partition(one: &ListOffsetsPartitionResponse, next: &ListOffsetsParti
 
 impl ApiRequest for ListOffsetsRequest {
     const FIRST_VERSION: i16 = 0;
-    /// Version 11 only adds another special timestamp (KIP-1023).
+    /// Supports one version more than `kafka-protocol`, because version 11 only adds a special timestamp
+    /// (KIP-1023).
     const LATER_VERSIONS: i16 = 1;
 
     fn decode_legacy(_version: i16, body: &mut Reader) -> Result<Self, WireError> {

@@ -46,8 +46,8 @@ impl Checkpoints {
         ends.into_iter().filter(|(_, offset)| *offset > 0).collect()
     }
 
-    /// Adds a log that moved here from another directory, without waiting for the next full write. Drops the
-    /// high watermark of any older log with the same name.
+    /// Writes the checkpoint entries of a log that moved here from another directory, without waiting for the
+    /// next full rewrite of the files. Drops the high watermark of any older log with the same name.
     pub(super) fn note(
         &self,
         tp: &TopicPartition,

@@ -8,7 +8,8 @@ use std::{
 use super::{Generation, LockedDir, LogDir, Owner, TopicPartition, broker_epoch, generation, meta::Meta};
 use crate::{error::StorageError, fs};
 
-/// The data directories of a broker. They share one log generation.
+/// The data directories of a broker. They share one log generation, a value that changes whenever the broker
+/// may have lost acknowledged records.
 #[derive(Debug)]
 pub struct LogDirs {
     dirs: Vec<Arc<LogDir>>,
@@ -19,13 +20,14 @@ pub struct LogDirs {
     restored: bool,
 }
 
-/// The counters that a broker reached after the volume snapshot from which its data was restored.
+/// For data that was restored from a volume snapshot: the values that the broker's counters had reached after
+/// the snapshot was taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotRestore {
     /// Broker epoch of the latest incarnation.
     pub epoch: i32,
-    /// Last value that the broker reached for the counter in its `log-mark` file. The counter increases while
-    /// records are written, so a restored snapshot has a lower value.
+    /// Last value of the counter in the broker's `log-mark` file. The counter increases while records are
+    /// written, so the file in a restored snapshot has a lower value.
     pub mark: u64,
     /// Upper bound of [`Generation::unclean_starts`] in all earlier runs of the broker.
     pub unclean_starts: u32,
@@ -139,7 +141,7 @@ impl LogDirs {
     }
 
     /// Records that the directories were restored from a snapshot and may lack acknowledged records. The next
-    /// startup uses a generation that no earlier incarnation had, and verifies the logs.
+    /// startup verifies the logs, and uses a log generation that this broker has never used.
     ///
     /// # Errors
     /// A file cannot be written.
@@ -169,8 +171,8 @@ impl LogDirs {
         })
     }
 
-    /// Records in every writable directory that `failed` went offline. It may have lost acknowledged records,
-    /// so the next startup uses a new generation.
+    /// Records in every writable directory that the directory `failed` went offline. It may have lost
+    /// acknowledged records, so the next startup uses a new log generation.
     pub fn note_failure(&self, failed: &LogDir) {
         for dir in &self.dirs {
             let mut boot = dir.boot.lock();

@@ -1,6 +1,6 @@
 //! Flips every bit of every file in a small data directory, one at a time. The directory must either open or
-//! fail with an error that names the file. Data before the corruption must survive, and only appended data
-//! may be served.
+//! fail with an error that names the file. Data before the corruption must survive, and the log must never
+//! serve records that were not appended to it.
 
 use std::{
     fs,

@@ -157,8 +157,8 @@ pub async fn run(args: Args, place: &Connect, out: &mut Out) -> CommandResult {
     }
 }
 
-/// Returns the schema registry and its Kafka cluster. If `schema.registry.url` is set, connects to a cluster
-/// only if the command needs a cluster and the user specified which.
+/// Returns the schema registry and its Kafka cluster. If `schema.registry.url` is set, connects to Kafka only
+/// if the command needs it (`wants_cluster`) and the user has specified a cluster.
 async fn connect_registry(
     place: &Connect,
     wants_cluster: bool,

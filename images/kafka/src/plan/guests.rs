@@ -26,7 +26,7 @@ impl Guest {
         format!("{}\t{}", told.join(","), self.rack.replace(['\t', '\n'], " "))
     }
 
-    /// Decodes the fields written by `to_words`.
+    /// Decodes a guest container's advertised listeners and rack, as encoded by `to_words`.
     pub fn from_words(advertised: &str, rack: &str) -> Result<Guest, String> {
         let advertised = endpoints("advertised.listeners", advertised)?.into_iter().collect();
         Ok(Guest { advertised, rack: rack.to_owned() })
@@ -43,8 +43,8 @@ pub struct Guests {
     /// The host container's listener names, sorted.
     listeners: Vec<String>,
     known: KnownGuests,
-    /// Number of open connections per guest. A restarted container may reconnect before its old connection is
-    /// seen to close.
+    /// Number of open connections from each guest container, by broker ID. A restarted container may
+    /// reconnect before its old connection is seen to close.
     connections: BTreeMap<i32, usize>,
 }
 

@@ -46,12 +46,13 @@ enum Connection {
 /// The result of reading the host container's address from the rendezvous point (the controller or
 /// ZooKeeper).
 enum RecordState {
-    /// Nothing listens at the rendezvous point.
+    /// Nothing listens at the address of the controller or ZooKeeper.
     Absent,
     /// The controller or ZooKeeper accepts connections but does not respond.
     Unresponsive,
-    /// No host container responds at the stored address, so another container may become the host. The number
-    /// is the version of the stored address, which the compare-and-swap that replaces it needs.
+    /// No host container responds at the address that the controller or ZooKeeper stores, so another
+    /// container may become the host and run all brokers. The number is the stored address's version, for the
+    /// compare-and-swap that replaces it.
     Vacant(i32),
     Mine,
     Host(Address),
@@ -62,12 +63,12 @@ pub struct HostElection {
     point: Rendezvous,
     peers: Arc<PeerPort>,
     connection: Option<Connection>,
-    /// The local address of this container's connection to the rendezvous point.
+    /// The local IP address of this container's connection to the controller or ZooKeeper.
     pub own_ip: Option<IpAddr>,
 }
 
 impl HostElection {
-    /// Creates the state without connecting.
+    /// Creates this container's election state. Does not connect to the controller or ZooKeeper yet.
     pub fn new(point: Rendezvous, peers: Arc<PeerPort>) -> HostElection {
         HostElection { point, peers, connection: None, own_ip: None }
     }
@@ -123,8 +124,8 @@ impl HostElection {
         }
     }
 
-    /// Keeps this container's address stored at the rendezvous point as the host's address. Returns only if
-    /// another container is also acting as the host.
+    /// Makes sure that the controller or ZooKeeper keeps storing this container's address as the host
+    /// container's address. Returns only if another container is also acting as the host.
     pub async fn stay_host(mut self) -> Failure {
         let mut replaced = 0;
         loop {
@@ -181,8 +182,9 @@ impl HostElection {
         }
     }
 
-    /// Reconnects and reads the stored host address with its version. Falls back from ZooKeeper's protocol to
-    /// the peer port's line protocol, because the configured ZooKeeper may be a container of this image.
+    /// Reconnects and reads the stored address of the host container, with its version. Tries ZooKeeper's
+    /// protocol first, then the line protocol that containers of this image use with each other, because the
+    /// configured ZooKeeper may be such a container.
     async fn connect(&mut self) -> Result<(i32, String), RecordState> {
         self.connection = None;
         for chroot in self.point.chroot.iter().map(Some).chain([None]) {

@@ -170,7 +170,8 @@ async fn find_reasons(
     let level_now = Level::from_name(&registry.policy(Policy::Compatibility, Some(&it.subject)).await?.value);
     if !waits_for_others && it.level.is_none_or(|level| Some(level) == level_now) {
         match registry.incompatibilities(&it.subject, &it.text, it.normalize).await {
-            // Fall back, because the Karapace registry can only check against a single version.
+            // Fall back to the local check below, because the Karapace registry can only check against a
+            // single version.
             Err(Error::Registry { status: 404 | 405, .. }) => {}
             reasons => return reasons.map(|reasons| verdict.reasons = reasons),
         }

@@ -17,7 +17,7 @@ fn tasks(parts: &[(i32, bool)]) -> Vec<(Task, bool)> {
     parts.iter().copied().enumerate().flat_map(each).collect()
 }
 
-/// Builds members from their process ids and previous targets.
+/// Builds group members from their process ids and previous target assignments.
 fn members(processes: &[u8], last: &[Tasks]) -> Vec<Candidate> {
     let member = |(slot, process): (usize, &u8)| Candidate {
         process_id: process.to_string(),

@@ -85,7 +85,7 @@ pub struct Schemas {
 }
 
 impl Schemas {
-    /// Creates a registry that has not read the topic yet.
+    /// Creates a schema registry that has not read `_schemas` yet.
     pub fn new(peers: Arc<Peers>, metrics: SchemaMetrics) -> Schemas {
         let (reader, reads_started, writing) = Default::default();
         Schemas { node: peers.node.clone(), peers, reader, reads_started, writing, metrics }

@@ -33,7 +33,8 @@ pub const CARRIED_OUT: &str = "carriedOut";
 const USER_AGENT: &str = concat!("milena-operator/", env!("CARGO_PKG_VERSION"));
 /// Timeout for connecting to the API server.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Read timeout of a request. It must be longer than one watch.
+/// Read timeout of a request. It must be longer than the timeout of a watch request, which may stay silent
+/// that long.
 const READ_TIMEOUT: Duration = Duration::from_secs(40);
 /// Timeout for a write, or for reading one object.
 static REQUEST_TIMEOUT: WriteTimeout = WriteTimeout::new(Duration::from_secs(10));
@@ -112,7 +113,7 @@ pub enum Scope {
 }
 
 impl Scope {
-    /// Returns one `Api` per watch for a statically typed kind.
+    /// Returns an `Api` for each watched namespace, or one for all namespaces, for a statically typed kind.
     pub fn apis<K>(&self, client: &Client) -> Vec<Api<K>>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
@@ -123,7 +124,7 @@ impl Scope {
         }
     }
 
-    /// Returns one `Api` per watch for a kind that is only known at run time.
+    /// Like [`Self::apis`], but for a kind that is only known at run time.
     pub fn dynamic(&self, client: &Client, kind: &ApiResource) -> Vec<Api<Guarded<DynamicObject>>> {
         match self {
             Self::All => vec![Api::all_with(client.clone(), kind)],

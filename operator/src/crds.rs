@@ -31,11 +31,12 @@ const UNKNOWN_UID: &str = "unknown";
 /// Takes the place of a recorded UID once the operator has concluded that the CRD was re-created.
 const DELETED_UID: &str = "deleted";
 
-/// Delay after a failed read.
+/// Delay before a failed read of a CRD is retried.
 const CRD_READ_RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// Number of discovery requests that confirm a deletion, and the interval between them. Discovery can show
-/// that a CRD is terminating later than the first of its resources is deleted.
+/// Number of API discovery requests that check whether a CRD is being deleted, and the interval between them.
+/// One request is not enough, because resources can be deleted before discovery shows that their CRD is
+/// terminating.
 const DISCOVERY_CHECKS: u32 = 10;
 const DISCOVERY_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -72,7 +73,7 @@ impl CrdTracker {
         if known != UNKNOWN_UID && now != UNKNOWN_UID {
             return *known == now;
         }
-        // The CRD may have been re-created during the disconnection. The operator checks that when it
+        // The CRD may have been re-created while the watch was disconnected. The operator checks that when it
         // restarts.
         if is_relist {
             return false;
@@ -110,7 +111,8 @@ impl CrdTracker {
     }
 }
 
-/// Returns the UID of a CRD that exists and is not terminating, or [`UNKNOWN_UID`] in its place.
+/// Returns a CRD's UID, or `None` if the CRD is missing or terminating. Returns [`UNKNOWN_UID`] if the CRD
+/// exists but the operator may not read it.
 async fn uid(client: &Client, plural: &str) -> Result<Option<String>, Error> {
     let api: Api<CustomResourceDefinition> = Api::all(client.clone());
     match with_timeout(api.get_metadata(&format!("{plural}.{GROUP}"))).await {
@@ -141,7 +143,7 @@ async fn is_discoverable(client: &Client, plural: &str) -> Result<bool, Error> {
 pub struct CrdUids(BTreeMap<String, String>);
 
 impl CrdUids {
-    /// Reads the current UIDs.
+    /// Reads the current UIDs of the CRDs in [`KINDS`].
     ///
     /// # Errors
     /// [`Error::NotFound`] while a CRD is missing or terminating.
@@ -155,12 +157,14 @@ impl CrdUids {
         Ok(Self(all.filter_map(|(plural, uid)| Some((plural.to_owned(), uid?))).collect()))
     }
 
-    /// Returns whether one of these CRDs is missing from `now`. CRDs are installed one after another.
+    /// Returns whether one of these CRDs is missing from `now`, as happens while the CRDs are being installed
+    /// one after another.
     pub fn any_missing_from(&self, now: &Self) -> bool {
         self.0.keys().any(|plural| !now.0.contains_key(plural))
     }
 
-    /// Returns the kinds whose CRDs were deleted or re-created by `now`, in the order of [`KINDS`].
+    /// Compares these UIDs with the current UIDs `now`, and returns the kinds whose CRDs were deleted or
+    /// re-created, in the order of [`KINDS`].
     pub fn replaced_kinds(&self, now: &Self) -> impl Iterator<Item = &'static str> {
         KINDS.into_iter().filter(|plural| {
             let differs = self.0.get(*plural).is_some_and(|uid| now.0.get(*plural) != Some(uid));

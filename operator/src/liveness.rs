@@ -77,7 +77,8 @@ impl Liveness {
         self.connections.hold(&self.handle.state().brokers.processes());
     }
 
-    /// Closes all connections, because another replica is the leader and brokers only trust the leader's key.
+    /// Closes all connections to brokers. Called when another operator replica becomes the leader, because
+    /// brokers authenticate only the leader's key.
     pub fn disconnect(&mut self) {
         self.connections.hold(&BTreeMap::new());
     }

@@ -56,7 +56,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Interval between checks whether a Secret refresh or a retry of a rejected write is due.
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Starts a task for each cluster that has topics or users in other namespaces, or delegates for them.
+/// Starts a task for each cluster that has topics or users in other namespaces, or still has their delegates
+/// (the copies in the cluster's own namespace).
 pub async fn run(clusters: Arc<Clusters>, context: Context) {
     let labels = Arc::new(LabelWatch::default());
     loop {

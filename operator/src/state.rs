@@ -66,8 +66,8 @@ pub struct State {
     pub backup: Ledger,
     /// A message about brokers that share a node.
     pub shared_nodes: Option<String>,
-    /// The address ranges of each zone, as they are currently published to brokers in an annotation of the
-    /// membership object. None while that object does not exist.
+    /// The address ranges of each zone, as currently published to brokers. They are an annotation of the
+    /// membership object, which holds the brokers' keys. None while that object does not exist.
     pub node_ranges: Option<String>,
     /// Whether the partition controller has run since this replica became the leader. Until then, the
     /// partition counts for the status are incomplete.

@@ -102,7 +102,7 @@ def test_api_server_down_for_a_minute(demo, writes):
 
 
 def node_to_stop(demo, operator):
-    """Picks a broker's node, preferring one without the operator leader or DNS. Also returns the nodes with those."""
+    """Returns a broker's node, and the nodes to avoid if possible: those that run the operator leader or DNS."""
     pods = demo.list("pods", "milena.dev/cluster=demo")
     brokers = {pod["spec"]["nodeName"] for pod in pods}
     busy = operators.busy_nodes(operator)

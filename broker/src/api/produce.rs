@@ -49,7 +49,7 @@ pub struct Appended {
     /// Number of entries at the start of `outcomes` that no longer wait for acknowledgment.
     settled: usize,
     deadline: Instant,
-    /// Whether permissions must be fetched from Kubernetes before anything is appended.
+    /// Whether the client's RBAC permissions must be fetched from Kubernetes before anything is appended.
     needs_permissions: bool,
     /// Partitions that the transaction coordinator must verify or add before anything is appended.
     joins: Option<Box<Joins>>,
@@ -333,10 +333,10 @@ fn append(
 
 fn too_late(replica: &Partition, acks: Acks, timeout_ms: i32) -> PartitionError {
     let missed = match acks {
-        Acks::All => "replicated to all in-sync replicas",
-        Acks::Leader => "synced to disk, as flush.messages requires,",
+        Acks::All => "the records were not replicated to all in-sync replicas",
+        Acks::Leader => "the records were not synced to disk (required by flush.messages)",
     };
-    let message = format!("the records were not {missed} within {timeout_ms} ms");
+    let message = format!("{missed} within {timeout_ms} ms");
     PartitionError::new(replica.index, ResponseError::RequestTimedOut, message)
 }
 

@@ -41,7 +41,7 @@ pub struct Source {
 }
 
 impl Source {
-    /// Returns the current leader, or `None` if the topic does not exist.
+    /// Returns the current leader of `_schemas`, or `None` if that topic does not exist.
     pub fn find(node: &Node) -> Result<Option<Source>, Error> {
         if !node.is_ready() || node.object_storage.get().is_some_and(|storage| storage.is_restoring()) {
             return Err(unavailable("the broker is starting"));
@@ -57,7 +57,9 @@ impl Source {
             return Err(Error::new(500, message));
         }
         let leader = topic.partition(0).map(|state| node.leader_of(topic.id, 0, state));
-        let Some((Some(leader), leader_epoch)) = leader else { return Err(unavailable("it has no leader")) };
+        let Some((Some(leader), leader_epoch)) = leader else {
+            return Err(unavailable("its partition has no leader"));
+        };
         let replica = (leader == node.id).then(|| view.replica(topic, 0)).transpose().map_err(unavailable)?;
         Ok(Some(Source { topic: topic.clone(), leader, leader_epoch, replica }))
     }

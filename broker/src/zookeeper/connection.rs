@@ -136,7 +136,7 @@ impl Shared {
         reservation.inspect_err(|error| self.log_refusal(*error)).map_err(io::Error::other)
     }
 
-    /// Starts the requested cluster change.
+    /// Starts the change that a ZooKeeper client requested, such as creating a topic or altering a config.
     fn start_change(&self, asked: PendingRequest, from: SocketAddr) -> Pending {
         let broker = (self.serving)();
         Box::pin(async move {

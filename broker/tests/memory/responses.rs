@@ -1,4 +1,5 @@
-//! Small requests that ask for huge responses are refused, and the same requests without the repetition are served.
+//! A small request can ask for a huge response by naming the same item many times. Such requests are
+//! rejected, and the same requests without the repetition are served.
 
 use bytes::Bytes;
 use kafka_protocol::{ResponseError, protocol::Request};

@@ -55,7 +55,7 @@ fn token_and_quorum_apis_are_advertised_and_fail() {
     assert_eq!(client.ask(0, &RemoveRaftVoterRequest::default()).error_code, unsupported);
     let add = AddRaftVoterRequest::default().with_listeners(vec![Listener::default()]);
     assert_eq!(client.ask(0, &add).error_code, unsupported);
-    // Version 1 has a boolean before the final count of tagged fields.
+    // AddRaftVoter v1 is v0 plus a boolean before the final count of tagged fields.
     let mut body = BytesMut::new();
     add.encode(&mut body, 0).unwrap();
     body.extend_from_slice(&[0]);
@@ -110,7 +110,7 @@ fn throttle_rates_are_described_only_while_set() {
         "follower.replication.throttled.rate",
         "replica.alter.log.dirs.io.max.bytes.per.second",
     ] {
-        // One broker, and the default for all brokers.
+        // Set the rate on broker 0, and then as the default for all brokers.
         for (resource, source) in [("0", 2), ("", 3)] {
             done(&mut client, BROKER_RESOURCE, resource, &[(rate, SET, "5")]);
             let expected = ("5".to_owned(), vec![format!("{source}:{rate}=5")]);

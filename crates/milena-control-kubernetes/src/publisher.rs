@@ -67,14 +67,16 @@ pub struct ImagePublisher {
     /// no witness file (a copy of the log end offsets, kept outside the volume). Without that file, only the
     /// Lease can tell the next start that this process may have acknowledged records (rule 3).
     pub needs_lease: bool,
-    /// Whether the KafkaCluster needs users and Secrets. The watches keep it up to date.
+    /// Whether the broker needs KafkaUsers and their credentials, because the KafkaCluster sets
+    /// `spec.listeners` or `spec.authorization`. The KafkaCluster watch keeps this up to date.
     pub needs_users: Arc<AtomicBool>,
     /// Notified when the first image is published.
     pub first: Option<oneshot::Sender<()>>,
 }
 
 impl ImagePublisher {
-    /// Runs forever. `client` is for watches, and `writer` registers this broker as a cluster member.
+    /// Publishes metadata images forever. `client` is for watches, and `writer` registers this broker as a
+    /// cluster member.
     pub async fn run(
         mut self,
         client: Client,
@@ -135,7 +137,7 @@ impl ImagePublisher {
                 let Some(left) = read_previous_lease(&client, &place).await else { continue };
                 if found.judge(left.as_ref(), Timestamp::now()).is_some() {
                     // The volume may have been restored from a snapshot, so publish no metadata image. The
-                    // thread that renews the Lease makes the same check and stops the broker.
+                    // thread that renews the Lease also detects the restored volume, and stops the broker.
                     self.reporter.compared(self.memory.older(), restores);
                     continue;
                 }
@@ -191,7 +193,8 @@ impl ImagePublisher {
                 let with_users = |known: &UserCache| Arc::new(known.add_to(&image));
                 self.publish(self.known_users.as_ref().map_or_else(|| image.clone(), with_users));
             }
-            // The watches warn if the API server is down or keeps refusing them.
+            // This is not a warning, because the watches already log one if the API server is down or keeps
+            // rejecting their requests.
             None => info!("waiting for the API server: this broker has no usable cached metadata"),
         }
     }

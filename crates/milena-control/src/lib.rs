@@ -264,7 +264,7 @@ pub struct TopicRestore {
     pub id: Uuid,
     /// Id of the existing topic that the restored topic replaces, if any.
     pub replaces: Option<Uuid>,
-    /// Name of the topic's former KafkaTopic, if that name can be reused.
+    /// Name of the deleted KafkaTopic, to be reused. `None` if the topic is restored under another name.
     pub object: Option<String>,
     /// Annotations to put on the restored topic's KafkaTopic. They include the annotation that holds the
     /// topic id.

@@ -27,9 +27,10 @@ pub fn read(path: &Path, most: u64) -> io::Result<Option<Vec<u8>>> {
     match fs::metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
-        Ok(metadata) if metadata.len() > most => {
-            Err(io::Error::new(io::ErrorKind::FileTooLarge, "the file exceeds the size limit"))
-        }
+        Ok(metadata) if metadata.len() > most => Err(io::Error::new(
+            io::ErrorKind::FileTooLarge,
+            format!("the file exceeds the size limit of {most} bytes"),
+        )),
         Ok(_) => fs::read(path).map(Some),
     }
 }

@@ -27,9 +27,10 @@ pub(crate) struct TopicReadiness {
     ready: bool,
     reason: &'static str,
     message: String,
-    /// The topic id to use instead of the id in the KafkaTopic.
+    /// The topic id that replaces the one in the KafkaTopic, because the topic adopts an earlier topic's
+    /// records or must not keep an id that came from another KafkaTopic.
     pub(crate) new_id: Option<Uuid>,
-    /// A message that lists the changes that a pause defers.
+    /// A message that lists the changes that are deferred while the topic is paused.
     held_back: Option<String>,
 }
 
@@ -54,12 +55,12 @@ impl TopicReadiness {
         self
     }
 
-    /// Sets the message about changes that a pause defers.
+    /// Sets the message about changes that are deferred while the topic is paused.
     pub(crate) fn with_held_back(self, held_back: Option<String>) -> Self {
         Self { held_back, ..self }
     }
 
-    /// Sets the topic id to use instead of the id in the KafkaTopic.
+    /// Sets [`Self::new_id`], the topic id that replaces the one in the KafkaTopic.
     pub(crate) fn with_id(self, id: Uuid) -> Self {
         Self { new_id: Some(id), ..self }
     }
@@ -67,7 +68,7 @@ impl TopicReadiness {
 
 fn earlier_records(object: &KafkaTopic) -> String {
     let id = object.topic_id().unwrap_or_default();
-    format!("the topic has the records that topic id {id} had before this KafkaTopic was created")
+    format!("the topic adopted records that existed under topic id {id} before this KafkaTopic was created")
 }
 
 /// Returns the Event for a topic that has adopted the records of an earlier KafkaTopic.

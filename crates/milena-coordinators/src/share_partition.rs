@@ -166,7 +166,8 @@ pub struct SharePartition {
 }
 
 impl SharePartition {
-    /// Restores the share coordinator's state. Starts at `reset_offset` if that state has no start offset.
+    /// Builds a share partition from the state that the share coordinator has stored. Starts at
+    /// `reset_offset` if that state has no start offset.
     #[must_use]
     pub fn new(stored: &State, reset_offset: i64, leader_epoch: i32, limits: &Limits) -> Self {
         let Summary { state_epoch, start_offset, .. } = stored.summary;

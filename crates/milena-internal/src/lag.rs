@@ -62,7 +62,7 @@ pub struct Position {
 pub enum Response {
     /// The group does not exist, or another broker coordinates it.
     NoGroup,
-    /// The broker coordinates the group.
+    /// The group's committed offsets, returned by the broker that coordinates the group.
     Offsets {
         /// The group id.
         group: String,

@@ -203,8 +203,8 @@ impl Replication {
         self.health.lock().is_listed(broker, Instant::now())
     }
 
-    /// Returns a snapshot of the other brokers' health. If the operator's time to remove a dead broker from
-    /// the ISRs has run out, the snapshot makes this broker responsible for the removal.
+    /// Returns a snapshot of the other brokers' health. If the operator has not removed a dead broker from
+    /// the ISRs within its grace period, this broker becomes responsible for the removal.
     fn current_health(&self) -> Health {
         let mut health = self.health.lock();
         health.expire_operator_grace(Instant::now());

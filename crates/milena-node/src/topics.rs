@@ -41,7 +41,7 @@ pub struct TopicRequest {
 /// Validates a new topic as far as this broker can, so that creation does not fail halfway.
 ///
 /// # Errors
-/// Kafka's error and a message with the wrong value.
+/// Returns a Kafka error code and a message that names the invalid value.
 pub fn check_new(node: &Node, asked: TopicRequest) -> Result<NewTopic, Refusal> {
     let config = node.config();
     let view = node.view();
@@ -53,7 +53,8 @@ pub fn check_new(node: &Node, asked: TopicRequest) -> Result<NewTopic, Refusal> 
         None => (asked.partitions.unwrap_or(config.num_partitions), asked.replicas),
     };
     check_partitions(partitions)?;
-    // If no default is configured, the control plane waits until enough brokers exist.
+    // If neither the request nor the config sets a replication factor, skip its check: the control plane then
+    // waits until enough brokers exist.
     let is_set = config.values.all().contains_key("default.replication.factor");
     if let Some(replicas) = replicas.or(is_set.then_some(config.default_replication_factor)) {
         check_replicas(&view, replicas)?;
@@ -72,7 +73,7 @@ pub fn check_new(node: &Node, asked: TopicRequest) -> Result<NewTopic, Refusal> 
 /// Validates a topic that is to be mirrored from a source cluster.
 ///
 /// # Errors
-/// Kafka's error and a message with the wrong value.
+/// Returns a Kafka error code and a message that names the invalid value.
 pub fn check_copy(node: &Node, name: &str, partitions: i32) -> Result<(), Refusal> {
     check_name(name)?;
     if node.dirs.in_service().any(|dir| dir.ignores_case()) {
@@ -97,7 +98,7 @@ fn check_partitions(partitions: i32) -> Result<(), Refusal> {
 /// Validates the tiered storage keys of a topic config. `before` is the previous config.
 ///
 /// # Errors
-/// INVALID_CONFIG, with what to do.
+/// INVALID_CONFIG, with a message that says how to fix the config.
 pub fn check_tier_settings(node: &Node, before: Option<&Config>, wanted: &Config) -> Result<(), Refusal> {
     milena_config::check_tier_settings(&node.config(), before, wanted, node.object_storage.get().is_some())
         .map_err(|message| Refusal::new(ResponseError::InvalidConfig, message))

@@ -101,7 +101,8 @@ function forInput(at) {
   return time(Number(at)).slice(0, 19).replace(" ", "T");
 }
 
-/// Renders the status line. Its height is constant, so that the rows do not move when following is paused.
+/// Renders the status line. Its height is constant, so that the rows do not move when live updates are
+/// paused.
 function listStatus({ records: found, held }, topic, query) {
   const save = (name, ending, write) =>
     h("button", { type: "button", class: "small", onclick: withNotice(async () => saveFile(`${topic}.${ending}`, await write(topic, found))) }, name);

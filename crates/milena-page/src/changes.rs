@@ -151,7 +151,12 @@ async fn create_topic(session: &Session, asked: CreateTopic) -> ApiResult {
 async fn restore(session: &Session, asked: Restore) -> ApiResult {
     let deleted = session.deleted().await?;
     let topic = deleted.iter().find(|topic| topic.id == asked.id).cloned();
-    let gone = || ApiError::new(StatusCode::NOT_FOUND, "this topic can no longer be restored");
+    let gone = || {
+        ApiError::new(
+            StatusCode::NOT_FOUND,
+            "this topic can no longer be restored: it was already restored or permanently deleted",
+        )
+    };
     let (topic, cluster) = (topic.ok_or_else(gone)?, session.cluster().await?.clone());
     aside(async move || cluster.restore_topic(&topic, &asked.name).await).await?;
     answer::json(&json!({}))

@@ -62,7 +62,7 @@ impl Definition {
         })
     }
 
-    /// Returns the JSON fields used in responses and records.
+    /// Returns the JSON fields that represent this definition in REST responses and in `_schemas` records.
     pub fn to_fields(&self) -> Map<String, Value> {
         let reference =
             |one: &Reference| json!({"name": one.name, "subject": one.subject, "version": one.version});

@@ -28,7 +28,8 @@ impl EarlyBatches {
                 early.remove(&batch.producer_id);
                 return false;
             }
-            // Keep the lowest sequence number in flight, because the producer retries that batch first.
+            // Remember only the rejected batch with the lowest sequence number, because the producer retries
+            // that batch first.
             Some(first) if first.0 == sent.0 && first.1 < sent.1 => return true,
             _ => {}
         }

@@ -128,8 +128,8 @@ fn election_from_elr_moves_the_old_isr_to_the_elr() {
     let one = three().change_isr(0, members(&[0, 1]), 2).unwrap().change_isr(0, members(&[0]), 2).unwrap();
     let next = one.offline().unwrap().elect(1).unwrap();
     assert_eq!((next.leader, next.isr, next.elr), (Some(1), members(&[1]), members(&[0])));
-    // The election moves the old ISR to the ELR even with min.insync.replicas lowered to 1, because only a
-    // leader may drop a replica that could have committed records from both sets.
+    // The election moves the old ISR to the ELR even with min.insync.replicas lowered to 1. Those replicas
+    // could have committed records, so only a leader may drop them from both the ISR and the ELR.
     check_transition(&one.offline().unwrap(), &one.offline().unwrap().elect(1).unwrap(), 1).unwrap();
 }
 

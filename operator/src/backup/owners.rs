@@ -1,5 +1,6 @@
-//! Gives the brokers' objects two owners: the KafkaCluster, and the first backup Secret, which survives
-//! deletion of the CRDs.
+//! Gives the Kubernetes objects that brokers depend on two owners: the KafkaCluster, and the first of the
+//! Secrets that back up the cluster's custom resources. That Secret survives deletion of the CRDs, so the
+//! objects are not garbage collected then.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Secret;

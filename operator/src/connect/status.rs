@@ -17,7 +17,7 @@ use super::{NotReady, Workers};
 pub const READY: &str = "Ready";
 /// Maximum number of tasks and of topics in a status.
 pub const MAX_LISTED: usize = 200;
-/// Maximum size of the offsets in a status.
+/// Maximum total size, in bytes, of the connector offsets that a KafkaConnector's status lists.
 const MAX_OFFSET_BYTES: usize = 32_000;
 
 /// The content of a status condition: `Ok` with the reason and message if the condition is true, and `Err` if

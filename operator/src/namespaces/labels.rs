@@ -17,7 +17,7 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::watch::{Change, Watch, deliver};
 
-/// Delay before retrying after reading namespaces was forbidden.
+/// Delay before retrying when the operator has no permission to list namespaces.
 const REFUSED_DELAY: Duration = Duration::from_secs(10);
 
 /// One namespace watch that all clusters share.

@@ -16,7 +16,7 @@ from confluent_kafka import Producer
 from .servers import KAFKA_TOOLS, REPOSITORY, Kafka, Milena
 
 RECORD = bytes(1024)
-# Maximum allowed ratio of Milena's usage to Kafka's.
+# Maximum allowed ratio of Milena's CPU time and memory to Kafka's.
 BOUND = 0.5
 # Seconds to wait for every consumer to receive a record.
 JOINING = 240

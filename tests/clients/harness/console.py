@@ -1,4 +1,4 @@
-"""kcat and Kafka's console tools as clients of the matrix."""
+"""kcat and Kafka's console tools, wrapped as clients for the client compatibility matrix."""
 
 import contextlib
 import itertools

@@ -10,7 +10,7 @@ from pathlib import Path
 from harness.wait import PATIENCE, Refused, until
 
 TOOL = os.environ["MILENA_CLUSTER_TOOL"]
-# The cluster tool's state directory, which holds the control plane's PID files.
+# State directory of TOOL, the script that runs the test Kubernetes. It holds the control plane's PID files.
 STATE = Path(os.environ.get("CLUSTER_DIR", "/var/tmp/milena-cluster"))
 
 
@@ -71,7 +71,7 @@ def run_check_driver(driver, *arguments):
 
 
 def pid_of_pod(pod, namespace="default"):
-    """Returns the pod's PID, waiting because Kubernetes can report a restarted container after it starts serving."""
+    """Returns the pod's PID. Waits, because a restarted container can serve before Kubernetes reports it."""
     return int(until(f"{pod} has a process", lambda: tool("pid", pod, namespace).strip()))
 
 

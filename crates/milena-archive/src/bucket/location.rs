@@ -1,4 +1,4 @@
-//! Parses and normalizes the URLs of prefixes.
+//! Parses and normalizes object storage URLs, such as `s3://bucket/prefix`.
 
 use std::{
     fmt,
@@ -72,7 +72,8 @@ impl FromStr for Location {
         let Some((_, scheme)) = SCHEMES.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(scheme))
         else {
             return Err(format!(
-                "unsupported scheme {scheme}://: use {forms}, and set a server's address as the endpoint"
+                "unsupported scheme {scheme}://: use {forms}. For a custom object storage server, set its \
+                 address as the endpoint"
             ));
         };
         if scheme == Scheme::File {

@@ -43,7 +43,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Adds whole batches.
+    /// Verifies, indexes and uploads `batches`, which must not end in a partial batch.
     pub(super) async fn add(&mut self, batches: Bytes) -> Result<(), TierError> {
         if run_blocking(|| self.index_batches(&batches))?.is_some() {
             self.send(vec![batches]).await?;
@@ -71,7 +71,8 @@ impl<'a> Writer<'a> {
     /// more batches.
     fn read_chunk(&mut self, reader: &LogReader, offsets: &mut Range<i64>) -> Result<Vec<Bytes>, TierError> {
         let (mut pieces, mut room) = (Vec::new(), CHUNK_BYTES);
-        // Locate first, because a read fetches up to its limit and discards the partial batch at the end.
+        // Find the length of the whole batches first, because a read fetches up to its byte limit and then
+        // discards the partial batch at the end.
         while !offsets.is_empty()
             && let Some(found) = reader.locate(offsets.start, PIECE_BYTES.min(room), offsets.end, true)?
             && (pieces.is_empty() || found.len <= room)
@@ -84,7 +85,7 @@ impl<'a> Writer<'a> {
         Ok(pieces)
     }
 
-    /// Adds the local log's batches within `offsets`.
+    /// Uploads the local log's batches within `offsets` as part of this segment object.
     pub(super) async fn add_from(
         &mut self,
         reader: &Arc<LogReader>,

@@ -76,7 +76,9 @@ impl From<Blocker> for BalanceStatus {
             Blocker::OtherMoves => (PARTITIONS, "other reassignments are in progress".to_owned()),
             Blocker::Offline => (PARTITIONS, "partitions have no leader".to_owned()),
             Blocker::Down(ids) => (BROKERS, broker(ids, "is down")),
-            Blocker::Old(ids) => ("OlderBrokers", broker(ids, "runs a release that cannot report its load")),
+            Blocker::Old(ids) => {
+                ("OlderBrokers", broker(ids, "runs an older Milena release that cannot report its load"))
+            }
             Blocker::Silent(ids) => (BROKERS, broker(ids, "does not report its load to the operator")),
             Blocker::Behind(ids) => (BROKERS, broker(ids, "is catching up or handing over its leadership")),
             Blocker::Leaving(ids) => (BROKERS, broker(ids, "is being drained")),
@@ -86,7 +88,8 @@ impl From<Blocker> for BalanceStatus {
     }
 }
 
-/// Returns the status for a cluster in which no imbalance has persisted long enough.
+/// Returns the status for a cluster that is balanced, or whose imbalance has not lasted long enough to
+/// trigger partition moves.
 pub(super) fn before_moves(widest: Option<Imbalance>, balance: &Balance) -> BalanceStatus {
     let Some(difference) = widest else {
         let message = "the brokers' disk usage and traffic are balanced within the tolerances".to_owned();

@@ -7,7 +7,7 @@ use super::{Cause, Limits, RecordState, SharePartition};
 /// The type of an acknowledgement. The discriminants are the wire values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AcknowledgeType {
-    /// The offset has no consumer record.
+    /// The consumer found no data record at the offset, for example because compaction removed it.
     Gap = 0,
     /// The record was processed.
     Accept = 1,

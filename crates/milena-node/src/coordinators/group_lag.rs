@@ -91,8 +91,9 @@ async fn behind(node: &Node, positions: &[Position], with_age: bool) -> Result<R
     for Position { topic, partition, offset, .. } in positions {
         let failed = |why: &str| format!("partition {partition} of {topic}: {why}");
         let refused = |error: PartitionError| failed(&error.message);
-        let replica =
-            node.partition(topic, *partition).ok_or_else(|| failed("this broker has no replica"))?;
+        let replica = node
+            .partition(topic, *partition)
+            .ok_or_else(|| failed("this broker has no replica of the partition"))?;
         replica.check_leads().map_err(refused)?;
         let end = replica.latest_offset(Reach::HighWatermark).map_err(refused)?.offset;
         // Records deleted by retention do not count as lag.

@@ -334,7 +334,7 @@ impl Printer<'_> {
         }
     }
 
-    /// Merges the values of a repeated member into one list.
+    /// Merges consecutive values of the same field in an option's `{ ... }` value into one list.
     fn gather_members(&self, members: &Options) -> Options {
         let mut members = members.clone();
         if self.normalize {

@@ -30,7 +30,7 @@ pub const SPECIAL_JSON: &[&str] = &[
     "BytesValue",
 ];
 
-/// Messages with their fields. Fields are numbered from 1 unless a number is given.
+/// Well-known Protobuf message types and their fields. Fields are numbered from 1 unless a number is given.
 const MESSAGES: &[(&str, &str)] = &[
     ("google.type.Color", "float red, float green, float blue, google.protobuf.FloatValue alpha"),
     ("google.type.Date", "int32 year, int32 month, int32 day"),

@@ -86,7 +86,7 @@ impl FreeSpace {
         self.full.swap(full, Ordering::Relaxed) != full
     }
 
-    /// Subtracts written bytes from the estimate.
+    /// Subtracts written bytes from the estimated free space.
     pub(super) fn subtract(&self, bytes: u64) {
         self.left.fetch_sub(i64::try_from(bytes).unwrap_or(i64::MAX), Ordering::Relaxed);
     }
@@ -121,7 +121,7 @@ impl FreeSpace {
         if left > MIN_FREE_FOR_PREALLOCATION { left / PREALLOCATION_DIVISOR } else { 0 }
     }
 
-    /// Returns whether produce requests are rejected, as of the last measurement.
+    /// Returns whether produce requests are rejected for lack of disk space, as of the last measurement.
     pub(super) fn is_full(&self) -> bool {
         self.full.load(Ordering::Relaxed)
     }

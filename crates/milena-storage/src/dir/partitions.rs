@@ -113,7 +113,8 @@ impl LogDir {
         with_ids(subdirectories(&self.path, |name| TopicPartition::parse(name).filter(is_wanted))?)
     }
 
-    /// Lists the partitions as their directories are spelled on disk, without reading their files.
+    /// Lists the partitions by their directory names, with the letter case that is on disk. Reads none of
+    /// their files.
     ///
     /// # Errors
     /// The directory cannot be read.
@@ -191,7 +192,8 @@ impl LogDir {
         self.rename_with_suffix(tp, DELETE_SUFFIX).map(Garbage::directory)
     }
 
-    /// Renames a partition's directory to a stray, which is kept. Returns the new path.
+    /// Renames a partition's directory with the suffix `-stray`, which keeps it for an administrator to
+    /// inspect. Returns the new path.
     ///
     /// # Errors
     /// The directory cannot be renamed.

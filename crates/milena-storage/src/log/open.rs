@@ -361,8 +361,8 @@ fn known_epochs(
     // The checkpoint has no leader epochs for the first records of the log. Either it is empty, or a crash
     // undid a deletion of records after their epochs had been dropped from it.
     let back = segments.iter().take_while(|segment| segment.base_offset < first).cloned().collect::<Vec<_>>();
-    // Records before the first checkpointed epoch may instead be legacy messages, which have no leader epoch.
-    // Kafka drops all epochs before such a message, so do not rebuild them.
+    // Do not rebuild the epochs if a legacy message (magic 0 or 1) precedes the first checkpointed epoch.
+    // Such a message has no leader epoch, and Kafka drops all epochs before it.
     if let Some(last) = back.last()
         && has_message_before(last, first)?
     {

@@ -47,8 +47,8 @@ impl Log {
     ) -> Result<(), StorageError> {
         if self.needs_roll(next, len, now_ms)? {
             // Start the new segment at the log end offset, even if `next` has a higher base offset, so that
-            // recovery can treat a gap between segments as lost data. That is impossible only if `next` is
-            // too far away for the index's 32-bit relative offsets.
+            // recovery can treat a gap between segments as lost data. Leave a gap only if `next` is too far
+            // ahead for the index's 32-bit relative offsets.
             let end = self.log_end_offset();
             let near = next.last_offset().saturating_sub(end) <= i64::from(i32::MAX);
             self.roll_at(if near { end } else { next.base_offset }, now_ms)?;

@@ -1,4 +1,5 @@
-//! Read-only scripts, which are mostly used as health checks.
+//! Kafka's read-only scripts, such as `kafka-cluster` and `kafka-broker-api-versions`, which containers
+//! mostly run as health checks.
 
 use std::{collections::BTreeMap, time::Duration};
 

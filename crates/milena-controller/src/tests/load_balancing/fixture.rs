@@ -127,7 +127,8 @@ impl Fixture {
         }
     }
 
-    /// Advances by `minutes`. A move that starts in one minute completes before the next.
+    /// Advances time by `minutes`, one minute per step. Partition moves complete in the step that starts
+    /// them.
     pub fn pass(&mut self, minutes: usize) {
         for _ in 0..minutes {
             let before = self.moves().len();

@@ -14,9 +14,9 @@ use crate::mirrors::{MirrorStep, Mirrors, Reports, Switch, WantedMirror};
 #[derive(Default)]
 struct Operator {
     rounds: Mirrors,
-    /// The KafkaMirrors as this operator last read them. `read` holds the mirrors' persisted records and
-    /// their version.
+    /// The KafkaMirrors as this operator last read them.
     wanted: Vec<WantedMirror>,
+    /// The mirrors' persisted state and its version, as this operator last read them.
     read: (MirrorRecords, u32),
     reports: Reports,
     decided: Option<MirrorStep>,
@@ -86,8 +86,8 @@ impl Run {
         let now = self.fixture.now();
         if !self.operators[index].permitted.is_empty() {
             let mut permitted = std::mem::take(&mut self.operators[index].permitted);
-            // Switch only some of the partitions, as when the operator pauses between its writes of
-            // KafkaPartitions objects.
+            // Switch only some of the partitions between mirrored and local, as when the operator pauses
+            // between its writes of KafkaPartitions objects.
             permitted.truncate(1 + self.below(3));
             self.fixture.world.controller.permit_switches(permitted);
             self.fixture.world.settle();

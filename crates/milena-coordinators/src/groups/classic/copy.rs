@@ -35,8 +35,8 @@ impl Default for CopiedGeneration {
 }
 
 impl CopiedGeneration {
-    /// Returns the generation in a group record, if the record is the local copy of a group that a mirror's
-    /// source coordinates.
+    /// Reads the generation from a `__consumer_offsets` group record. Returns `None` unless the record is the
+    /// local copy of a group in a mirror's source cluster.
     pub(crate) fn from_record(value: &GroupValue) -> Option<Self> {
         (value.current_state_timestamp_ms == COPIED).then(|| Self(value.clone()))
     }

@@ -23,7 +23,7 @@ struct TransactionalOffset {
 }
 
 impl TransactionalOffsets {
-    /// Keeps an offset until its producer's transaction ends.
+    /// Stores an offset commit as pending until its producer's transaction ends.
     pub(crate) fn add(
         &mut self,
         producer_id: i64,

@@ -49,7 +49,8 @@ fn show(mirror: &Mirror, watch: bool, out: &mut Out) -> CommandResult {
     } else {
         format!(" (desired: {})", mirror.wanted)
     };
-    let way_back = if mirror.keep_source_in_step { " (kept in sync after cutover)" } else { "" };
+    let way_back =
+        if mirror.keep_source_in_step { " (this source is kept in sync after cutover)" } else { "" };
     for (name, value) in [
         ("Name:", mirror.name.clone()),
         ("Source:", format!("{}{way_back}", mirror.source)),

@@ -28,7 +28,7 @@ use crate::{
     disks::{generation, unserved},
 };
 
-/// Returns the response frame for a query.
+/// Returns the encoded response to a query from the operator.
 pub fn answer(broker: &Broker, question: &Request) -> Vec<u8> {
     let (node, id) = (&broker.node, broker.node.id);
     match question {
@@ -160,7 +160,10 @@ fn recall(node: &Node, view: &View, key: &PartitionKey, asked: PartitionRequest)
     };
     if asked.refuse {
         let state = state.as_ref().map(ToString::to_string).unwrap_or_default();
-        info!(broker = node.id, partition = %key, state, "reported the latest known partition state to the operator");
+        info!(
+            broker = node.id, partition = %key, state,
+            "reported the latest known partition state to the operator for recovery from an etcd restore"
+        );
     }
     Some(RememberedState { state, refuses })
 }

@@ -1,5 +1,6 @@
 //! KafkaSchema: the newest version of a subject in a cluster's schema registry.
-// Clippy mistakes printer columns of the same type for duplicated attributes.
+// Allow this lint, because Clippy mistakes the CRD's printer columns of the same type for duplicated
+// attributes.
 #![allow(clippy::duplicated_attributes)]
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -57,7 +58,7 @@ use serde::{Deserialize, Serialize};
 )]
 #[serde(rename_all = "camelCase")]
 pub struct KafkaSchemaSpec {
-    /// Name of the KafkaCluster; NAMESPACE/NAME for one in another namespace whose spec.namespaces allows this one.
+    /// Name of the KafkaCluster; NAMESPACE/NAME if it is in another namespace and its spec.namespaces allows that.
     #[schemars(length(min = 1, max = 253))]
     pub cluster: String,
     /// Kafka name of the topic whose records use this schema. The subject is then TOPIC-value or TOPIC-key.

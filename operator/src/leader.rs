@@ -55,7 +55,7 @@ pub struct Candidate {
     seen: Option<ObservedLease>,
     /// The highest resourceVersion of the Lease seen so far.
     version: u64,
-    /// Whether a lower resourceVersion was seen later, which means that etcd was restored.
+    /// Whether the Lease's resourceVersion has gone backward, which means that etcd was restored.
     restored: bool,
     /// The last seen value of the Lease's log level annotation.
     log_levels: Option<String>,
@@ -96,7 +96,7 @@ impl Candidate {
             }
             tokio::select! {
                 () = self.renew() => {}
-                // Do not wait for a hanging write.
+                // At shutdown, do not wait for a Lease update that hangs.
                 () = stopped(&mut stop, PERIOD) => break,
             }
             if self.restored {

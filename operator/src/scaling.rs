@@ -1,6 +1,6 @@
 //! Serves the Kubernetes external metrics API, so that a HorizontalPodAutoscaler can scale on consumer lag.
-//! The API server forwards requests for `external.metrics.k8s.io` to any replica. Brokers only trust the
-//! leader, so other replicas relay requests to it.
+//! The API server forwards requests for `external.metrics.k8s.io` to any operator replica. Brokers only trust
+//! the replica that holds the leader election Lease, so the other replicas relay requests to it.
 
 mod callers;
 mod credentials;

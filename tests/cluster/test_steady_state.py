@@ -12,7 +12,7 @@ from harness.wait import until
 KINDS = ("kc", "kt", "kp", "statefulsets", "services", "configmaps", "poddisruptionbudgets", "serviceaccounts", "roles",
          "rolebindings", "pods")
 WRITES = re.compile(r'^apiserver_request_total\{(.*)\} (\S+)$', re.MULTILINE)
-# Number of Lease renewals per broker during which nothing else may happen.
+# Number of Lease renewals per broker during which there must be no other API write and no reconcile.
 RENEWALS = 10
 
 
@@ -68,8 +68,8 @@ def test_no_writes_and_no_reconciles(demo, operator):
 
     def is_quiet():
         before = counts()
-        # An aborted wait counts as not quiet, even if the counts match afterward. The operator's metrics can
-        # return to their old values if another operator replica led briefly.
+        # If the operator's metrics change during the wait, the cluster is not idle, even if the counts match
+        # afterward. The metrics can return to their old values if another operator replica led briefly.
         are_renewed = await_renewals(demo, lambda: not work(operator).items() <= before.items())
         after = counts()
         print("not quiet:", {name: (before.get(name), value) for name, value in after.items() if before.get(name) != value})
@@ -88,7 +88,8 @@ def test_endpoints(operator, demo):
 @pytest.mark.long
 def test_logs_are_json_lines(operator):
     def lines():
-        # Kubelets that share a machine delete each other's logs within a minute, so read those of a new pod.
+        # Kubelets that share a machine delete each other's pod logs within a minute, so restart the operator
+        # and read the new pod's log.
         operator.run("rollout", "restart", "deployment/milena")
         operator.run("rollout", "status", "deployment/milena")
         text = operator.run("logs", "deployment/milena", "--tail=20")

@@ -109,8 +109,8 @@ pub async fn check_consumer<'a>(
     member_id: &'a Option<StrBytes>,
     epoch: i32,
 ) -> Result<(&'a str, &'a str), ResponseError> {
-    // Check that share groups are enabled only for a new session. Later requests fail anyway without a
-    // session.
+    // If share groups are disabled, reject only the request that opens a share session. Later requests fail
+    // anyway, because they have no session.
     if epoch == INITIAL_EPOCH && call.node.feature_level(SHARE_VERSION) == 0 {
         return Err(ResponseError::UnsupportedVersion);
     }

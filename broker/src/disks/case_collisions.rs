@@ -22,7 +22,7 @@ pub fn reject_case_collisions(dirs: &LogDirs, openings: &mut [Opening], is_in_us
     let mut places = match occupied_paths(dirs, &wanted, is_in_use) {
         Ok(places) => places,
         Err(error) => {
-            error!(%error, "cannot scan the log directories; will retry");
+            error!(%error, "cannot scan the log directories for names that differ only in case; will retry");
             return openings.iter_mut().for_each(|opening| opening.dir = None);
         }
     };

@@ -226,7 +226,8 @@ fn stalled_request_releases_its_memory() {
     let mut client = broker.connect();
     let topic = create(&mut client, "t", 1);
     let mut stalled = half_a_request(&broker, 2_000_000);
-    // This request gets memory only after the stalled one is dropped.
+    // The Produce request gets memory only after the broker closes the connection with the incomplete
+    // request.
     produce(&mut client, topic, 0, batch(1_000_000));
     assert_eq!(stalled.read(&mut [0; 1]).unwrap_or(0), 0, "it is closed");
     let mut dripping = half_a_request(&broker, 2_000_000);

@@ -126,7 +126,8 @@ fn per_broker_config_overrides_the_default_and_persists() {
     const NAME: &str = "log.retention.ms";
     let args = ["--brokers", "3", "--config", "log.retention.ms=1000", "--config", "log.retention.hours=2"];
     let mut process = Process::start_several(3, &args);
-    // Earlier releases stored this rate in the data directory.
+    // Write the throttle rate to the file in which earlier releases stored it, as if the broker had been
+    // upgraded.
     let rate = "leader.replication.throttled.rate";
     process.kill_change_restart(|data| {
         std::fs::write(data.join("dynamic-settings"), format!("{rate}=77\n")).unwrap()

@@ -65,8 +65,8 @@ impl Controller {
         if moved {
             return BTreeSet::new();
         }
-        // A new broker has its full share only if no partition could still move to it, including partitions
-        // that are being reassigned now.
+        // A new broker has its full share of replicas and preferred leaders only if no partition could still
+        // move to it, including partitions that are being reassigned now.
         let view = View { hosts: &hosts, share, load: writes.load() };
         let waits =
             |to: &i32| found.values().any(|(_, state)| view.best_move_of_partition(state, *to).is_some());

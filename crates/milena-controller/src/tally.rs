@@ -1,4 +1,5 @@
-//! Counts the elections of one plan and builds their Events.
+//! Counts the leader elections of one call to [`Controller::plan`], and builds the Kubernetes Events that
+//! report them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +28,7 @@ pub(crate) struct ElectionTally {
 }
 
 impl ElectionTally {
-    /// Records the change of one partition.
+    /// Counts a partition whose state changes to `next` for the reason `why`.
     pub(crate) fn count(&mut self, key: PartitionKey, next: &PartitionState, why: ElectionReason) {
         self.changed.push(key);
         let mut lossy = |reason| {
@@ -74,7 +75,8 @@ impl ElectionTally {
                     format!("{count} partitions have a new leader epoch because their leader restarted"),
                 ),
                 "StatesRestored" => {
-                    let what = "recovered the latest state from the replicas";
+                    let what =
+                        "after an etcd restore, recovered the latest partition state from the replicas";
                     (false, format!("{what} for {count} partitions"))
                 }
                 "PreferredLeadersElected" => {
@@ -91,8 +93,8 @@ impl ElectionTally {
                      did not have are lost"
                 }
                 "RestoredWithout" => {
-                    "recovered the state without the brokers that were excluded from the restore; records that only those \
-                     brokers have are lost"
+                    "after an etcd restore, recovered the partition state without the brokers that were \
+                     excluded from the restore; records that only those brokers have are lost"
                 }
                 _ => {
                     "elected a replica that lost its unsynced data when its machine stopped; records that had not reached its disk are lost"

@@ -121,7 +121,8 @@ impl Source {
         self.secrets.push(name.to_owned());
     }
 
-    /// Consumes the connection-related entries of a client config.
+    /// Copies the connection-related entries of a Kafka client config to the mirror's config or Secret, and
+    /// reports the other entries as left out.
     pub fn take_client_settings(&mut self, settings: &[(&str, Field<'_>)], read_file: Option<ReadFile>) {
         for (name, field) in settings {
             match place(name) {

@@ -27,8 +27,8 @@ impl Partition {
     pub(super) fn reserve_offsets(&self, replica: &mut Replica, log: &mut Log) {
         let mut placeholders = std::mem::take(&mut *self.mirroring.placeholders.lock());
         let Some(leader_epoch) = replica.leader().map(|leader| leader.epoch()) else { return };
-        // The recorded list of open transactions may be outdated if the source was unreachable at the
-        // cutover. The log decides which transactions have records.
+        // The list from `plan_placeholders` may be outdated if the mirror's source cluster was unreachable at
+        // the cutover. Use the log's producer state to determine which open transactions have records.
         let open = log.producers().active().filter(|one| one.current_txn_first_offset.is_some());
         let with_records: Vec<Placeholder> = open
             .map(|one| {

@@ -33,7 +33,8 @@ pub(super) struct Queue {
     /// The latest version of the delivery state that the share coordinator has persisted, and the error that
     /// stopped this share partition from being served, if any.
     written: watch::Sender<Written>,
-    /// Notified when there is a change to persist, or the last session has left.
+    /// Notified when the delivery state has a change to persist, or no share session uses this share
+    /// partition any more.
     pub(super) changed: Notify,
     /// Notified when a new record lock expires before the background task's next wakeup.
     pub(super) locked: Notify,
@@ -70,7 +71,7 @@ pub(super) struct Inner {
     blocked: Vec<Arc<Notify>>,
 }
 
-/// A session's reference to a queue, which keeps the queue loaded.
+/// A share session's reference to a share partition ([`Queue`]), which keeps the share partition loaded.
 pub(super) struct QueueHandle {
     pub(super) queue: Arc<Queue>,
     /// Version of the delivery state that the share coordinator must persist before this session gets
@@ -100,7 +101,8 @@ impl PendingAcknowledgements {
     /// Waits until the acknowledgements are persisted.
     ///
     /// # Errors
-    /// The queue ended or the wait timed out, so the acknowledgements may be lost.
+    /// The broker stopped serving the share partition or the wait timed out, so the acknowledgements may be
+    /// lost.
     pub async fn written(self) -> Result<(), Refusal> {
         timeout_at(self.deadline, self.queue.until_written(self.version)).await.unwrap_or_else(|_| {
             Err(Refusal::new(
@@ -159,7 +161,7 @@ impl Queue {
         (queue.clone(), QueueHandle { queue, usable_from: 0 })
     }
 
-    /// Returns a handle for another session, or `None` if the queue has ended.
+    /// Returns a handle for another share session, or `None` if this share partition is no longer served.
     pub(super) fn join(self: &Arc<Self>) -> Option<QueueHandle> {
         let mut inner = self.inner.lock();
         if inner.has_ended {

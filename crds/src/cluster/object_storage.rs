@@ -53,7 +53,7 @@ pub struct Origin {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 1000), inner(regex(pattern = "^[A-Za-z0-9._*-]+$")))]
     pub topics: Vec<String>,
-    /// Topics to skip even if they match topics.
+    /// Topics to skip even if the topics field selects them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 1000), inner(regex(pattern = "^[A-Za-z0-9._*-]+$")))]
     pub exclude_topics: Vec<String>,

@@ -14,14 +14,14 @@ pub struct MirrorReport {
     /// Name of the KafkaMirror.
     pub name: String,
     /// The cutover or failback phase that all of the broker's mirror tasks have applied, or `None` while some
-    /// have not seen the newest mirror plan.
+    /// tasks have not seen the newest instructions for the mirror.
     pub phase: Option<Phase>,
     /// The sequence number of the cutover or failback attempt that `phase` belongs to.
     pub round: i64,
     /// The merged findings of the broker's mirror tasks.
     pub found: MirrorFindings,
-    /// In a cutover without the source: topic id, partition and high watermark of each partition that the
-    /// broker leads.
+    /// Topic id, partition and high watermark of each partition that the broker leads. Used in a cutover that
+    /// does not wait for the source cluster (`milena.dev/cut-without-source`).
     pub ends: Vec<(Uuid, i32, i64)>,
 }
 
@@ -94,8 +94,8 @@ pub struct Blocker {
 }
 
 impl Blocker {
-    /// Creates a failed check that is not tied to a topic's data. It stops blocking the cutover or failback
-    /// once no broker reports it.
+    /// Creates a failed check without a `topic_id`. Such a check stops blocking the cutover or failback once
+    /// no broker reports it.
     #[must_use]
     pub fn new(reason: &str, check: &str, message: String) -> Self {
         Self { reason: reason.to_owned(), check: check.to_owned(), message, topic_id: None }

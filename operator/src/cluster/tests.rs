@@ -318,11 +318,12 @@ fn up_to_date_object_is_not_applied() {
     let sent = diff::hash(&desired);
     let live = applied(&desired);
     assert_eq!(decide(&desired, sent, None, None), Some(Reason::Absent));
-    // Check first without a recorded apply, as after an operator restart, and then with a recorded apply.
+    // The object is up to date both if the operator does not remember its last apply, as after a restart, and
+    // if it does.
     assert_eq!(decide(&desired, sent, Some(&live), None), None);
     let last = Applied { sent, got: diff::fingerprint(&live) };
     assert_eq!(decide(&desired, sent, Some(&live), Some(last)), None);
-    // A status or another controller's annotation is not an edit.
+    // A status or another controller's annotation does not make the operator apply the object again.
     let mut noted = live.clone();
     noted.data["status"] = json!({ "replicas": 3 });
     noted.annotations_mut().insert("deployment.kubernetes.io/revision".to_owned(), "1".to_owned());

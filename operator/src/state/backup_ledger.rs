@@ -62,8 +62,8 @@ pub struct Owned {
 pub enum OwnerPolicy {
     /// For most objects: the owners are the KafkaCluster and the first backup Secret.
     Ordinary,
-    /// For the CA and credentials: the KafkaCluster and the first backup Secret if the volumes are deleted
-    /// with the cluster, and otherwise none.
+    /// For the Secrets with the CA and credentials. If the volumes are deleted with the cluster, the owners
+    /// are the KafkaCluster and the first backup Secret. Otherwise these Secrets have no owner.
     WithVolumes,
     /// For the membership object, which lists the brokers' keys: only the KafkaCluster.
     Members,
@@ -72,7 +72,8 @@ pub enum OwnerPolicy {
 }
 
 impl Owned {
-    /// Returns None if the object does not clearly belong to the cluster.
+    /// Reads an object's current owners and its owner policy from its metadata. Returns None if the object
+    /// does not clearly belong to the cluster.
     fn of(plural: &str, metadata: &ObjectMeta) -> Option<Self> {
         let owners = metadata.owner_references.as_deref().unwrap_or_default();
         // Kubernetes copies a Service's labels to its EndpointSlices, which must stay owned by the Service.

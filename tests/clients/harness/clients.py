@@ -1,4 +1,4 @@
-"""The clients of the matrix, behind one interface: produce, consume, offsets, group members."""
+"""One interface to the Kafka clients in the compatibility matrix: produce, consume, offsets, group members."""
 
 import copy
 import functools
@@ -16,7 +16,7 @@ from .logins import Login
 from .records import Seen
 from .wait import SESSION_MS, is_free
 
-# Maps each feature to its column heading in the matrix.
+# Maps each feature to its column heading in the client compatibility matrix.
 FEATURES = {
     "records": "records, in order",
     "keys": "keys",
@@ -59,7 +59,7 @@ class Member:
         self.driver.call("commit", name=self.name, offsets=offsets, metadata=metadata)
 
     def leave(self):
-        """Leaves the group cleanly and returns the records that were not drained yet."""
+        """Leaves the group cleanly and returns the records that `drain` has not returned yet."""
         records = self._records(self.driver.call("leave", name=self.name))
         if self.alone:
             self.driver.close()
@@ -164,7 +164,8 @@ def compiled(release=tools.RELEASE):
             made.rename(target)
         except OSError:
             shutil.rmtree(made)  # another worker finished first
-    # The order matters: the tools' class archive only applies if the class path starts like theirs.
+    # Kafka's jars come first, because the JVM uses the tools' class data sharing archive only if the class
+    # path starts with the jars that the archive was built from.
     return f"{tools.libs(release)}/*:{target}"
 
 

@@ -294,7 +294,10 @@ class ApacheKafka(kafka.Kafka):
         wait.until(self._serves, "Apache Kafka", every=0.2)
 
     def _serves(self):
-        """Also waits for a controller. With ZooKeeper, Kafka responds before it has one, and librdkafka then hangs."""
+        """Returns whether Kafka responds and has a controller.
+
+        With ZooKeeper, Kafka responds before it has a controller, and librdkafka then hangs.
+        """
         if not super()._serves():
             return False
         with wire.Connection(self.bootstrap) as connection:

@@ -106,8 +106,9 @@ impl Listeners {
         self.all.first().map_or(0, |(_, port)| *port)
     }
 
-    /// Binds a broker's ports for all listeners except the first, so that all its ports accept connections
-    /// from the same moment.
+    /// Binds a broker's ports for the second and later listeners; its port for the first listener is already
+    /// bound. They are bound before the broker starts, so that all of its ports accept connections from the
+    /// same moment.
     ///
     /// # Errors
     /// A port is in use.
@@ -149,7 +150,10 @@ impl Listeners {
                     }
                     Err(error) if told.as_ref() == Some(&error) => {}
                     Err(error) => {
-                        warn!(error, "the new certificates are invalid; keeping the previous ones");
+                        warn!(
+                            error,
+                            "the new certificates are invalid; the TLS listeners keep the previous ones"
+                        );
                         for (broker, document) in &served {
                             let (served, refused) = (Some(document.clone()), Some(error.clone()));
                             embedded.set_listeners(*broker, WantedListeners { served, refused });

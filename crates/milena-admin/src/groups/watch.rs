@@ -88,8 +88,8 @@ impl GroupWatch {
         self.find_next_records(cluster, places).await?;
         let reached = offsets_reached(cluster, groups).await;
         let is_held = self.next_records.values().any(|next| next.in_transaction);
-        // Ignore a failure. For a user who may not describe transactions, the last stable offset still shows
-        // that a transaction is open.
+        // Ignore a failure to list the open transactions, because the user may not be allowed to describe
+        // them. The last stable offset still shows that a transaction is open.
         let transactions =
             if is_held { cluster.open_transactions().await.unwrap_or_default() } else { Vec::new() };
         let now = now_ms();

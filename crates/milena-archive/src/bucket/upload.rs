@@ -130,7 +130,8 @@ fn map_missing_upload(error: BucketError) -> BucketError {
 
 async fn abort_multipart(bucket: Bucket, name: String, id: String) {
     let key = bucket.location.key(&name);
-    // A failure does not affect the bucket's health, because policies often omit the permission to abort.
+    // A failed abort does not mark the bucket as unhealthy, because access policies often omit the permission
+    // to abort multipart uploads.
     let abort =
         tokio::time::timeout(std::time::Duration::from_secs(15), bucket.store.abort_upload(&key, &id));
     let worked = matches!(abort.await, Ok(Ok(())));

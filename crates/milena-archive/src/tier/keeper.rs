@@ -163,9 +163,9 @@ impl Keeper {
     async fn take_over(&mut self, policy: &Policy) -> Result<(), TierError> {
         let (found, version) = self.read_manifest(policy).await?;
         if version.is_some() {
-            // Verify ownership of the prefix after reading the manifest. A clone of this cluster takes the
-            // prefix before it writes a manifest, so this check fails if the manifest came from a clone
-            // (rule 22).
+            // Verify that this cluster owns the bucket prefix, and do so after reading the manifest. A clone
+            // of this cluster takes ownership of the prefix before it writes a manifest, so this check fails
+            // if the manifest came from a clone (rule 22).
             let verified = self.log.archive.bucket.verify_owner().await;
             verified.inspect_err(|_| self.serve_shared_history(&found))?;
         }
@@ -184,8 +184,9 @@ impl Keeper {
         if takeover.is_some() && takeover != found.takeover {
             lineage = self.compare_records(&next, log.clone(), lineage, policy).await?;
         }
-        // Record that the manifest was verified after a prefix takeover, unless the local log is shorter than
-        // the manifest. Until such a log restarts at the manifest's end, it can still accept new records at
+        // If this cluster has taken over ownership of the bucket prefix, record in the manifest that it has
+        // been compared with the local log since. Do not record that yet if the log is shorter than the
+        // manifest: until such a log restarts at the manifest's end, it can still accept new records at
         // offsets that the manifest already has.
         if lineage != Lineage::Shorter {
             next.takeover = takeover.or(next.takeover);
@@ -210,9 +211,9 @@ impl Keeper {
         }
         let is_new = version.is_none();
         if is_new {
-            // Search for objects that no manifest lists right away. They may belong to a previous manifest
-            // that was lost, and once the new manifest has been in use they look like leftovers of failed
-            // uploads.
+            // Search immediately for objects that no manifest lists. They may belong to a previous manifest
+            // that was lost. Once the new manifest has been in use, they would be mistaken for leftovers of
+            // failed uploads.
             self.sweep_at_ms = 0;
         }
         let must_write = next != found
@@ -231,9 +232,9 @@ impl Keeper {
         if must_write {
             self.publish(next).await?;
         } else if !is_new {
-            // Wait until this cluster's ownership of the prefix is confirmed. If this data directory is a
-            // clone of the owner's, the manifest may list records that the owner wrote and that differ from
-            // this log's.
+            // Wait until this cluster is confirmed as the owner of the bucket prefix. If this data directory
+            // is a clone of the real owner's, the manifest may list records that the owner wrote and that
+            // differ from this log's.
             self.log.archive.bucket.pass_gate().await?;
         }
         if lineage == Lineage::Shorter {
@@ -243,7 +244,7 @@ impl Keeper {
             }
             info!(
                 partition = %self.log.folder, from = log.end, to = manifest.end(),
-                "the local log is shorter than the manifest; continuing from the manifest's end"
+                "the local log is behind the bucket; emptied it to continue from the bucket's end offset"
             );
             self.held.iter_mut().for_each(|held| held.truncations = self.local.reader().truncations());
             self.change(|next| next.takeover = takeover.or(next.takeover)).await?;
@@ -253,14 +254,14 @@ impl Keeper {
         Ok(())
     }
 
-    /// After another cluster has taken the prefix, lets this fenced cluster keep serving the tiered records
-    /// that both clusters share. `theirs` is the new owner's manifest (rule 22).
+    /// After another cluster has taken ownership of the bucket prefix, lets this fenced cluster keep serving
+    /// the tiered records that both clusters share. `theirs` is the other cluster's manifest (rule 22).
     fn serve_shared_history(&self, theirs: &Manifest) {
         let local_start = self.local.reader().log_start_offset();
         let is_shared = self.log.archive.bucket.fenced().is_some_and(|fenced| fenced.shares_history);
-        // The new owner's segments are unusable if it has compacted past the records that both clusters
-        // share. It may then have removed a key's value in favor of a newer record that this cluster does not
-        // have.
+        // The segments of the cluster that now owns the bucket prefix are unusable if it has compacted past
+        // the records that both clusters share. It may then have removed a key's value in favor of a newer
+        // record that this cluster does not have.
         if is_shared && theirs.cleaned_to <= local_start && theirs.end() >= local_start {
             let mut shared = theirs.clone();
             shared.cut(local_start, i64::MAX);
@@ -393,8 +394,8 @@ impl Keeper {
         Ok(())
     }
 
-    /// Removes the records that clients have deleted, that retention no longer keeps, or that
-    /// `remote.log.delete.on.disable` discards.
+    /// Removes records from the manifest if clients have deleted them, retention no longer keeps them, or
+    /// `remote.log.delete.on.disable` discards them.
     async fn expire(&mut self, policy: &Policy) -> Result<(), TierError> {
         let (reader, delete_at_ms) = (self.local.reader(), delete_at_ms(policy));
         if self.local.remote().has_discarded(&*self.manifest()?) {
@@ -415,7 +416,8 @@ impl Keeper {
         // stops at the high watermark, which on a new leader may still be below some expired records.
         let start = start.min(reader.log_start_offset()).max(deleted_to);
         if !policy.tier.enabled && manifest.segments.is_empty() && !self.local.remote().is_present() {
-            // Nothing to do: the partition has no records in the bucket, and tiering is disabled.
+            // Leave the manifest unchanged, because the partition has no records in the bucket and tiering is
+            // disabled.
         } else if start > manifest.start {
             let last_epoch = reader.epoch_at(start - 1);
             self.change(|next| {
@@ -462,7 +464,8 @@ impl Keeper {
         })
     }
 
-    /// Copies the oldest sealed segment that the bucket lacks, if one is due.
+    /// Uploads the oldest sealed segment that the bucket lacks, if its upload is due. Returns whether a
+    /// segment was uploaded.
     async fn copy_next(&mut self, policy: &Policy) -> Result<bool, TierError> {
         let reader = self.local.reader();
         let (from, active) = (self.manifest()?.end().max(reader.log_start_offset()), reader.active_segment());
@@ -529,7 +532,8 @@ impl Keeper {
             self.publish(Manifest::clone(&*self.manifest()?)).await?;
             self.log.publish_to_readers(self.leader_epoch, self.manifest()?);
         }
-        // A `file://` volume may have been unmounted while the manifest was written.
+        // Check that the bucket is still accessible before proposing that the manifest exists. A `file://`
+        // volume may have been unmounted while the manifest was written.
         self.log.archive.verify_prefix().await?;
         self.propose(RemoteData::Present { since: self.local.reader().log_end_offset() });
         Ok(())

@@ -1,8 +1,9 @@
-//! A partition's part of a restore point (rule 23). Its leader first notes the partition's end offset, which
-//! is called a *mark*, and then saves the records up to there.
+//! Saves one partition for a restore point (rule 23). The partition's leader first notes the end offset,
+//! which is called a *mark*, and then saves the records up to that offset.
 //!
-//! The records that the manifest does not have yet are uploaded as *tail* objects. Batches of transactions that were open at the
-//! mark are emptied on the way, so a restored partition has no open transaction. Later restore points reuse the tails.
+//! The records that the manifest does not have yet are uploaded as *tail* objects. Batches of transactions
+//! that were open at the mark are uploaded without their records, so a restored partition has no open
+//! transaction. Later restore points reuse the tail objects.
 
 use std::{
     collections::BTreeSet,
@@ -57,7 +58,7 @@ pub enum Scope {
     Committed,
     /// Only the records that are already in the bucket, because `remote.log.copy.disable` forbids uploads.
     Copied,
-    /// No records, because the topic is not tiered.
+    /// Restore points get none of the partition's records, because the topic is not tiered.
     Nothing,
 }
 

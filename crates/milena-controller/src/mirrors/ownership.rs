@@ -12,8 +12,8 @@ use super::snapshot::MirrorSnapshot;
 /// Secret that holds the state of all mirrors.
 const MAX_DIVERGED_TOPICS: usize = 5_000;
 
-/// Corrects the mirror's record from its partition states before the next cutover or failback step. Returns
-/// an Event if the mirror turns out to be cut over already.
+/// Corrects the mirror's persisted state (`record`) from its partition states before the next cutover or
+/// failback step. Returns an Event if the mirror turns out to be cut over already.
 pub(super) fn reconcile(
     record: &mut MirrorRecord,
     spec: &KafkaMirrorSpec,
@@ -22,8 +22,9 @@ pub(super) fn reconcile(
     let note = detect_cutover(record, snapshot);
     resume_failback(record, snapshot);
     track_diverged(record, snapshot);
-    // `has_stale_spec` keeps a spec from before the cutover from starting a failback. Clear it once the spec
-    // stops asking for a failback, because any later request is deliberate.
+    // While `has_stale_spec` is set, `spec.serving: Source` is left over from before the cutover and does not
+    // start a failback. Clear the flag once the spec stops asking for a failback, because any later request
+    // is deliberate.
     record.has_stale_spec &= spec.serving == Serving::Source && spec.keep_source_in_step;
     note
 }
@@ -59,10 +60,10 @@ fn resume_failback(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
     }
 }
 
-/// Lists in the mirror plan the partitions whose logs have diverged from the source. After the source's
-/// retention has deleted the differing records, comparing the logs no longer shows the divergence. Without
-/// this list, a new leader would assume that it had merely fallen behind the source's retention, and would
-/// empty its log.
+/// Lists the partitions whose logs have diverged from the source cluster in the mirror's instructions for the
+/// brokers (`record.plan`). After the source's retention has deleted the differing records, comparing the
+/// logs no longer shows the divergence. Without this list, a new leader would assume that it had merely
+/// fallen behind the source's retention, and would empty its log.
 fn track_diverged(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
     let plan = &mut record.plan;
     // Leave the list of diverged partitions unchanged during a cutover or failback, because any change of the

@@ -169,7 +169,7 @@ fn unclean_election_follows_topic_and_cluster_config() {
         let expected = if allowed { (Some(other), 1) } else { (None, 0) };
         assert_eq!((world.states("a")[0].leader, world.unclean), expected, "{topic:?} {cluster:?}");
         if !allowed {
-            // Enabling the config takes effect immediately.
+            // Enabling `unclean.leader.election.enable` elects the out-of-sync replica immediately.
             world.change("a", |object| drop(object.spec.config.insert(name, "true".into())));
             world.settle();
             assert_eq!((world.states("a")[0].leader, world.unclean), (Some(other), 1));

@@ -82,8 +82,8 @@ fn replaced_disk_responds_but_is_not_elected() {
     let broker = world.brokers[&0].clone();
     world.set_broker(0, Broker { generation: Generation { disk: 7, unclean_starts: 0 }, ..broker });
     world.settle();
-    // A replaced disk is never elected, however long its log is, because the origin of its records is
-    // unknown.
+    // A replica whose disk was replaced is never elected, however long its log is, because the origin of its
+    // records is unknown.
     answer(&mut world, 0, 9, 90);
     answer(&mut world, 1, 1, 1);
     answer(&mut world, 2, 1, 2);

@@ -6,7 +6,7 @@ use crate::Unavailable;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(i16)]
 pub enum Error {
-    /// The state is not loaded yet.
+    /// The coordinator has not finished loading the transaction state.
     CoordinatorLoadInProgress = 14,
     /// No coordinator is available. The client retries.
     CoordinatorNotAvailable = 15,

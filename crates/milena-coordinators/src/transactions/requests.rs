@@ -188,8 +188,8 @@ impl<R> Coordinator<R> {
     fn added(&self, request: &Add, now_ms: i64) -> Result<Outcome, Error> {
         let Add { id, producer, partitions, generation } = request;
         let slot = self.slot(id)?;
-        // Check this before the producer id, because the producer may already use a new id that takes effect
-        // only once the markers are written.
+        // Check for an incomplete change before validating the producer id, because the producer may already
+        // use a new id that takes effect only once the transaction markers are written.
         if slot.is_busy() {
             return Err(Error::ConcurrentTransactions);
         }

@@ -170,7 +170,8 @@ impl Mirrored {
                         Member { id: joined.member_id, epoch: joined.generation_id, owned: [].into(), step };
                 }
                 Response::Join(refused) => {
-                    // Only a member that has never joined a generation may be told to start over.
+                    // Only a member that has never joined a generation may get UNKNOWN_MEMBER_ID and have to
+                    // rejoin without an id.
                     let is_new = self.members[who].epoch == 0;
                     let id = match refused.error {
                         Some(Error::MemberIdRequired) => refused.member_id,

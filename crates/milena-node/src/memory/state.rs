@@ -27,7 +27,7 @@ impl ClientState {
     pub const ALL: [ClientState; 3] =
         [ClientState::Producers, ClientState::Transactions, ClientState::Groups];
 
-    /// Returns the estimated memory of all kinds together, in bytes.
+    /// Returns the estimated memory of producer, transaction and group state together, in bytes.
     pub fn total_bytes() -> usize {
         ClientState::ALL.into_iter().map(ClientState::used_bytes).sum()
     }

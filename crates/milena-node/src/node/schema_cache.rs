@@ -23,7 +23,7 @@ pub struct SchemaCache {
 pub struct SchemaSnapshot {
     /// Subjects, schemas and configs.
     pub registry: Registry,
-    /// Id of the topic, or nil if it does not exist.
+    /// Id of the `_schemas` topic, or nil if it does not exist.
     pub topic: Uuid,
     /// Leader epoch of the `_schemas` partition during which this snapshot's records were read.
     pub leader_epoch: i32,

@@ -69,9 +69,9 @@ struct History {
     /// By offset: whether the record is exempt from the durability guarantee, because faults removed it from
     /// every ISR and ELR member.
     excused: Vec<bool>,
-    /// Records that every ISR and ELR member has lost. A leader that is unaware of the loss may still
-    /// acknowledge such a record if no client had seen it committed, and a follower or deposed leader may
-    /// still serve it.
+    /// The records, with their offsets, that every ISR and ELR member has lost. A leader that is unaware of
+    /// the loss may still acknowledge such a record if no client had seen it committed, and a follower or
+    /// deposed leader may still serve it.
     doomed: BTreeSet<(i64, Record)>,
     /// By leader epoch: the highest latest offset that was reported to clients.
     told: BTreeMap<i32, i64>,
@@ -182,7 +182,8 @@ impl Checker {
         self.seen[partition].checked_up_to[broker] = 0;
     }
 
-    /// Checks the records below a follower's high watermark, which consumers may read from it.
+    /// Checks that the records below a follower's high watermark, which consumers may read from it, match the
+    /// committed records.
     pub fn follows(&mut self, partition: usize, high_watermark: i64, log: &Log) {
         let seen = &self.seen[partition];
         let differs = (log.log_start().max(seen.kept_from)..high_watermark).find(|offset| {
@@ -199,7 +200,8 @@ impl Checker {
         }
     }
 
-    /// Checks the records below a leader's high watermark and adds them to the history.
+    /// Checks that the records below a leader's high watermark match the committed records seen so far, and
+    /// adds them to the partition's history.
     pub fn serves(&mut self, broker: usize, partition: usize, store: &Store, nodes: &[Node]) {
         let Some(leader) = nodes[broker].leader(partition) else { return };
         let log = &nodes[broker].disk.logs[partition];
@@ -253,7 +255,8 @@ impl Checker {
         }
     }
 
-    /// Checks a record that is acknowledged to a producer.
+    /// Checks that a record that is acknowledged to a producer is the committed record at its offset, and
+    /// that no other broker has acknowledged records in its leader epoch.
     pub fn acknowledges(&mut self, broker: usize, partition: usize, offset: i64, record: Record) {
         self.acknowledgements += 1;
         let seen = &mut self.seen[partition];

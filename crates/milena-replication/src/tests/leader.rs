@@ -31,7 +31,8 @@ fn records_appended_as_follower_count_once_synced() {
     assert!(!leader.acknowledges(9));
     assert!(leader.appended(10, 10, 0));
     assert_eq!((leader.high_watermark(), leader.can_report_latest_offset()), (10, true));
-    // The same applies to a leader that is the only replica.
+    // Even if the leader is the only replica, its high watermark excludes the unsynced records that it
+    // appended as a follower.
     let alone = Leader::new(
         member(ME),
         &state(ALONE),

@@ -36,7 +36,8 @@ pub(super) struct Jumps {
 impl Jumps {
     pub(super) const NONE: Jumps = Jumps { seen_ms: None, untrusted: Vec::new(), lead_ms: 0 };
 
-    /// Adopts the state of a previous broker run, unless this run has already read the clock.
+    /// Adopts the clock history that a previous run of the broker saved, unless this run has already read the
+    /// clock.
     pub(super) fn resume(&mut self, noted: Jumps) {
         if self.seen_ms.is_none() {
             *self = Jumps { lead_ms: self.lead_ms, ..noted };

@@ -282,8 +282,8 @@ impl GenerationFile {
         self.failed.insert(directory);
     }
 
-    /// Records that the data was restored from a snapshot, and that later incarnations may have counted up to
-    /// `unclean_starts`.
+    /// Records that the data was restored from a volume snapshot. `unclean_starts` is the highest number of
+    /// unclean startups that the broker may have reached after the snapshot was taken.
     pub(super) fn note_restored(&mut self, unclean_starts: u32) {
         self.restored_above = Some(unclean_starts);
     }

@@ -1,4 +1,4 @@
-//! Java properties as Kafka writes them: `key=value`, comments with `#`.
+//! Reads and writes Java properties files in the form that Kafka uses: `key=value` lines and `#` comments.
 
 /// Returns the value of `key`.
 pub(super) fn get<'a>(text: &'a str, key: &str) -> Option<&'a str> {

@@ -67,7 +67,7 @@ impl Preallocation {
     /// segment.
     pub(super) fn release(&mut self, file: &File, size: u64) {
         if self.up_to.saturating_sub(size) > size / RELEASE_DIVISOR {
-            // A failure only wastes space.
+            // Ignore a failure to release the preallocated space, because it only wastes disk space.
             let _ = fs::set_len(file, size);
         }
         *self = Preallocation { up_to: 0, last: size };

@@ -2,7 +2,8 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Builds the plan for environment variables (one per line) in a container with these files and mounts.
+/// Builds the startup plan of a container that has these environment variables (one per line), files and
+/// mounts.
 fn plan_in(variables: &str, files: &[(&str, &str)], mounts: &[&str]) -> Result<Plan, String> {
     let pairs = variables.lines().filter_map(|line| line.trim().split_once('='));
     let mut settings = Settings::default();

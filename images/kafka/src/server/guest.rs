@@ -1,5 +1,5 @@
-//! The guest role: the container's broker runs in the host container. The guest keeps that broker alive and
-//! proxies client connections to it.
+//! The guest role. In a cluster of several containers, one container (the *host*) runs all brokers, and the
+//! others are *guests*. A guest keeps its broker alive in the host and proxies client connections to it.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -20,26 +20,29 @@ use crate::{
     plan::{GUEST_MARKER, Plan, VolumeHistory, guests::Guest, listeners::Address, quorum::Rendezvous},
 };
 
-/// Interval between the pings with which a guest container keeps its broker running in the host container.
+/// Interval between the pings that keep this container's broker running in the container that runs all
+/// brokers.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Runs this container as a guest: the host container runs its broker, and this container proxies client
-/// connections there. Returns `Ok` only if this container is elected as the host instead.
+/// Runs this container as a guest: the container that runs all brokers (the host) also runs this container's
+/// broker, and this container proxies client connections there. Returns `Ok` only if this container is
+/// elected as the host instead.
 pub async fn serve_unless_host(plan: &Plan, point: &Rendezvous, election: &mut HostElection) -> CliResult {
     let (mut claim_after, mut directory) = match &plan.past {
         VolumeHistory::Guest(directory) => (None, directory.clone()),
         VolumeHistory::None if !(plan.has_id && plan.id == 1) => (Some(CLAIM_DELAY), String::new()),
         _ => (Some(Duration::ZERO), String::new()),
     };
-    // The host container's address and this container's broker ID, set once the listener ports are open.
+    // The address of the container that runs all brokers, and this container's broker ID. Set once the
+    // listener ports are open.
     let mut joined: Option<watch::Sender<(Address, i32)>> = None;
     while let Some(host) = election.find_host(claim_after).await {
         if let VolumeHistory::Data(dir) = &plan.past {
             return Err(format!(
                 "{dir} has data that would be ignored, because the container at {host} runs all brokers of the cluster \
-                 and stores their data. If this container has the data to keep, start it first, and then start that \
-                 container with an empty volume. If Kafka spread your topics over several containers' volumes, copy \
-                 them from the running Kafka cluster with a KafkaMirror"
+                 and stores their data. To keep the data in {dir}, start this container first, and then start \
+                 the container at {host} with an empty volume. If Kafka spread your topics over several \
+                 containers' volumes, copy them from the running Kafka cluster with a KafkaMirror"
             )
             .into());
         }
@@ -72,8 +75,8 @@ pub async fn serve_unless_host(plan: &Plan, point: &Rendezvous, election: &mut H
                     log_started(plan, id);
                 }
             }
-            // The host container sends nothing unsolicited, so a read completes only when that container
-            // exits.
+            // The container that runs the brokers sends nothing unsolicited, so a read completes only when
+            // that container exits.
             while timeout(PING_INTERVAL, read_line(&mut stream)).await.is_err()
                 && ask(&mut stream, "ping").await.is_some()
             {}
@@ -83,13 +86,14 @@ pub async fn serve_unless_host(plan: &Plan, point: &Rendezvous, election: &mut H
     Ok(())
 }
 
-/// Records the ID of the host container's data directory, so that after a restart this container waits for
-/// that host instead of starting an empty cluster.
+/// Records the ID of the data directory of the container that runs all brokers. After a restart, this
+/// container then waits for that container instead of starting an empty cluster.
 fn write_guest_marker(plan: &Plan, directory: &str) {
     let Some(dir) = plan.data_dirs.first().map(Path::new) else { return };
     if let Err(error) = fs::create_dir_all(dir).and_then(|()| fs::write(dir.join(GUEST_MARKER), directory)) {
         say!(
-            "milena: WARNING: cannot write to {}: {error}. Always start this container after the container that runs its broker",
+            "milena: WARNING: cannot write to {}: {error}. Always start this container after the container \
+             that runs its broker, or it may start an empty cluster",
             dir.display()
         );
     }

@@ -20,8 +20,8 @@ fn alice(of: &str, edit: impl FnOnce(&mut DelegateRecord)) -> Arc<Delegate<Kafka
     delegate(of, &format!("spec: {{cluster: demo, userName: alice, {SCRAM}}}"), edit)
 }
 
-/// Plans for a cluster with the super user `admin`, a password set with Kafka's tools for `dave`, and the
-/// `own` KafkaUsers.
+/// Returns the planned writes for KafkaUsers in other namespaces. The cluster has the super user `admin`, a
+/// password set with Kafka's tools for `dave`, and the KafkaUsers `own` in its own namespace.
 fn decide(
     originals: Vec<KafkaUser>,
     delegates: Vec<Arc<Delegate<KafkaUser>>>,
@@ -107,7 +107,8 @@ fn delegate_has_no_password_reference() {
     assert_eq!(written(&jobs)["spec"], yaml(&format!("{{cluster: demo, userName: a, {SCRAM}}}")));
 }
 
-/// Returns the restricted spec of a user in `shop`, and whether the restriction is reported.
+/// Restricts the ACLs of a user in the namespace `shop` to that namespace's resources. Returns the resulting
+/// spec, and whether any dropped ACLs are reported.
 fn restricted_spec(cluster: &str, fields: &str, topics: &[&str]) -> (milena_crds::KafkaUserSpec, bool) {
     let (mut spec, cluster) = (original("shop/a", fields).spec, policy(cluster, Scope::All).cluster.unwrap());
     let told = restrict(&mut spec, &cluster.spec, "shop", &topics.iter().copied().collect::<BTreeSet<_>>());

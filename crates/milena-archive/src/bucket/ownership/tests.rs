@@ -111,8 +111,8 @@ impl Process {
         }
         let log = serde_json::to_vec(&self.cluster.lock().log).unwrap();
         if self.ownership.renewal == Renewal::Explicit {
-            // Simulates the periodic token renewal. A backup made since the last renewal cannot be
-            // distinguished from the original.
+            // Simulates the periodic renewal of the ownership token. A cluster restored from a backup that
+            // was made since the last renewal cannot be distinguished from the original.
             self.ownership.renew().await?;
         }
         self.bucket.put_if("log", log.into(), found.as_ref().map(|(_, version)| version)).await.map(drop)

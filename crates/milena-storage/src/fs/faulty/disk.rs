@@ -80,7 +80,7 @@ impl Plan {
     }
 }
 
-/// The outcome of a call.
+/// How a system call on the simulated disk ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Pass,

@@ -48,8 +48,8 @@ const TOPIC: &[Rule] = &[
 const CLUSTER: &[Rule] = &[
     Rule {
         path: &[],
-        // A pod's name, including its ordinal, must be a DNS label, and the StatefulSet controller appends a
-        // hash.
+        // Names derived from the cluster's name must fit in 63 characters: a pod's name, which adds the
+        // ordinal, and the `controller-revision-hash` label, in which the StatefulSet controller adds a hash.
         rule: "size(self.metadata.name) <= 48 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')",
         message: "'the name of a KafkaCluster has at most 48 characters: lower-case letters, digits and \"-\", \
                   beginning with a letter'",
@@ -307,8 +307,8 @@ fn set_default_status(definition: &mut CustomResourceDefinition) {
             if name == "observedGeneration" {
                 field.default = Some(JSON(json!(NOT_OBSERVED)));
             } else if is_mirror {
-                // Remove the other defaults from a KafkaMirror's status, or a mirror that has not started
-                // would show a lag of 0.
+                // In a KafkaMirror's status, only `observedGeneration` keeps a default. Otherwise a mirror
+                // that has not started would show a lag of 0.
                 field.default = None;
             }
         }

@@ -52,7 +52,7 @@ def test_records_survive_a_clean_restart(space):
         return is_serving(pod) and container["ready"] and container["restartCount"] == restarts and pod["status"]
 
     machine.tool("load", IMAGES / "kafka.tar")
-    # The container starts as root.
+    # The container starts as root, which the `restricted` Pod Security Standard forbids.
     kubectl("label", "--overwrite", "namespace", space.name, "pod-security.kubernetes.io/enforce=baseline")
     until("the namespace takes the pod", lambda: space.apply(POD))
     status = until("its health check passes", lambda: serving_after(0))

@@ -64,7 +64,8 @@ fn admit(unproven: &Arc<Connections>, connection: &Connection, broker: &Broker) 
     let from = connection.peer().remote.ip();
     let is_brokers = |address: &Arc<str>| address.parse() == Ok(from);
     let image = broker.node.control.image().borrow().clone();
-    // This pod's own address is not exempt, because a sidecar may proxy any peer from it.
+    // Connections from this pod's own address count against the limits, because a sidecar may proxy any peer
+    // from that address.
     let mut others = image.brokers.iter().filter(|(id, _)| **id != broker.node.id);
     if others.any(|(_, other)| other.pod_ip.as_ref().is_some_and(is_brokers)) {
         return Some(None);

@@ -32,7 +32,7 @@ pub struct Record {
 pub struct Header {
     /// The name, with invalid UTF-8 replaced.
     pub key: String,
-    /// The value.
+    /// The header's value, or `None` if it is null.
     pub value: Option<Bytes>,
 }
 

@@ -28,7 +28,7 @@ pub struct KubernetesArgs {
     /// Node on which this pod runs.
     #[arg(long, env = "MILENA_NODE_NAME", hide = true)]
     pub node_name: Option<String>,
-    /// Failure domain of that node.
+    /// Failure domain of the node on which this pod runs.
     #[arg(long, env = "MILENA_RACK", hide = true)]
     pub rack: Option<String>,
     /// Listen address for other brokers and the operator. Defaults to the standard internal port on the

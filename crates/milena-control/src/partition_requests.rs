@@ -105,7 +105,7 @@ mod tests {
         let others = Moves([(1, vec![1]), (2, vec![1]), (3, vec![1])].into());
         assert_eq!(growth(&topic, 4, &others).unwrap_err().code, ResponseError::InvalidPartitions);
         assert_eq!(growth(&topic, 2, &Moves::default()).unwrap_err().code, ResponseError::InvalidPartitions);
-        // The spec was lowered since, but the topic does not shrink.
+        // Lowering `spec.partitions` does not shrink the topic, so growth still starts from 3 partitions.
         topic.spec.partitions = 1;
         topic.status = Some(KafkaTopicStatus { partitions: 3, ..KafkaTopicStatus::default() });
         assert_eq!(growth(&topic, 2, &Moves::default()).unwrap_err().code, ResponseError::InvalidPartitions);

@@ -73,7 +73,8 @@ impl ElectionRequests {
 }
 
 impl Controller {
-    /// Requests elections in one topic. The next plan runs those that are possible.
+    /// Requests leader elections in one topic. The next call to [`Controller::plan`] runs the elections that
+    /// are possible.
     pub fn ask_elections(&mut self, topic: Uuid, wishes: impl IntoIterator<Item = ElectionRequest>) {
         self.asked.extend(
             wishes

@@ -47,7 +47,7 @@ pub struct FetchFrom {
 /// Size limits for reading one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadLimits {
-    /// Maximum number of bytes.
+    /// Maximum total size of the returned batches, in bytes.
     pub max_bytes: usize,
     /// Whether the first batch is returned even if it exceeds `max_bytes`.
     pub whole_batch: bool,
@@ -89,7 +89,7 @@ impl Fetched {
 /// The result of an offset lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FoundOffset {
-    /// The offset, -1 for none.
+    /// The offset that the lookup found, or -1 if it found none.
     pub offset: i64,
     /// The record's timestamp in milliseconds, -1 for none.
     pub timestamp: i64,

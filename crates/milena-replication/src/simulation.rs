@@ -43,13 +43,14 @@ struct RunResult {
     undetected_restores: u32,
 }
 
-/// Runs the profile's number of steps, then heals all faults. Stops at the first violation.
+/// Runs one simulation: `Profile::steps` random steps, after which all faults are healed. Stops at the first
+/// safety violation.
 fn run(seed: u64, case: Option<&Case>, trace: bool) -> RunResult {
     let broken = case.map(|case| case.broken);
     let rule = match broken {
         Some(Broken::Machine(rule)) => Some(rule),
-        // The rule that the high watermark waits for the ELR would mask this failure, so disable that rule
-        // too.
+        // Also disable the rule that the high watermark waits for the ELR. That rule would hide the failures
+        // caused by never clearing the ELR.
         Some(Broken::ElrCleared) => Some(crate::rules::Rule::WaitsForElr),
         _ => None,
     };

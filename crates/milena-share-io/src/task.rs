@@ -22,9 +22,9 @@ use super::{
 /// Delay before an offset lookup is retried. A new leader needs about this long to establish its high
 /// watermark.
 const OFFSET_RETRY_DELAY: Duration = Duration::from_millis(50);
-/// How long a share partition stays loaded without sessions while its log is empty, because its start offset
-/// is stored only once the log has a record. Otherwise a group that starts at the latest offset would miss
-/// records that arrive while the partition moves between members.
+/// How long a share partition with an empty log stays loaded after its last session has ended. Its start
+/// offset is stored only once the log has a record, so unloading loses that offset. A group that starts at
+/// the latest offset would then miss the records that arrive while the partition moves between members.
 const EMPTY_LOG_LINGER: Duration = Duration::from_secs(300);
 
 /// Serves a share partition until no session is left, another broker leads, or the group's offsets are reset.
@@ -129,7 +129,8 @@ async fn load(queues: &Queues, queue: &Queue) -> Result<(), Refusal> {
         queue.write_start(inner);
     }
     queue.mark_written(0);
-    // Wake the dead-letter writer, because the previous leader may have left dead letters unwritten.
+    // Wake the dead-letter writer, because the previous leader may not have written all failed records to the
+    // group's dead-letter topic.
     queue.failed.notify_one();
     Ok(())
 }

@@ -21,8 +21,8 @@ const FILE_NAME: &str = "last-known-time";
 
 static JUMPS: Mutex<Jumps> = Mutex::new(Jumps::NONE);
 
-/// Loads the state saved by the previous broker run and compares it with the current time. Call this before
-/// opening logs.
+/// Loads the clock reading and clock jumps that the previous broker run saved, and detects whether the clock
+/// has jumped since. Call this before opening logs.
 pub fn resume(dirs: &LogDirs, now_ms: i64) {
     let noted = dirs.in_service().find_map(|dir| {
         let bytes = fs::read_small(&dir.path().join(FILE_NAME)).ok()??;
@@ -55,7 +55,8 @@ pub fn observe(now_ms: i64) -> bool {
     jumped.is_some()
 }
 
-/// Compares the local time `own_ms` with the API server's time `other_ms`.
+/// Records how far the local time `own_ms` is ahead of the API server's time `other_ms`. While the local
+/// clock is far ahead, retention uses the API server's time.
 pub fn compare(own_ms: i64, other_ms: i64) {
     let (before, now) = {
         let mut jumps = JUMPS.lock();

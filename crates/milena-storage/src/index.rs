@@ -199,8 +199,8 @@ pub(crate) struct IndexedBatch {
     pub(crate) last_relative: i32,
     /// Position in the segment file.
     pub(crate) position: u32,
-    /// Size in bytes.
+    /// Size of the batch, in bytes.
     pub(crate) size: u64,
-    /// Largest timestamp, in milliseconds.
+    /// Largest timestamp in the batch, in milliseconds.
     pub(crate) max_timestamp: i64,
 }

@@ -1,4 +1,4 @@
-//! The Linux implementation.
+//! The Linux implementation of this crate's operating system calls.
 
 mod cgroup;
 mod file_systems;

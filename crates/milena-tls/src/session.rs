@@ -64,7 +64,7 @@ enum Outgoing<'a> {
 
 /// The outcome of one step of the state machine.
 enum Next {
-    /// Another step is needed with the same input.
+    /// The state machine must take another step with the same input.
     Again,
     /// The peer has sent `close_notify`.
     PeerClosed,
@@ -223,7 +223,7 @@ fn handle<Data>(
             encoded.map(|()| Next::Again)
         }
         ConnectionState::TransmitTlsData(data) => {
-            // The data is already in `outgoing`, in order.
+            // The TLS records that rustls wants to transmit are already in `outgoing`, in order.
             data.done();
             Ok(Next::Again)
         }

@@ -123,7 +123,7 @@ fn number(text: &str) -> Option<i32> {
 /// A znode that is generated from Kafka metadata instead of stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GeneratedNode {
-    /// The data, if any.
+    /// The znode's data, if it has any.
     pub data: Option<Vec<u8>>,
     /// The znode's data version, if the Kafka metadata has one for it, as for a partition's state.
     pub version: Option<i32>,

@@ -34,7 +34,7 @@ impl PendingConfigs {
         self.0.iter().find(|(name, _)| name == topic).map(|(_, config)| config)
     }
 
-    /// Removes a topic's config after its creation succeeded or failed.
+    /// Discards the pending config of a topic once the attempt to create the topic has succeeded or failed.
     pub fn forget(&mut self, topic: &str) {
         self.0.retain(|(name, _)| name != topic);
     }

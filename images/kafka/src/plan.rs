@@ -47,7 +47,7 @@ pub struct FileSystem<'a> {
     pub read: &'a dyn Fn(&str) -> Result<Vec<u8>, String>,
     /// Returns whether a file exists, even if it is unreadable.
     pub exists: &'a dyn Fn(&str) -> bool,
-    /// The mount points.
+    /// The paths at which file systems are mounted in the container.
     pub mounts: &'a [String],
 }
 
@@ -241,8 +241,8 @@ fn data_dirs(settings: &mut Settings, file_system: &FileSystem<'_>, notes: &mut 
     vec![dir]
 }
 
-/// Passes supported config keys to the broker and lists the others in one note. The note omits values, which
-/// may be secret.
+/// Passes supported config keys to the broker, and lists the ignored keys in one startup log message. That
+/// message omits the values, which may be secret.
 fn apply_remaining_config(
     settings: Settings,
     config: &mut BTreeMap<String, String>,
@@ -265,7 +265,8 @@ fn apply_remaining_config(
         match known.check(&value) {
             Ok(()) => drop(config.insert(name, value)),
             Err(_) if known.effect != Effect::Works || value.is_empty() => ignored.push(written),
-            // Tolerate out-of-range numbers, because the file may target a Kafka version with other limits.
+            // Tolerate out-of-range numbers, because the configuration may be written for a Kafka version
+            // with other limits.
             Err(error) if value.parse::<i64>().is_ok() => {
                 notes.push(format!("{written} is ignored: {error}"))
             }

@@ -35,9 +35,8 @@ pub async fn delete_backup_secrets(context: &Context, handle: &Handle) -> Result
     let first = first.filter(|first| first.metadata.deletion_timestamp.is_none());
     let Some(uid) = first.and_then(|first| first.uid()) else { return Ok(()) };
     let owns_brokers = handle.state().backup.owns_brokers(&uid);
-    // Backup Secrets that own no StatefulSet, of a KafkaCluster that this process has never seen, may be part
-    // of a restore in progress. Do not delete them: a tool such as Velero restores Secrets before the
-    // KafkaCluster.
+    // If the backup Secrets own no StatefulSet and this process has never seen their KafkaCluster, a restore
+    // may be in progress: a tool such as Velero restores Secrets before the KafkaCluster. Do not delete them.
     if !owns_brokers && !handle.state().backup.had_cluster {
         return Ok(());
     }

@@ -54,13 +54,13 @@ pub struct PublishedState {
     pub operator: Option<PublicKey>,
     /// Milena version.
     pub version: Option<String>,
-    /// Object storage status.
+    /// The broker's object storage status, `Ready` or `Reason: message`. `None` without a bucket.
     pub object_storage: Option<String>,
-    /// When this process acquired the Lease, by its node's clock.
+    /// When the broker process acquired the Lease, by its node's clock.
     pub acquired: Option<Timestamp>,
     /// Whether the Lease has a holder.
     pub is_held: bool,
-    /// Whether the Lease already marks this process as dead.
+    /// Whether the Lease already marks the broker process as dead.
     pub is_marked: bool,
 }
 

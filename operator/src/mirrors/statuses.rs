@@ -85,7 +85,8 @@ pub fn publish_events(context: &Context, handle: &Handle, notes: Vec<MirrorNote>
         };
         let (context, type_) =
             (context.clone(), if warning { EventType::Warning } else { EventType::Normal });
-        // Events with the same reason and action are merged into a series that keeps the first message.
+        // Put a hash of the message into the action. Events with the same reason and action are merged into a
+        // series that keeps only the first message.
         let action = format!("Mirror-{:016x}", fnv1a(message.as_bytes()));
         tokio::spawn(async move { context.publish_event(&about, type_, &reason, &action, message).await });
     }

@@ -17,8 +17,9 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::state::{Handle, Versions};
 
-/// Accept header that requests only the metadata in the response. The rest is what was just written, and
-/// after a broker failure neither side should spend time serializing hundreds of partitions.
+/// Accept header that requests only the object's metadata in the response to a write. The rest would repeat
+/// what was just written. A broker failure causes urgent writes, during which neither the API server nor the
+/// operator should spend time on a response with hundreds of partitions.
 const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
 
 /// Delay after a failed read.
@@ -134,9 +135,9 @@ fn api(context: &Context, cluster: &KafkaCluster) -> Api<KafkaPartitions> {
     Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default())
 }
 
-/// Returns the metadata of a KafkaPartitions object. The KafkaCluster only owns the object if the volumes are
-/// also deleted with the cluster. Retained data is unusable without its partition state, because epochs must
-/// never decrease.
+/// Returns the metadata of a KafkaPartitions object. The KafkaCluster is its owner only if the volumes are
+/// deleted with the cluster. Otherwise the object must outlive the cluster: the retained data is unusable
+/// without the partition state, because epochs must never decrease.
 fn metadata(cluster: &KafkaCluster, name: String, version: Option<String>) -> ObjectMeta {
     let labels = [
         (names::CLUSTER, cluster.name_any()),

@@ -58,7 +58,7 @@ def token_provider(path):
 
 
 def options(known, **wanted):
-    """Returns only the options that this release supports."""
+    """Returns only the options that the installed kafka-python release supports."""
     return {name: value for name, value in wanted.items() if name in known}
 
 
@@ -205,7 +205,8 @@ def join(name, group, topics, session_ms=10000, auto_commit=True):
         for topic in topics:
             consumer.partitions_for_topic(topic)
         consumer.subscribe(topics)
-        # Fetch metadata before joining. 3.0.12 treats later metadata as a change and rejoins, which can hang forever.
+        # Fetch metadata before joining the group. If it arrives later, kafka-python 3.0.12 treats it as a
+        # change and rejoins, which can hang forever.
         consumer.topics()
         return consumer
 

@@ -47,7 +47,7 @@ class Transaction:
         return wait.until(attempt, f"a response to request {api} of {self.id}")
 
     def try_add(self, topic, partition=0):
-        """Returns the error code."""
+        """Adds a partition to the transaction, and returns the error code."""
         return self._ask(ADD_PARTITIONS_TO_TXN, 0, self.head + one_partition(topic, partition))[0]
 
     def add(self, topic, partition=0):
@@ -71,5 +71,5 @@ class Transaction:
         return self
 
     def end(self, commit):
-        """Returns the error code."""
+        """Commits or aborts the transaction, and returns the error code."""
         return self._ask(END_TXN, 0, self.head + bytes([commit]))[0]

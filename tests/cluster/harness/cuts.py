@@ -53,7 +53,7 @@ def applied(rules):
     try:
         yield
     finally:
-        # Concurrent partitions share one table, so delete only the rules added here.
+        # Concurrent network partitions share one nftables table, so delete only the rules added here.
         for chain in ("forward", "input", "output"):
             for line in nft("-a", "list", "chain", "inet", "faults", chain).splitlines():
                 rule, mark, handle = line.strip().partition(" # handle ")

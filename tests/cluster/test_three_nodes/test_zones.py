@@ -24,8 +24,8 @@ APPLICATION = {
 
 @pytest.fixture
 def start(scene, request):
-    """Starts drivers in the network namespace of a pod on broker 0's node, and sets that node's podCIDR as kubeadm
-    does.
+    """Provides a function that starts Kafka clients in the network namespace of a pod on broker 0's node. Also sets
+    that node's podCIDR, as kubeadm does.
     """
     space, node = scene.space, scene.disks[0].node
     space.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "app"}, "spec": {**APPLICATION, "nodeName": node}})

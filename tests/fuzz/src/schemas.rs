@@ -1,4 +1,4 @@
-//! Schema parsing, and record decoding with a schema.
+//! Fuzz targets for parsing schemas, and for decoding records with a schema.
 
 use milena_schemas::{Format, Level, Schema, find_incompatibilities};
 

@@ -1,4 +1,4 @@
-//! Targets for network input and record contents.
+//! Fuzz targets for network input and record contents.
 
 use bytes::{Buf, Bytes, BytesMut};
 use kafka_protocol::messages::FetchResponse;

@@ -35,7 +35,7 @@ pub struct Security {
     tls: Option<Arc<ServerConfig>>,
 }
 
-/// Caches the current configuration, and rebuilds it when the listeners change.
+/// Caches the schema registry's security configuration, and rebuilds it when the Kafka listeners change.
 #[derive(Default)]
 pub struct SecurityCache(Mutex<Option<Arc<Security>>>);
 

@@ -222,7 +222,8 @@ fn unavailable(why: impl ToString) -> BucketError {
     BucketError::Unavailable(why.to_string())
 }
 
-/// Maps a 404 for a write or a list, which means that the bucket does not exist.
+/// Turns `NotFound` into an error that says that the bucket does not exist, which is what a 404 means for a
+/// write or a list.
 fn map_missing_bucket(error: BucketError) -> BucketError {
     match error {
         BucketError::NotFound => BucketError::Denied("there is no such bucket: create it".to_owned()),

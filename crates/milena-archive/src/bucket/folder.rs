@@ -38,7 +38,8 @@ impl Folder {
         key: &str,
         work: impl FnOnce(&Path, &Path) -> io::Result<T> + Send + 'static,
     ) -> StoreFuture<'static, T> {
-        // Names can come from manifests, which are untrusted input.
+        // Reject keys that would lead outside the root directory. A key can come from a manifest in the
+        // bucket, which is untrusted input.
         if key.starts_with('/') || key.split('/').any(|part| part == "..") {
             return Box::pin(std::future::ready(Err(BucketError::Denied(format!(
                 "{key} is not a valid object name"
@@ -141,8 +142,8 @@ fn walk(folder: &Path, start: &str, deep: bool, page: &mut Page) -> io::Result<(
     Ok(())
 }
 
-/// Removes temporary files of crashed writers. Only writes call this, because listings also read other
-/// clusters' directories.
+/// Removes the temporary files that crashed writers left in `folder`. Only writes call this. A listing must
+/// not, because it may be reading another cluster's directory.
 fn remove_abandoned(folder: &Path) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();

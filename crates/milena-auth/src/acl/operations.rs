@@ -120,11 +120,11 @@ pub struct Rights {
 /// The result of evaluating ACLs for one operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// A rule allows it, and none denies it.
+    /// An ACL allows the operation, and no ACL denies it.
     Allowed,
-    /// A rule denies it.
+    /// An ACL denies the operation.
     Denied,
-    /// No rule applies to it.
+    /// No ACL applies to the operation.
     Unsaid,
 }
 

@@ -97,7 +97,8 @@ pub enum Record {
         /// The features that the broker supports. Empty for earlier releases.
         #[serde(default)]
         features: String,
-        /// The pod's IP address, which does not change while the API server is down.
+        /// The IP address of the broker's pod. It is safe to cache, because it does not change while the API
+        /// server is down.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pod_ip: Option<String>,
         /// The broker's internal port and public key.

@@ -123,8 +123,8 @@ fn restored_large_topic_keeps_its_replicas_and_objects() {
     let (before, objects) = (world.states("large"), world.objects_of("large"));
     let id = delete(&mut world, "large");
     assert!(records(&world).iter().all(|record| record.count == 2 || record.count == 300));
-    // A soft-deleted topic's space in the KafkaPartitions objects stays reserved, so it returns to the same
-    // objects although another topic was created meanwhile.
+    // A soft-deleted topic's space in the KafkaPartitions objects stays reserved. The restored topic
+    // therefore gets the same objects, although another topic was created meanwhile.
     world.create("other", 300);
     world.settle();
     world.create_with("large", World::spec(300), Some(id));

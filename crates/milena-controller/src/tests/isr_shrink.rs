@@ -1,4 +1,5 @@
-//! An election also removes a dead broker from the ISR if the leader has confirmed that it is running.
+//! Tests that the controller removes a dead broker from the ISR only after the partition's leader has
+//! confirmed that the leader itself is still running.
 
 use milena_crds::partition::PartitionState;
 

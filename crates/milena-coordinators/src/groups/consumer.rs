@@ -66,9 +66,9 @@ pub struct Group<R> {
     state: State,
     /// The deadlines at which each member is removed.
     deadlines: BTreeMap<Arc<str>, Deadlines>,
-    /// The deadlines, in ascending order, of the new members that wait to replace a member in a rolling
-    /// restart. They are not tied to member ids: the earliest is removed when any waiting member gets an
-    /// assignment.
+    /// In a rolling restart, a new member waits to take over the partitions of a member that leaves. These
+    /// are the times at which the waits expire, in ascending order. They are not tied to member ids: the
+    /// earliest is removed when any waiting member gets an assignment.
     spares_until_ms: VecDeque<i64>,
     /// Members whose last response had a shortened heartbeat interval.
     shortened_interval: BTreeSet<Arc<str>>,

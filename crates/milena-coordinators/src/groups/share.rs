@@ -138,7 +138,8 @@ impl<R> Group<R> {
         None
     }
 
-    /// Rejects every offset commit, as if the group did not exist.
+    /// Rejects every offset commit as if the group did not exist, because a share group stores no committed
+    /// offsets.
     pub(crate) fn validate_commit(&self, _: &CommitRequest, _: bool) -> Result<(), Error> {
         Err(Error::GroupIdNotFound)
     }

@@ -29,7 +29,7 @@ const FRAME_FLAGS: u8 = 0x60;
 /// Blocks of up to 64 KiB.
 const FRAME_BLOCK_SIZE: u8 = 0x40;
 const BLOCK_LEN: usize = 64 * 1024;
-/// Set in the size of a block that is not compressed.
+/// The bit in a block's size field that marks the block as uncompressed.
 const PLAIN_BLOCK: u32 = 0x8000_0000;
 const END_MARK: [u8; 4] = [0; 4];
 /// Size of the frame's magic number in bytes. The standard checksum excludes it.

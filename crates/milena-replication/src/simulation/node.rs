@@ -22,8 +22,8 @@ pub struct Disk {
     /// Whether the clean shutdown marker exists.
     pub marker: bool,
     pub logs: Vec<Log>,
-    /// The last known state of each partition. `memory_of` is the log generation that saved them (rules 10
-    /// and 13).
+    /// The last known state of each partition. `memory_of` is the log generation that the disk had when these
+    /// states were saved (rules 10 and 13).
     pub memory: Vec<Option<PartitionState>>,
     pub memory_of: Generation,
     /// The periodically checkpointed high watermarks.
@@ -62,7 +62,7 @@ pub struct Process {
     pub min_in_sync: usize,
     pub patches: Vec<Patch>,
     pub next_patch: u32,
-    /// Partitions whose stored state is older than this broker's last known state.
+    /// Partitions whose state in the API server is older than this broker's last known state.
     pub older: BTreeSet<usize>,
     /// Partitions that are on hold after an etcd restore, as of the last delivered version. No broker may act
     /// on them.
@@ -232,8 +232,9 @@ impl World {
         }
         let process = self.nodes[broker].process.as_mut().unwrap();
         if process.seen.is_none() {
-            // Do not register before the watch has delivered the partition states. A broker must be able to
-            // report that a stored state is outdated before an operator can elect it.
+            // Do not register before the watch has delivered the partition states. The operator can elect a
+            // registered broker, so by then the broker must be able to report an outdated state in the API
+            // server.
             return;
         }
         let (generation, draining, older) = (process.me.generation, process.draining, process.older.clone());
@@ -277,10 +278,10 @@ impl World {
         let version = match process.seen {
             Some(seen) if seen == newest => newest,
             Some(seen) => seen + 1 + self.rng.below(newest - seen),
-            // The broker's initial list may be stale, which is harsher than reality, where it bypasses
-            // caches. After an etcd restore, however, the list is never older than the start of this process.
-            // An older list could show an already recovered partition as waiting for recovery, and the broker
-            // would then respond to late recovery requests.
+            // A real broker's initial list bypasses caches. The simulation is harsher and may return a stale
+            // version. After an etcd restore, however, it never returns a version from before this process
+            // started. Such a version could show an already recovered partition as waiting for recovery, and
+            // the broker would then respond to late recovery requests.
             None => {
                 let floor = self.store.floor;
                 let oldest = if floor > 0 { floor.max(process.born) } else { floor };
@@ -437,7 +438,8 @@ impl World {
         }
     }
 
-    /// Publishes the leader's high watermark and acknowledges the appends that it has passed.
+    /// Makes the leader's high watermark visible to consumers, and acknowledges the appends below the high
+    /// watermark.
     pub fn publish(&mut self, broker: usize, partition: usize) {
         let part = self.part(broker, partition);
         let Some(leader) = part.replica.leader() else {

@@ -51,7 +51,7 @@ pub struct Store {
     /// By partition: the latest state that any broker knows, between an etcd restore and the recovery of that
     /// state.
     pub truth: Vec<Option<PartitionState>>,
-    /// Number of restores so far.
+    /// Number of etcd restores so far.
     restores: u32,
 }
 

@@ -7,7 +7,7 @@ use crate::log::reaches;
 
 /// Maximum number of threads that check logs.
 const THREADS: usize = 8;
-/// Minimum number of logs per thread.
+/// Minimum number of logs that each thread checks, so that a few logs do not start many threads.
 const MIN_LOGS_PER_THREAD: usize = 100;
 
 /// Returns a log that ends before its checkpointed offset, if there is one. A missing log is assumed to be

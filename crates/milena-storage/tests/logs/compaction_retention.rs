@@ -192,8 +192,8 @@ proptest! {
     }
 }
 
-/// A cleaner run covers the segments that exist when it starts. Deleting one meanwhile must not let an old
-/// value escape compaction.
+/// A cleaner run covers the segments that exist when it starts. If retention is applied during the run, an
+/// old value must not escape compaction because a segment was deleted.
 #[test]
 fn retention_during_compaction_resurrects_no_value() {
     let dir = scratch();

@@ -1,4 +1,5 @@
-//! `milena convert`
+//! `milena convert`, which converts Strimzi resources and Kafka properties files to Milena's custom
+//! resources.
 
 use std::{
     fs::{self, File},

@@ -1,5 +1,8 @@
 //! The peer port, over which the containers of a cluster communicate. It is Kafka's controller port if one is
-//! configured, and any free port otherwise. Messages are lines of tab-separated fields:
+//! configured, and any free port otherwise.
+//!
+//! One container, the *host*, runs all brokers. The *rendezvous point* (the first controller or ZooKeeper
+//! server) stores the host's address in a [`HostRecord`]. Messages are lines of tab-separated fields:
 //!
 //! | request | sent to | response |
 //! |---|---|---|
@@ -38,8 +41,9 @@ use crate::{
 /// starts.
 pub type Routes = Option<BTreeMap<i32, BTreeMap<String, u16>>>;
 
-/// The value that a controller or ZooKeeper container reports as the host's address if it runs the brokers
-/// itself. Other containers then cannot become the host: their `claim` requests are rejected.
+/// The value that a controller or ZooKeeper container reports instead of an address if it is itself the host,
+/// the container that runs all brokers. It then rejects the `claim` requests by which other containers try to
+/// become the host.
 pub const HERE: &str = "here";
 
 /// The address of the host container, which runs all brokers, with a version number. Updates use
@@ -48,7 +52,8 @@ pub const HERE: &str = "here";
 pub struct HostRecord(Mutex<(i32, String)>);
 
 impl HostRecord {
-    /// Handles a `host` or `claim` request. Returns `None` for other requests.
+    /// Handles a request to read (`host`) or replace (`claim`) the host container's address. Returns `None`
+    /// for other requests.
     pub fn answer(&self, words: &[&str]) -> Option<String> {
         let mut record = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match words {
@@ -81,7 +86,7 @@ pub struct PeerPort {
 }
 
 impl PeerPort {
-    /// Starts listening at `address`, if there is one.
+    /// Starts listening for the cluster's other containers at `address`, if it is set.
     pub async fn open(
         address: Option<&Address>,
         plan: &Plan,
@@ -120,8 +125,9 @@ impl PeerPort {
                     return self.proxy_to_broker(stream, id.parse().ok()?, listener).await;
                 }
                 ["join", _, directory, ..] if !self.has_directory(directory) => {
-                    "that container does not have this broker's previous data. Stop it and start the container that has \
-                     the data, or give this container an empty volume to continue without the data"
+                    "the rejecting container does not have this broker's previous data. Stop that container and \
+                     start the one that has the data, or give this container an empty volume to continue \
+                     without the data"
                         .to_owned()
                 }
                 ["join", id, _, advertised, rack] => {
@@ -162,8 +168,8 @@ impl PeerPort {
         relay(client, connect(&on_loopback(port)).await?).await
     }
 
-    /// Keeps a guest container's broker running while that container sends pings. Stopping the container
-    /// stops the broker, so leadership moves as in Kafka.
+    /// Keeps running a broker on behalf of another container (a guest) while that container sends pings.
+    /// Stopping the guest container stops the broker, so leadership moves as in Kafka.
     async fn keep_guest(&self, mut stream: Lines, id: i32) -> Option<()> {
         let mut routes = self.routes.subscribe();
         let runs = |routes: &Routes| routes.as_ref().is_some_and(|routes| routes.contains_key(&id));

@@ -1,4 +1,4 @@
-//! Cases that the simulation does not reach.
+//! Tiered storage tests for cases that the randomized tests in `simulation.rs` do not reach.
 
 use std::{
     collections::BTreeMap,
@@ -196,7 +196,7 @@ async fn small_segments_are_merged_once_no_restore_point_needs_them() {
     assert_eq!((before.len(), node.consume(1).await), (18, before));
 }
 
-/// Returns a leader with one object of `chunks` chunks.
+/// Returns a leader that has uploaded one segment of about `chunks` times [`CHUNK_BYTES`] to the bucket.
 async fn large(bucket: &Bucket, chunks: usize) -> Arc<Node> {
     let (node, mut keeper) = filled(bucket, 0, 0);
     let value = vec![7; CHUNK_BYTES / 4 - 100];
@@ -374,7 +374,7 @@ async fn a_deleted_key_stays_deleted_if_the_leader_fails_during_the_first_upload
     }
 }
 
-/// A log that has only the required methods.
+/// A log that implements only the required methods of [`LocalLog`].
 struct MinimalLog(Arc<Node>);
 
 impl LocalLog for MinimalLog {

@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat.
+//! Handles ConsumerGroupHeartbeat requests, with which members join a group, stay in it and leave it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -17,7 +17,7 @@ pub struct CommitRequest {
     pub retention_time_ms: Option<i64>,
     /// Whether the client understands GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH: OffsetCommit from 9, TxnOffsetCommit from 6.
     pub knows_group_id_not_found: bool,
-    /// The offsets.
+    /// The offsets to commit, by topic.
     pub topics: Vec<CommitTopic>,
 }
 
@@ -35,7 +35,7 @@ pub struct CommitTopic {
     pub name: String,
     /// The topic's id, if it is known.
     pub topic_id: Option<Uuid>,
-    /// The offsets.
+    /// The offset to commit for each partition.
     pub partitions: Vec<CommitPartition>,
 }
 
@@ -73,7 +73,7 @@ pub struct FetchTopic {
     pub name: String,
     /// The topic id, if known. Offsets committed for another topic of the same name are not returned.
     pub topic_id: Option<Uuid>,
-    /// The partitions.
+    /// The partitions whose committed offsets are requested.
     pub partitions: Vec<i32>,
 }
 
@@ -82,7 +82,7 @@ pub struct FetchTopic {
 pub struct FetchedTopic {
     /// The topic's name.
     pub name: String,
-    /// The offsets.
+    /// The committed offset of each partition.
     pub partitions: Vec<FetchedOffset>,
 }
 
@@ -91,7 +91,7 @@ pub struct FetchedTopic {
 pub struct FetchedOffset {
     /// The partition.
     pub partition: i32,
-    /// The offset, -1 if there is none.
+    /// The committed offset, or -1 if there is none.
     pub offset: i64,
     /// The leader epoch, -1 if it is not known.
     pub leader_epoch: i32,
@@ -106,7 +106,7 @@ pub struct FetchedOffset {
 pub struct DeleteOffsetsRequest {
     /// The group id.
     pub group_id: String,
-    /// Topics and partitions.
+    /// The topics and partitions whose committed offsets are to be deleted.
     pub topics: Vec<(String, Vec<i32>)>,
 }
 

@@ -47,7 +47,9 @@ fn show_dead_letters(letters: &DeadLetters, out: &mut Out) -> CommandResult {
             return Ok(out.message(&format!("{head} cannot be read: {}", escape::line(problem)))?);
         }
         None if letters.newest.is_empty() => {
-            return Ok(out.message(&format!("{head}: none among the topic's newest records"))?);
+            return Ok(
+                out.message(&format!("{head}: none from this group among the topic's newest records"))?
+            );
         }
         None => out.message(&format!("{head}, newest first:"))?,
     }

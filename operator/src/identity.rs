@@ -1,5 +1,5 @@
-//! Mutual authentication between the operator and brokers. Each has a key pair, and the membership object
-//! lists the public keys.
+//! Mutual authentication between the operator and brokers. Each process has a key pair, and the
+//! KafkaPartitions object `CLUSTER-members` lists the public keys.
 
 use std::io;
 use std::time::Duration;

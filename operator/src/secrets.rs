@@ -44,8 +44,8 @@ impl Component {
         }
     }
 
-    /// Returns whether the Secret lives as long as the volumes. [`crate::cluster_identity`] sets the owners
-    /// of such Secrets.
+    /// Returns whether the Secret lives as long as the brokers' data volumes. [`crate::cluster_identity`]
+    /// sets the owners of such Secrets.
     pub fn lives_with_volumes(self) -> bool {
         matches!(self, Self::Authority | Self::Credentials)
     }
@@ -58,11 +58,12 @@ pub struct SecretMetadata {
     pub uid: String,
     /// The Secret's resourceVersion.
     pub version: String,
-    /// UID of its first owner.
+    /// UID in the Secret's first owner reference.
     pub owner: String,
     /// Value of the Secret's `app.kubernetes.io/component` label.
     pub component: String,
-    /// The annotation with its certificate's renewal time and the fingerprint of the signing CA.
+    /// The Secret's annotation with the renewal time of a user's certificate and the fingerprint of the
+    /// signing CA.
     pub certificate: Option<String>,
 }
 
@@ -72,7 +73,7 @@ impl SecretMetadata {
         self.version.parse::<u64>().ok() > version.parse().ok()
     }
 
-    /// Extracts the fields from a Secret's metadata.
+    /// Extracts the fields that the operator caches from a Secret's metadata.
     pub fn of(metadata: &ObjectMeta) -> Self {
         let label = metadata.labels.as_ref().and_then(|labels| labels.get(names::COMPONENT));
         let owner = metadata.owner_references.iter().flatten().next().map(|owner| owner.uid.clone());

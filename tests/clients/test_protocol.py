@@ -1,4 +1,4 @@
-"""Checks the protocol support page, and compares the newest API versions' responses with Apache Kafka 4.4's."""
+"""Checks that docs/reference/protocol.md is current, and that the newest API versions respond like Apache Kafka 4.4."""
 
 import gzip
 import struct

@@ -55,7 +55,7 @@ EDITS = [
 
 def test_manual_edits_are_reverted(demo):
     def at_rest():
-        """The PodDisruptionBudget allows no eviction while any partition cannot lose a broker."""
+        """Returns the resources once the PodDisruptionBudget allows an eviction: every partition can spare a broker."""
         found = {(kind, name): demo.get(kind, name) for kind, name, _ in EDITS}
         return found["poddisruptionbudget", "demo"]["spec"]["maxUnavailable"] == 1 and found
 

@@ -139,7 +139,7 @@ def test_the_disks_of_a_broker_are_replaced(space):
     assert condition(space, "fresh", "BrokersReplaced")["status"] is None
     assert "BrokerReplaced" in space.run("get", "events", "-o", "jsonpath={.items[*].reason}")
     assert sorted(ask("consume", "safe", 50, "later", bootstrap=bootstrap)) == sorted(values)
-    # A GitOps sync reapplies the annotation, which must not replace the disks again.
+    # A GitOps sync reapplies the replace-brokers annotation, which must not replace the disks again.
     new = claim(space, "data-fresh-1")
     space.run("annotate", "kafkacluster/fresh", "milena.dev/replace-brokers=1")
     operators.await_decisions(space, "fresh")

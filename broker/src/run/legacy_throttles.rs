@@ -13,7 +13,8 @@ use milena_node::node::Node;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-/// File in the first data directory, with one `name=value` per line.
+/// File in the first data directory where earlier releases kept the throttle rates, one `name=value` per
+/// line.
 const FILE: &str = "dynamic-settings";
 /// Delay between attempts to copy the throttle rates to the cluster's configuration.
 const MIGRATION_RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -70,7 +71,11 @@ impl LegacyThrottles {
             sleep(MIGRATION_RETRY_DELAY).await;
         }
         if let Err(error) = fs::remove_file(path) {
-            warn!(path = %path.display(), %error, "cannot remove the file; its throttle rates will apply again after a restart");
+            warn!(
+                path = %path.display(), %error,
+                "cannot remove an earlier release's throttle rate file after migrating it; its rates will \
+                 apply again after a restart"
+            );
         }
         info!(
             broker = node.id,

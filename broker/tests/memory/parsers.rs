@@ -1,4 +1,4 @@
-//! Schemas, YAML files and the other listeners' input stay within the memory limit.
+//! Checks that parsing schemas, YAML files and ZooKeeper frames keeps the broker within its memory limit.
 
 use std::{
     io::{ErrorKind, Read as _, Write as _},
@@ -96,7 +96,7 @@ fn unfinished_zookeeper_frames_have_a_budget() {
     let unfinished = [&1_000_000_u32.to_be_bytes()[..], &vec![0; 999_000]].concat();
     let send = |_| {
         let mut stream = connect(port);
-        // The broker may close the connection before it has everything.
+        // The broker may close the connection before all bytes are sent, so ignore write errors.
         let _ = stream.write_all(&unfinished);
         stream.set_nonblocking(true).unwrap();
         stream

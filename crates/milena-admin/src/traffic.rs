@@ -1,4 +1,5 @@
-//! Record bytes by application and topic, split by whether they crossed zones. Only Milena reports them.
+//! Counts of the bytes produced and consumed, by application and topic, split by whether they crossed zones.
+//! Only Milena brokers report these counts.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 

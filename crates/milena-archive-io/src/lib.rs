@@ -209,8 +209,8 @@ impl Storage {
         // may come from a restored volume and list the original cluster's UIDs.
         let uids = self.claimant.as_ref().map(|claimant| claimant.known_uids()).unwrap_or_default();
         let deletion = async {
-            // Continue if the ownership token is missing from the bucket, because another broker of this
-            // cluster may have deleted it already.
+            // Go on with the deletion if the ownership token is missing from the bucket, because another
+            // broker of this cluster may have deleted the token already.
             if let Err(error @ BucketError::Unavailable(_)) = self.ownership.verify().await {
                 return Err(error);
             }
@@ -224,7 +224,11 @@ impl Storage {
                 info!(%url, objects, "removed the objects of this disposable copy from the bucket")
             }
             Err(error) => {
-                warn!(%url, %error, "failed to delete the copy's objects; remove them with `milena backup delete`")
+                warn!(
+                    %url, %error,
+                    "failed to delete the objects of this disposable copy (--copy-of) from the bucket; \
+                     remove them with `milena backup delete`"
+                )
             }
         }
     }

@@ -40,7 +40,7 @@ fn read_copied_file(dir: &Path) -> Option<TokenFile> {
     read_file(dir).filter(|file| file.directory.identity != identity)
 }
 
-/// Returns whether the data directories come from a broker that owned a prefix and stopped cleanly.
+/// Returns whether the data directories come from a broker that owned a bucket prefix and stopped cleanly.
 pub(super) fn was_stopped_owner(dirs: &LogDirs) -> bool {
     dirs.in_service().all(|dir| dir.open_mode() == OpenMode::Clean) && has_tokens(dirs)
 }

@@ -19,7 +19,8 @@ use super::json_error;
 
 /// Name of the cache file in the first log directory.
 const FILE: &str = "last-known-mirrors";
-/// Maximum size of the cache file in bytes, which exceeds the size limit of a Secret.
+/// Maximum size of the cache file, in bytes. Its content comes from a Secret, and the size limit of a Secret
+/// is lower.
 const MAX_BYTES: u64 = 2 * 1024 * 1024;
 
 /// Returns the brokers' instructions for each KafkaMirror from the credentials Secret. Returns `None` if they
@@ -41,7 +42,7 @@ pub fn read(secret: &Secret) -> Option<MirrorPlans> {
 pub struct MirrorPlanCache {
     file: PathBuf,
     shown: Arc<MirrorPlans>,
-    /// Whether the file is out of date.
+    /// Whether the cache file is out of date, because the last write to it failed.
     is_behind: bool,
 }
 

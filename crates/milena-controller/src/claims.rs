@@ -24,7 +24,7 @@ pub enum TopicIdUse {
     Deleted,
     /// The topic has partitions, but its KafkaTopic is missing.
     Missing,
-    /// No resource refers to this id.
+    /// No KafkaTopic or KafkaPartitions object refers to this topic id.
     Unknown,
 }
 

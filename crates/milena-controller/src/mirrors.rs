@@ -49,7 +49,7 @@ pub struct WantedMirror {
 /// The brokers' mirror reports, by broker id.
 pub type Reports = BTreeMap<i32, Vec<MirrorReport>>;
 
-/// The current time on two clocks.
+/// The current time on the monotonic clock and on the wall clock.
 #[derive(Clone, Copy, Debug)]
 pub struct Now {
     /// Monotonic time since an arbitrary start, for timeouts.

@@ -56,8 +56,8 @@ enum Stage<'a> {
     Register,
 }
 
-/// The sequence of registry requests for one KafkaSchema. It only reads if the registry already matches the
-/// resource.
+/// The sequence of registry requests for one KafkaSchema. If the registry already matches the KafkaSchema,
+/// none of the requests is a write.
 pub struct Registration<'a> {
     object: &'a KafkaSchema,
     subject: String,
@@ -237,7 +237,9 @@ pub fn refuse_foreign_subject(
         None if subject.strip_prefix(namespace).is_some_and(|rest| rest.starts_with(['.', '_'])) => {
             return None;
         }
-        None => format!("it belongs to no topic and does not start with {namespace}. or {namespace}_"),
+        None => {
+            format!("its name neither ends in -key or -value, nor starts with {namespace}. or {namespace}_")
+        }
     };
     let message = format!(
         "this namespace may not use the subject {subject}: {why}. Move the KafkaSchema to the cluster's namespace, or set \

@@ -89,7 +89,7 @@ pub struct Partition {
     pub(super) early: EarlyBatches,
     /// The mirror state, which restricts appends.
     pub(super) mirroring: Mirroring,
-    /// The partition's records in the bucket, if the broker has one.
+    /// The partition's records in the bucket, or `None` if the broker has no bucket.
     pub(super) archived: Option<Arc<ArchivedLog>>,
     /// Whether the partition has records in the bucket.
     pub(super) remote: Remote,
@@ -336,8 +336,8 @@ impl Partition {
     /// Reports the log's end for a recovery election in leader epoch `stored` (rule 8). Returns `None` if
     /// this replica has not seen that epoch or the partition has a leader.
     pub fn report(&self, stored: i32) -> Option<Report> {
-        // Take both locks, so that no append is in progress. The log end then stays final, because the report
-        // is made only while the partition has no leader.
+        // Take the log and replica locks, so that no append is in progress. The reported log end cannot
+        // change afterward, because it is reported only while the partition has no leader.
         let log = self.log.lock();
         log.as_ref()?;
         self.replica.lock().report(stored, &DiskLogView(&self.reader()))

@@ -4,13 +4,15 @@
 /// A safety rule that these state machines enforce. Rule numbers refer to `docs/internals/safety-rules.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rule {
-    /// A proposal whose response was lost stays pending until a later partition epoch is seen (rule 1).
+    /// A proposed ISR change whose response was lost stays pending until a later partition epoch is seen
+    /// (rule 1).
     KeepProposal,
     /// Requests and responses with a lower leader epoch are rejected (rule 2).
     RefuseLower,
     /// A broker leads only if the ISR names its own log generation (rule 3).
     OwnGeneration,
-    /// A follower's position counts only for the log generation that sent it (rule 3).
+    /// A follower's fetch offset counts only for the log generation that the follower had when it fetched,
+    /// because a new generation may have lost records (rule 3).
     FetchGeneration,
     /// The high watermark waits for proposed ISR members as well as committed members (rule 4).
     MaximalIsr,
@@ -25,7 +27,8 @@ pub(crate) enum Rule {
     JoinsAtWatermark,
     /// A follower joins the ISR only after it reaches the leader epoch's start offset (rule 5).
     JoinsAtStart,
-    /// The high watermark waits for a leaving member until its removal has succeeded (rule 5).
+    /// The high watermark waits for a replica that is leaving the ISR until its removal has succeeded (rule
+    /// 5).
     ShrinkSucceeds,
     /// A leader that restarts and resumes in the same leader epoch proposes no ISR changes, and its high
     /// watermark waits for every replica (rule 10).

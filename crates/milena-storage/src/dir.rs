@@ -75,8 +75,8 @@ pub struct LogDir {
     ignores_case: bool,
     mode: OpenMode,
     checkpoints: Arc<Checkpoints>,
-    /// Paths of the `put-away` files, which hold the saved offsets of soft-deleted logs, for the logs that
-    /// have been reopened.
+    /// One path for each soft-deleted log that has been reopened: the `put-away` file that holds the log's
+    /// saved offsets. These files are removed once the checkpoints have been written.
     reopened: Mutex<Vec<PathBuf>>,
     disk: Arc<Disk>,
     _lock: DirLock,
@@ -200,7 +200,7 @@ impl LogDir {
             Some(boot) => claimed.open(boot),
             None => Err(StorageError::BadFile {
                 path: path.to_path_buf(),
-                reason: "cannot determine the log generation".to_owned(),
+                reason: "internal error: startup computed no log generation for this directory".to_owned(),
             }),
         }
     }
@@ -238,7 +238,7 @@ impl LogDir {
     /// Durably records the broker epoch in which the directory is now used.
     ///
     /// # Errors
-    /// The file cannot be written.
+    /// The `broker-epoch` or `log-mark` file cannot be written.
     pub fn note_broker_epoch(&self, epoch: i32) -> Result<(), StorageError> {
         broker_epoch::write(&self.path, epoch)?;
         self.start_maintaining_mark()
@@ -253,7 +253,7 @@ impl LogDir {
     /// verifies only the end of each log. Without this call, the next startup may run a full recovery.
     ///
     /// # Errors
-    /// The file cannot be written.
+    /// The `log-generation` file cannot be written.
     pub fn mark_recovered(&self) -> Result<(), StorageError> {
         let mut boot = self.boot.lock();
         boot.mark_recovered();
@@ -345,8 +345,8 @@ impl LogDir {
         self.fail(&StorageError::io(action, file, source));
     }
 
-    /// Registers a listener for the duration of each group commit round. Only the first registration takes
-    /// effect.
+    /// Registers a listener that is told how long each group commit (one round of flushes) took. Only the
+    /// first registration takes effect.
     pub fn on_flush(&self, listener: impl Fn(Duration) + Send + Sync + 'static) {
         let _ = self.disk.flusher().listener.set(Box::new(listener));
     }

@@ -1,4 +1,5 @@
-//! Plans the writes for KafkaUsers in other namespaces (originals) and their delegates. Does no I/O.
+//! Plans the writes for KafkaUsers in other namespaces (originals) and for their copies in the cluster's
+//! namespace (delegates), which are what brokers see. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -16,10 +17,9 @@ use crate::delegates::{Delegate, DelegateRecord, Kind as _, original_of};
 use crate::hash::fnv1a;
 use crate::watch::{ObjectName, name_of};
 
-/// The inputs for planning the writes for users, other than the KafkaUsers in other namespaces and their
-/// delegates.
+/// The additional inputs that [`plan()`] needs to sync the KafkaUsers in other namespaces.
 pub struct UserInputs<'a> {
-    /// The KafkaTopics in other namespaces, and their delegates.
+    /// The KafkaTopics in other namespaces, and their copies in the cluster's namespace (delegates).
     pub topics: &'a KindCache<KafkaTopic>,
     /// Every KafkaUser in the cluster's namespace.
     pub all: &'a [Arc<KafkaUser>],
@@ -31,7 +31,7 @@ pub struct UserInputs<'a> {
     pub given: &'a HashMap<ObjectName, SecretResult>,
 }
 
-/// Plans the writes for one cluster's users.
+/// Plans the API server writes that sync one cluster's KafkaUsers in other namespaces.
 pub fn plan(
     inputs: &PlanInputs<'_>,
     cache: &KindCache<KafkaUser>,
@@ -69,7 +69,7 @@ pub fn plan(
     jobs
 }
 
-/// Plans the writes for the users of a cluster that exists.
+/// Plans the API server writes for KafkaUsers in other namespaces whose KafkaCluster exists.
 struct Planner<'a> {
     inputs: &'a PlanInputs<'a>,
     known: &'a UserInputs<'a>,
@@ -79,14 +79,15 @@ struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// Returns the write for a delegate whose KafkaUser in the application's namespace is missing.
+    /// Returns the write for a KafkaUser copy in the cluster's namespace (a delegate) whose original in the
+    /// application's namespace is missing.
     fn plan_orphan(&self, delegate: &Delegate<KafkaUser>) -> Option<Write> {
         let namespace = &delegate.of.0;
         if delegate.is_bound() {
             return remove_user(delegate, self.names.is_shared(&delegate.object));
         }
-        // The delegate was restored from a backup or after a CRD deletion, and the application's KafkaUser
-        // may be restored later. Applications keep their access in the meantime.
+        // This copy of the KafkaUser was restored from a backup or after a CRD deletion, and the
+        // application's original may be restored later. Applications keep their access in the meantime.
         match self.inputs.permit(namespace) {
             Permit::Allowed
                 if self.names.check_name(namespace, &delegate.object, Some(delegate)).is_none() =>
@@ -104,13 +105,14 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns the delegate's spec for a namespace's user, and a message about anything that was dropped.
+    /// Returns the spec for a KafkaUser's copy in the cluster's namespace (its delegate), and a message about
+    /// anything that was dropped because `namespace` may not grant it.
     fn allowed_spec(&self, namespace: &str, user: &KafkaUser) -> (KafkaUserSpec, Option<String>) {
         let mut spec = user.spec.clone();
         spec.cluster.clone_from(&self.inputs.policy.name.1);
         spec.user_name = Some(user.user_name());
-        // Drop the reference to a password Secret, because the delegate would look it up in the cluster's
-        // namespace.
+        // Drop the reference to a password Secret, because in the KafkaUser's copy it would refer to a Secret
+        // in the cluster's namespace.
         spec.authentication.iter_mut().for_each(|how| how.password = None);
         let none = BTreeSet::new();
         let topics = self.topics.get(namespace).unwrap_or(&none);
@@ -118,15 +120,17 @@ impl Planner<'_> {
         (spec, withheld)
     }
 
-    /// Syncs a delegate with the KafkaUser that it represents, in a namespace that the cluster accepts.
+    /// Syncs a KafkaUser to its copy in the cluster's namespace (its delegate). The KafkaUser must be in a
+    /// namespace that the cluster accepts.
     fn sync_delegate(
         &mut self,
         original: &Arc<KafkaUser>,
         delegate: Option<&Delegate<KafkaUser>>,
     ) -> Vec<Write> {
         let (inputs, name) = (self.inputs, name_of(&**original));
-        // While a KafkaUser is paused or terminating, ignore its spec and start from its delegate's spec.
-        // ACLs that the namespace may no longer grant are still removed.
+        // While a KafkaUser is paused or terminating, ignore its spec and start from the spec of its copy in
+        // the cluster's namespace. ACLs that the application's namespace may no longer grant are still
+        // removed.
         let source: &KafkaUser = match (original.is_paused_or_deleting(), delegate) {
             (false, _) => original,
             (true, Some(delegate)) => &delegate.object,
@@ -160,8 +164,8 @@ impl Planner<'_> {
         self.publish_secret(original, &delegate.object, withheld).into_iter().collect()
     }
 
-    /// Writes the user's Secret to the application's namespace once the delegate is ready, and then updates
-    /// the status.
+    /// Writes the user's Secret to the application's namespace once the KafkaUser's copy in the cluster's
+    /// namespace (`delegate`) is ready, and then updates the original's status.
     fn publish_secret(
         &self,
         original: &Arc<KafkaUser>,
@@ -205,7 +209,8 @@ fn remove_user(delegate: &Delegate<KafkaUser>, is_shared: bool) -> Option<Write>
     if delegate.record.has_certificate || is_shared { strip(delegate) } else { Some(plan::delete(delegate)) }
 }
 
-/// Removes everything but the name from a delegate, including its password and ACLs.
+/// Removes the password, ACLs and quotas from a KafkaUser's copy in the cluster's namespace, so that only the
+/// user name remains.
 fn strip(delegate: &Delegate<KafkaUser>) -> Option<Write> {
     let there = &delegate.object.spec;
     let spec = KafkaUserSpec {

@@ -36,7 +36,8 @@ pub enum Outcome {
     Done,
     /// At least one write failed and must be retried.
     Failed,
-    /// A delegate could not be updated, so it may still grant ACLs that its user must no longer have.
+    /// A resource's copy in the cluster's namespace (its delegate) could not be updated, so it may still
+    /// grant ACLs that the user must no longer have.
     DelegateBehind,
 }
 
@@ -44,7 +45,7 @@ pub enum Outcome {
 pub struct Executor<'a> {
     /// The operator's context.
     pub context: &'a Context,
-    /// The cache that receives the responses.
+    /// The cache in which the objects that the API server returns from writes are stored.
     pub delegate_cache: &'a DelegateCache,
     /// The inputs from which the writes were planned.
     pub inputs: &'a PlanInputs<'a>,
@@ -56,8 +57,8 @@ type Version = (Option<String>, Option<i64>);
 /// Executes the planned writes for one cluster's topics and users in other namespaces.
 #[derive(Default)]
 pub struct Writer {
-    /// When to retry rejected writes, by the KafkaTopic or KafkaUser that they are for. The key None stands
-    /// for delegates whose KafkaTopic or KafkaUser is gone.
+    /// When to retry rejected writes, by the KafkaTopic or KafkaUser that they are for. The key `None` stands
+    /// for writes to copies in the cluster's namespace (delegates) whose original is gone.
     refused: HashMap<Option<Version>, Instant>,
 }
 
@@ -80,8 +81,8 @@ impl Writer {
         mut jobs: Vec<Job<K>>,
     ) -> Outcome {
         let version = |job: &Job<K>| job.original.as_ref().map(|it| (it.uid(), it.meta().generation));
-        // Skip jobs that the API server rejected recently, unless they patch or delete a delegate. Such a
-        // write may revoke ACLs and must not wait.
+        // Skip resources whose writes the API server rejected recently, unless the write patches or deletes
+        // the resource's copy in the cluster's namespace. Such a write may revoke ACLs and must not wait.
         let changes_delegate =
             |job: &Job<K>| matches!(job.writes.first(), Some(Write::PatchDelegate(..) | Write::Delete(..)));
         jobs.retain(|job| changes_delegate(job) || !self.refused.contains_key(&version(job)));
@@ -160,7 +161,8 @@ impl Executor<'_> {
             }
             Write::RemoveAnnotation(annotation, value) => {
                 let request = Annotation { object: &name, uid: uid.as_deref(), name: annotation, value };
-                // If the annotation has changed in the meantime, the API server reports the patch as invalid.
+                // If the annotation to remove has a different value by now, the API server reports the patch
+                // as invalid. Treat that as a conflict.
                 let taken = with_timeout(request.replace(&api, MANAGER, None)).await;
                 taken.map_err(
                     |error| if matches!(error, Error::Refused(_)) { Error::Conflict } else { error },
@@ -172,7 +174,8 @@ impl Executor<'_> {
         Ok(())
     }
 
-    /// Copies a Kafka client's change to the original KafkaTopic, and gives up the ownership of the changed fields.
+    /// Copies a Kafka client's change to the application's KafkaTopic, and removes the operator from the
+    /// `managedFields` of the changed fields, so that a later server-side apply does not conflict.
     async fn write_back_topic(&self, namespace: &str, name: &str, patch: &Value) -> Result<(), Error> {
         let api: Api<KafkaTopic> = Api::namespaced(self.context.client.clone(), namespace);
         // Read the KafkaTopic from the API server, because the cache strips the `managedFields` that are
@@ -186,8 +189,8 @@ impl Executor<'_> {
                     namespace,
                     name,
                     %error,
-                    "cannot release the changed fields of a KafkaTopic; the next server-side apply may need \
-                     --force-conflicts"
+                    "cannot release the changed fields of a KafkaTopic from the operator's field manager; \
+                     the next server-side apply may need --force-conflicts"
                 ),
             }
         }
@@ -232,20 +235,21 @@ impl Executor<'_> {
             Err(Error::Conflict) => {
                 let other = with_timeout(api.get(&name)).await?;
                 if original_of(&other) == original_of(&object) || other.kafka_name() == object.kafka_name() {
-                    // The watch will deliver the delegate shortly.
+                    // An earlier attempt created this copy of the resource, and the watch will deliver it
+                    // shortly.
                     return Err(Error::Conflict);
                 }
                 let namespace = &self.delegate_cache.cluster.0;
                 return Err(Error::Refused(format!(
-                    "this object needs a delegate named {name} in the cluster's namespace {namespace}, but \
-                     that name is in use: rename this object"
+                    "the operator must create a copy (delegate) of this object named {name} in the cluster's \
+                     namespace {namespace}, but that name is in use: rename this object"
                 )));
             }
             made => made?,
         };
-        // Record the delegate's own UID in its annotation, which means that it is deleted with the KafkaTopic
-        // or KafkaUser that it represents. Do that immediately, because that object may be deleted before the
-        // next reconcile.
+        // Record the new copy's own UID in its annotation. This marks the copy (delegate) to be deleted along
+        // with the original KafkaTopic or KafkaUser. Do it immediately, because the original may be deleted
+        // before the next reconcile.
         let record = DelegateRecord { delegate_uid: made.uid(), ..record.clone() };
         let patch = json!({ "metadata": { "uid": made.uid(), "annotations": { ORIGINAL: record.text() } } });
         self.delegate_cache.apply_response(made);
@@ -256,9 +260,10 @@ impl Executor<'_> {
         Ok(())
     }
 
-    /// Reads the application's KafkaTopic and its namespace again before deleting a topic. Watches are not
-    /// ordered relative to each other, so the namespace may have lost a label before the KafkaTopic was
-    /// deleted.
+    /// Deletes or keeps a topic whose KafkaTopic in the application's namespace seems to be deleted, after
+    /// reading that KafkaTopic and the namespace again. Watches are not ordered relative to each other, so
+    /// the cache may not show yet that the namespace has lost the label by which the cluster selects it. In
+    /// that case the topic is kept.
     async fn dispose(&self, delegate: &Delegate<KafkaTopic>) -> Result<(), Error> {
         let ((namespace, name), client) = (&delegate.of, &self.context.client);
         let mut permit = self.inputs.permit(namespace);

@@ -171,7 +171,8 @@ async fn write_status(
             if !error.is_benign() {
                 tracing::warn!(topic = write.name, %error, "failed to write a KafkaTopic's status");
             }
-            // Also wait if the object is gone or leadership was lost; a fast retry would not help.
+            // Also wait if the KafkaTopic is gone or this operator replica is no longer the leader; a fast
+            // retry would not help.
             tokio::time::sleep(STATUS_WRITE_RETRY_DELAY).await;
             None
         }

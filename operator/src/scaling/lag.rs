@@ -79,7 +79,8 @@ async fn only_cluster(context: &Context, namespace: &str) -> Result<String, Erro
     // List at most 2 clusters, because a second cluster already makes the query ambiguous.
     let names: Vec<String> = match with_timeout(api.list_metadata(&ListParams::default().limit(2))).await {
         Ok(list) => list.iter().map(|cluster| cluster.name_any()).collect(),
-        // The operator may not list KafkaClusters in this namespace, so it manages none there.
+        // The operator has no RBAC permission to list KafkaClusters in this namespace, so it manages none
+        // there.
         Err(Error::Refused(_)) => Vec::new(),
         Err(error) => return Err(ErrorResponse::unavailable(error)),
     };

@@ -93,7 +93,7 @@ fn write_uses_the_version_that_the_plan_saw() {
     clusters.topic(Change::Deleted(topic("sample", 2)));
     let handle = known(&clusters).unwrap();
     let (plan, versions) = handle.state().plan("2026-01-01T00:00:00Z".parse().unwrap());
-    // The watch delivers the leader's ISR change before the plan is written.
+    // The watch delivers the leader's ISR change before the operator writes its planned partition changes.
     clusters.chunk(Change::Applied(chunk(9, "0.9f2c41d7-0")));
     assert_eq!(plan.chunks.len(), 1);
     assert_eq!(versions, [Some("7".to_owned())], "a write over version 9 would revert the change");

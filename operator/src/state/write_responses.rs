@@ -48,7 +48,7 @@ impl Deletions {
 }
 
 impl State {
-    /// Returns whether the object in a response has been deleted since.
+    /// Returns whether the object that a write returned has been deleted since that write.
     pub fn is_deleted_since(&self, response: &ObjectMeta) -> bool {
         let known = response.uid.as_ref().zip(response.resource_version.as_ref());
         known.is_some_and(|(uid, version)| self.deletions.is_deleted_after(uid, version))

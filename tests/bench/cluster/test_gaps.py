@@ -28,7 +28,7 @@ ANSWERED = 5
 
 
 def note(load, figure, what, begun):
-    """Records each client's longest stall since `begun` and checks the bound."""
+    """Records each client's longest stall since `begun` and checks it against the limit in `LONGEST`."""
     load.flows()
     gaps = load.gaps(begun, time.monotonic())
     figure(f"{what}: gaps, s", gaps)

@@ -10,7 +10,7 @@ from . import client, machine
 from .servers import Kafka
 
 KAFKA_PORTS = 50
-# Server setups in measurement order. Rows share them because Kafka takes long to warm up.
+# Server setups in measurement order. Workloads share them because Kafka takes long to warm up.
 SHARED = {
     "running": {"brokers": 1},
     "tls": {"brokers": 1, "tls": True},

@@ -117,8 +117,8 @@ pub fn states() -> Vec<Vec<u8>> {
     .to_vec()
 }
 
-/// Returns a two-segment log with an aborted transaction and a log in the legacy message formats, in every
-/// open mode.
+/// Returns a two-segment log with an aborted transaction and a log in the legacy message formats. Each is
+/// repeated with different leading flag bytes, which select how the fuzz target opens the log.
 pub fn logs() -> Vec<Vec<u8>> {
     let folder = files::scratch();
     match write_log(&folder.path().join("sample-0")) {

@@ -1,4 +1,4 @@
-//! Decodes keys and values with a schema id to JSON.
+//! Converts record keys and values that carry a schema id to JSON, using the schema registry.
 
 use std::{
     collections::BTreeMap,

@@ -85,9 +85,10 @@ impl OwnerRecord {
 /// Whether the ownership token found in the bucket lets this cluster use the prefix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// The token is this cluster's.
+    /// The ownership token in the bucket is this cluster's.
     Owner,
-    /// The token is another cluster's, and an administrator has asked to take the prefix over.
+    /// The ownership token in the bucket is another cluster's, and an administrator has asked to take the
+    /// prefix over.
     TakeoverRequested,
     /// The cluster must not use the bucket prefix. The string gives the reason.
     Fenced(String),
@@ -129,8 +130,9 @@ pub enum Renewal {
     /// The ownership token is replaced before every write to the bucket. A clone or backup of the cluster
     /// that was made before an upload then has an outdated token, and is fenced.
     BeforeWrites,
-    /// Writes to the bucket only verify the ownership token. Replacing the token would make them depend on
-    /// the control plane, through which a new token is shared with the other brokers.
+    /// Writes to the bucket verify the ownership token but do not replace it. A new token is shared with the
+    /// other brokers through the control plane, so replacing it would make every write depend on the control
+    /// plane.
     Explicit,
 }
 
@@ -157,7 +159,7 @@ struct State {
     renewed: Completed,
 }
 
-/// One process's ownership of a prefix.
+/// One broker process's state for acquiring and verifying its cluster's ownership of a bucket prefix.
 pub struct Ownership {
     bucket: Bucket,
     store: Box<dyn TokenStore>,
@@ -174,7 +176,8 @@ pub struct Ownership {
 }
 
 impl Ownership {
-    /// Loads the saved ownership tokens. `bucket` must not come from [`Bucket::behind_gate`].
+    /// Loads the saved ownership tokens. `bucket` must not come from [`Bucket::behind_gate`], because the
+    /// gate holds back writes until the cluster owns the prefix.
     pub fn new(bucket: Bucket, store: Box<dyn TokenStore>, renewal: Renewal) -> Ownership {
         let state = State { saved: store.load(), ..State::default() }.into();
         let (started, fenced, takeover) = Default::default();
@@ -185,7 +188,8 @@ impl Ownership {
         *self.takeover.lock()
     }
 
-    /// Returns why the cluster is fenced, if the last check found that it is.
+    /// Returns why the cluster must not use its bucket prefix (is fenced), if the last ownership check found
+    /// a reason.
     pub fn fenced(&self) -> Option<Fenced> {
         self.fenced.lock().clone()
     }
@@ -193,8 +197,8 @@ impl Ownership {
     /// Takes ownership of the prefix, which fences every clone or restored backup of this cluster. Call this
     /// before the first write, right after checking that `cluster.json` names this cluster.
     ///
-    /// `incarnation` is the random value of that name in `cluster.json`. An ownership token that was written
-    /// while `cluster.json` had another value cannot fence this cluster.
+    /// `incarnation` is the random `incarnation` field of `cluster.json`. An ownership token that was written
+    /// while the field had another value cannot fence this cluster.
     ///
     /// # Errors
     /// [`BucketError::Denied`] if the cluster is fenced, or any error of the bucket.

@@ -28,7 +28,7 @@ const MAGIC: &[u8; 8] = b"MILENA01";
 pub(super) struct Chunk {
     pub(super) position: u64,
     pub(super) bytes: u32,
-    /// The offset after its last batch.
+    /// The offset after the chunk's last batch.
     pub(super) end: i64,
     /// The largest record timestamp in the chunk, or -1 if there is none.
     pub(super) newest_ms: i64,
@@ -67,7 +67,7 @@ impl Index {
         to_u64(size_of_val(&*self.chunks) + size_of_val(&*self.epochs) + size_of_val(&*self.aborted))
     }
 
-    /// Returns the chunks that end above `offset`.
+    /// Returns the index entries ([`Chunk`]s) for the batches that end above `offset`.
     pub(super) fn chunks_from(&self, offset: i64) -> &[Chunk] {
         self.chunks.get(self.chunks.partition_point(|chunk| chunk.end <= offset)..).unwrap_or_default()
     }
@@ -137,7 +137,7 @@ impl Index {
             bytes.split_last_chunk().filter(is_whole).ok_or("its index has a wrong checksum")?;
         let index = Index::read(content).map_err(|_| "its index is truncated")?;
         if index.bytes() != batch_bytes || !index.chunks.is_sorted_by_key(|chunk| chunk.end) {
-            return Err("its index belongs to another segment".to_owned());
+            return Err("its index does not match the segment's batches".to_owned());
         }
         Ok(index)
     }

@@ -37,7 +37,8 @@ pub struct Challenged {
 }
 
 impl Decoys {
-    /// Creates a generator from a secret. Brokers with the same secret return the same salts.
+    /// Creates a generator of fake credentials from a secret. Brokers with the same secret return the same
+    /// salt for a nonexistent user.
     #[must_use]
     pub fn new(secret: &[u8]) -> Decoys {
         Decoys(hmac::Key::new(hmac::HMAC_SHA256, secret))

@@ -213,7 +213,7 @@ fn an_api_server_outage_marks_no_broker_dead() {
         scene.second(&[]);
         assert_eq!(scene.alive(), [0, 1, 2]);
     }
-    // The API server is back, and the other brokers renew slightly later than this one.
+    // The API server is back, and the other brokers renew their Leases slightly later than this broker.
     scene.second(&[0]);
     assert_eq!(scene.alive(), [0, 1, 2]);
     // One of the other brokers stops renewing its Lease.

@@ -14,27 +14,27 @@ use super::{
     file::{Content, File, FileError, Record},
 };
 
-/// Name of the file in a log directory.
+/// Name of the metadata cache file in a log directory.
 const NAME: &str = "last-known-state";
 /// Number of log directories that hold a copy of the metadata cache.
 const COPIES: usize = 2;
 
-/// A possible location of a cache file.
+/// A possible location of a metadata cache file.
 #[derive(Debug)]
 pub struct CacheLocation {
     file: PathBuf,
-    /// The log directory that contains the file; `None` for a standalone file.
+    /// The log directory that contains the file. `None` only in tests and fuzzing.
     dir: Option<Arc<LogDir>>,
 }
 
 impl CacheLocation {
-    /// Returns the location of a standalone file.
+    /// Returns a location for a metadata cache file that is not in a log directory.
     #[cfg(any(test, feature = "fuzzing"))]
     pub fn file(file: PathBuf) -> CacheLocation {
         CacheLocation { file, dir: None }
     }
 
-    /// Returns one location per online log directory.
+    /// Returns the location of the metadata cache file in each online log directory.
     pub fn in_all(dirs: &LogDirs) -> Vec<CacheLocation> {
         let home = |dir: &Arc<LogDir>| CacheLocation { file: dir.path().join(NAME), dir: Some(dir.clone()) };
         dirs.in_service().map(home).collect()
@@ -102,8 +102,9 @@ impl Copies {
         Ok((Copies { copies, number }, contents))
     }
 
-    /// Appends `records`, or rewrites a copy from `all` if it is stale or too large. A failing copy takes its
-    /// directory offline, if another copy succeeds.
+    /// Appends `records` to each copy of the metadata cache. A copy that is stale or too large is rewritten
+    /// from `all` instead. If one copy fails and another succeeds, the failed copy's log directory is taken
+    /// offline.
     ///
     /// # Errors
     /// No copy could be written.

@@ -9,7 +9,8 @@ use milena_crds::mirror::MissingRecords;
 use super::snapshot::MirrorSnapshot;
 use super::status::furthest_behind;
 
-/// Maximum total size of the offset lists, in bytes. They are stored in a Secret and in the status.
+/// Maximum total size of the `partition:offset` lists that say where each topic's missing records start, in
+/// bytes. The lists are stored in a Secret and in the KafkaMirror's status.
 const MAX_OFFSETS_TEXT: usize = 64 * 1024;
 
 /// Returns the topics with the highest lag, with the end offsets that their leaders reported in this cutover

@@ -31,7 +31,7 @@ impl Group {
         Self(world)
     }
 
-    /// Completes all writes and work, and returns the response, if any.
+    /// Completes the coordinator's pending log writes and background work, and returns its response, if any.
     fn settle(&mut self) -> Option<Response> {
         self.0.settle();
         while !self.0.work.is_empty() {

@@ -54,7 +54,8 @@ pub struct Session {
 #[derive(Default)]
 struct Slots {
     by_number: HashMap<u32, Slot>,
-    /// Slot numbers of requested partitions that this broker does not host (yet).
+    /// The partitions that the follower requested but this broker does not host yet, by their numbers in the
+    /// session.
     unplaced: Vec<u32>,
 }
 
@@ -180,7 +181,7 @@ impl Session {
         if slots.by_number.len() >= MAX_SLOTS {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "too many partitions in one replication session",
+                format!("a follower requested more than {MAX_SLOTS} partitions in one replication session"),
             ));
         }
         let new = || {
@@ -227,8 +228,8 @@ impl Session {
                     () = self.signal.stirred(), if !waits => continue,
                     () = &mut soon, if waits => {
                         waits = false;
-                        // A frame that was sent while the timer ran included the high watermark updates, so
-                        // they need no frame of their own.
+                        // If a frame was sent while the high watermark updates were being delayed, it
+                        // included them, so they need no frame of their own.
                         if gone {
                             continue;
                         }
@@ -244,7 +245,7 @@ impl Session {
         }
     }
 
-    /// Retries the requested partitions that this broker did not host yet.
+    /// Looks again for the partitions that this broker did not host when the follower requested them.
     fn find_partitions(&self, peers: &Peers) {
         let mut slots = self.slots.lock();
         let slots = &mut *slots;

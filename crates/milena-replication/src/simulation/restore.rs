@@ -13,7 +13,7 @@ use super::rules::Broken;
 use super::store::{TOPIC, key};
 use super::world::World;
 
-/// Maximum age of a backup, in versions.
+/// Maximum age of an etcd backup, in versions of the KafkaPartitions object.
 const MAX_BACKUP_AGE: usize = 12;
 
 /// A broker's report of its last known state of a partition.
@@ -144,7 +144,7 @@ impl World {
         let state = node.disk.memory[partition].clone();
         let Some(process) = &mut node.process else { return };
         if asked.refuse && !process.held.contains(&partition) && self.broken != Some(Broken::RestoreHolds) {
-            // The request is late: the partition's state has been recovered, so it is no longer on hold.
+            // Ignore a late request: the partition's state has already been recovered after the etcd restore.
             return;
         }
         let generation = process.me.generation;
@@ -171,13 +171,14 @@ impl World {
         let key = PartitionKey { topic_id: TOPIC, partition: i32::try_from(partition).unwrap() };
         let known = self.store.version(self.operators[at].known()).states[partition].clone();
         if self.broken == Some(Broken::RestoreMemory) {
-            // Break the rule on purpose: ignore the broker's last known state and use the state that etcd
-            // has.
+            // Break rule 13 on purpose: ignore the broker's last known partition state and use the state that
+            // etcd has.
             recollection.state = Some(known.clone());
         }
         let controller = &mut self.operators[at].controller;
         if self.broken == Some(Broken::RestoreAll) {
-            // Assume that the other brokers know no newer state instead of waiting for their responses.
+            // Break rule 13 on purpose: assume that the other brokers know no newer partition state, instead
+            // of waiting for their responses.
             let facts = self.operators[at].facts.clone();
             for (other, lease) in facts.into_iter().filter(|(id, _)| usize::try_from(*id) != Ok(broker)) {
                 let nothing = RememberedState { state: None, refuses: recollection.refuses };

@@ -48,7 +48,7 @@ impl Schema {
         self.messages
             .get(id)
             .zip(codecs.get(id))
-            .ok_or_else(|| Error("the schema has no such message".to_owned()))
+            .ok_or_else(|| Error("the schema has no such message type".to_owned()))
     }
 
     /// Returns the ID of the message that the type URL of an `Any` names.

@@ -11,7 +11,8 @@ use super::{
 };
 use crate::{log::marker_of, producer::LastRecord};
 
-/// Maximum decompressed batch size in bytes. A larger batch is retained unchanged.
+/// Maximum decompressed batch size in bytes. A larger batch is retained unchanged, unless it exceeds the
+/// broker's per-batch memory limit first, which fails the cleaner run.
 const MAX_DECOMPRESSED: usize = 256 << 20;
 
 /// The result of filtering a batch.
@@ -50,7 +51,8 @@ pub(super) fn collect_batch_keys(
 /// The filter parameters and the state of the second pass over the log.
 pub(super) struct Filter<'a> {
     pub(super) map: &'a OffsetMap,
-    /// First offset whose key is not in the map. Records at or after it are retained.
+    /// First offset that the cleaner has not added to its key-to-offset `map`. Records at or after it are
+    /// retained.
     pub(super) end: i64,
     /// End offset of the new segment, which is the base offset of the next one.
     pub(super) upper_bound: i64,
@@ -112,8 +114,8 @@ impl Filter<'_> {
         }
         let records = match batch.records(MAX_DECOMPRESSED) {
             Ok(records) => records,
-            // The batch is too large to decompress, so fail the cleaner run. Keeping the batch unfiltered
-            // could bring deleted values back once their tombstones are removed.
+            // The batch needs more memory than the broker allows for one batch, so fail the cleaner run.
+            // Keeping the batch unfiltered could bring deleted values back once their tombstones are removed.
             Err(error @ RecordsError::BeyondMemory { .. }) => return Err(error),
             Err(_) => return Ok(Retained::All),
         };

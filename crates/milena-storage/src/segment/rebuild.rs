@@ -64,8 +64,9 @@ pub(crate) fn rebuild_index(segment: &Segment) -> Result<SegmentIndex, StorageEr
     rebuild_index_around_damage(segment, &[])
 }
 
-/// Like [`rebuild_index`], but resumes after a corrupt batch at the next entry of `old` that points to a
-/// matching batch. The data in between becomes unreachable, and the rest stays readable.
+/// Like [`rebuild_index`], but resumes after a corrupt batch at the next entry of the previous offset index
+/// (`old`) that points to a matching batch. The data in between becomes unreachable, and the rest stays
+/// readable.
 pub(super) fn rebuild_index_around_damage(
     segment: &Segment,
     old: &[OffsetEntry],
@@ -99,7 +100,8 @@ pub(super) fn rebuild_index_around_damage(
     Ok(index)
 }
 
-/// Returns the position of the first batch after `position` that matches an entry of `old`.
+/// Returns the position of the first batch after `position` that matches an entry of the previous offset
+/// index (`old`).
 fn next_valid_position(
     segment: &Segment,
     old: &[OffsetEntry],

@@ -16,18 +16,18 @@ impl WriteBackState {
         WriteBackState { queued: AtomicBool::new(false), up_to: AtomicU64::new(size) }
     }
 
-    /// Marks the segment as queued. Returns whether it already was.
+    /// Marks the segment as queued for the write-back thread. Returns whether it already was.
     pub(crate) fn mark_queued(&self) -> bool {
         // Most appends find the flag set. Loading first avoids writing to a shared cache line.
         self.queued.load(Ordering::Relaxed) || self.queued.swap(true, Ordering::AcqRel)
     }
 
-    /// Marks the segment as not queued.
+    /// Marks the segment as no longer queued for the write-back thread.
     pub(crate) fn clear_queued(&self) {
         self.queued.swap(false, Ordering::AcqRel);
     }
 
-    /// Returns whether the segment is queued.
+    /// Returns whether the segment is queued for the write-back thread.
     #[cfg(test)]
     pub(crate) fn is_queued(&self) -> bool {
         self.queued.load(Ordering::Acquire)

@@ -84,7 +84,7 @@ fn lost_index_entries_are_rebuilt_from_the_log() {
         let file = entry.unwrap().path();
         let base = file.file_stem().unwrap().to_string_lossy().parse().unwrap_or(0);
         if file.extension().is_some_and(|kind| kind == "txnindex") && base > flushed {
-            // The file is missing or torn.
+            // Simulate a crash that left this unflushed transaction index missing or torn.
             if number % 2 == 0 { std::fs::remove_file(&file) } else { std::fs::write(&file, [0; 40]) }
                 .unwrap();
         }

@@ -1,6 +1,8 @@
-//! Three replicas and an unreliable bucket under operator mistakes: tiering is switched off and on, the URL is wrong or removed, the
-//! manifest goes missing, the remote state is dropped, and a data directory is cloned. Every acknowledged record must stay readable
-//! unless a user gave it up, and deleted keys must stay deleted. `MILENA_SEEDS=17..18` repeats one run.
+//! Tests tiered storage with three replicas and an unreliable bucket while an administrator makes mistakes:
+//! tiering is switched off and on, the bucket URL is wrong or removed, the manifest goes missing, the stored
+//! `RemoteState` is dropped, and a data directory is cloned. Every acknowledged record must stay readable
+//! unless a user deleted or discarded it, and deleted keys must stay deleted. `MILENA_SEEDS=17..18` repeats
+//! one run.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,10 +27,11 @@ use crate::{
 const STEPS: usize = 500;
 const UNTIERED_RECORDS: usize = 12;
 const FAILING_PERCENT: u32 = 20;
-/// Longer than any retry delay, so that each poll of a keeper is one more attempt.
+/// Longer than any retry delay, so that each poll of the leader's tiering task ([`Keeper`]) makes one more
+/// attempt.
 const STEP: Duration = Duration::from_secs(60);
 
-/// A mistake that has not been undone yet.
+/// An administrator's mistake with the bucket or its URL that has not been undone yet.
 enum Mistake {
     /// The URL names an empty prefix or an unmounted volume. Holds the objects of the real prefix.
     WrongPrefix(Vec<(String, Bytes)>),
@@ -46,9 +49,10 @@ struct World {
     nodes: Vec<Arc<Node>>,
     leader: usize,
     epoch: i32,
-    /// The leader's [`Keeper::run_round`] call in progress, which returns its keeper.
+    /// The round of the leader's tiering task ([`Keeper::run_round`]) that is in progress. The future returns
+    /// the `Keeper` for the next round.
     round: Option<LocalBoxFuture<'static, Keeper>>,
-    /// The remote state in the control plane.
+    /// Whether the partition has records in the bucket, as stored in the control plane.
     recorded: Option<RemoteState>,
     mistake: Option<Mistake>,
     /// A replica that runs on a cloned data directory of a former leader. The clone does not own the prefix.
@@ -56,7 +60,8 @@ struct World {
     acknowledged: Vec<Record>,
     /// Offset below which a user has deleted or discarded the records.
     given_up: i64,
-    /// Situations that this run has reached.
+    /// Names of the scenarios that this run has exercised. The test checks that all runs together cover every
+    /// scenario.
     reached: BTreeSet<&'static str>,
 }
 
@@ -174,7 +179,8 @@ impl World {
         }
     }
 
-    /// Lets the control plane record what the leader proposes, and shows it to all replicas.
+    /// Stores the [`RemoteState`] that the leader proposes in the control plane, and passes it to all
+    /// replicas.
     fn record_state(&mut self) {
         let (leader, discards) = (self.leader(), discards_remote_data(&self.policy.tier, &self.policy.log));
         let local_start = leader.reader().log_start_offset();
@@ -209,11 +215,11 @@ impl World {
         }
     }
 
-    /// Restarts all brokers without a remote state in the control plane, as after an upgrade from a release
-    /// that records none.
+    /// Erases the partition's [`RemoteState`] from the control plane and restarts all brokers, as after an
+    /// upgrade from a release that did not store this state.
     fn drop_state(&mut self) {
-        // Skip this event if a discard of the tiered records is recorded, because an earlier release could
-        // not have discarded them while the bucket was unavailable.
+        // Do nothing if the state says that the tiered records were discarded. That cannot precede an
+        // upgrade, because earlier releases could not discard records while the bucket was unavailable.
         if self.leader().remote().is_discarded() {
             return;
         }
@@ -357,7 +363,8 @@ impl World {
         true
     }
 
-    /// Undoes the last mistake, and checks that every replica serves the whole partition as leader.
+    /// Undoes the last simulated [`Mistake`] with the bucket, and checks that every replica serves the whole
+    /// partition as leader.
     async fn heal(&mut self) {
         self.undo_mistake().await;
         for number in 0..3 {

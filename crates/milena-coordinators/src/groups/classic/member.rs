@@ -74,8 +74,8 @@ impl<R> Member<R> {
         member
     }
 
-    /// Sets the timeouts. JoinGroup v0 and the oldest records have no rebalance timeout, so the session
-    /// timeout is used.
+    /// Sets the session and rebalance timeouts. JoinGroup v0 and the oldest format of group records in
+    /// `__consumer_offsets` have no rebalance timeout, so the session timeout is used instead.
     pub(super) fn set_timeouts(&mut self, session_timeout_ms: i32, rebalance_timeout_ms: i32) {
         self.session_timeout_ms = session_timeout_ms;
         self.rebalance_timeout_ms =

@@ -23,8 +23,8 @@ use crate::transactions::Producer;
 pub(super) enum Copied {
     Classic {
         generation: CopiedGeneration,
-        /// Whether the current state of `generation` has been submitted to the local log. This lets members
-        /// whose responses arrive together share one write.
+        /// Whether the current state of the copied group generation has been submitted to the local
+        /// `__consumer_offsets` log. This lets members whose responses arrive together share one write.
         is_written: bool,
     },
     Consumer,
@@ -39,7 +39,7 @@ pub enum SourceResponse {
     Assigned {
         /// The member id.
         member_id: String,
-        /// The generation.
+        /// The group generation that the assignment is for.
         generation_id: i32,
         /// The assignment from the leader.
         assignment: Bytes,
@@ -58,7 +58,7 @@ pub struct CopiedMember {
     pub member_id: String,
     /// The instance id of a static member.
     pub instance_id: Option<String>,
-    /// The original client id. The source sees only the mirror's client id.
+    /// The member's own client id. The source cluster sees only the mirror's client id.
     pub client_id: String,
     /// The client's address.
     pub client_host: String,
@@ -72,7 +72,7 @@ pub struct OffsetChange {
     /// The partition.
     pub partition: i32,
     /// The log offset in `__consumer_offsets` of the local commit record when the source cluster was queried.
-    /// The change is skipped if the group has committed locally since.
+    /// If the group has committed locally since then, the source's value is not applied.
     pub replaces: Option<i64>,
     /// The committed offset in the mirror's source cluster, or `None` if it has none.
     pub value: Option<OffsetValue>,

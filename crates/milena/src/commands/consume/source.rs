@@ -16,8 +16,8 @@ pub enum RecordSource {
 }
 
 impl RecordSource {
-    /// Opens one reader per query. Followed records are not in timestamp order, because other partitions may
-    /// yet receive older ones.
+    /// Opens one reader per query. Even with `in_order`, records that arrive while following a topic are not
+    /// sorted by timestamp, because other partitions may yet receive older records.
     pub async fn open(cluster: &Cluster, queries: Vec<Query>, in_order: bool) -> Result<RecordSource> {
         let follows = queries.iter().any(|query| query.follow);
         let mut readers = Vec::with_capacity(queries.len());

@@ -101,7 +101,8 @@ pub struct Cli {
     #[arg(long, env = "MILENA_SCHEMAS_LISTEN", value_name = "HOST:PORT", value_parser = listen_address)]
     pub schemas_listen: Option<SocketAddr>,
 
-    /// Kafka listener whose TLS and authentication the schema registry uses [default: all listeners].
+    /// Kafka listener whose TLS and authentication the schema registry uses. By default, the registry
+    /// accepts a client that any listener would accept.
     #[arg(long, env = "MILENA_SCHEMAS_LISTENER", value_name = "NAME")]
     pub schemas_listener: Option<String>,
 

@@ -1,9 +1,9 @@
 //! Answers the operator's queries:
-//! - log end offsets, for a recovery election (rule 8)
-//! - the latest known partition states, after etcd was restored (rule 13)
-//! - topics that have logs on disk but are not served, before topics are created (rule 12)
+//! - log end offsets, for a recovery election (safety rule 8)
+//! - the latest known partition states, after etcd was restored (safety rule 13)
+//! - topics that have logs on disk but are not served, before topics are created (safety rule 12)
 //! - disk usage and traffic, for load balancing
-//! - mirror progress (rule 15)
+//! - mirror progress (safety rule 15)
 
 mod usage;
 

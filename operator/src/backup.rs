@@ -5,7 +5,7 @@
 //! objects, so that they are not garbage collected together with the KafkaCluster.
 //!
 //! Partition states are not backed up. Brokers remember them, and a KafkaTopic that is re-created with its
-//! topic id recovers them (rule 13).
+//! topic id recovers them (safety rule 13).
 
 mod cleanup;
 mod owners;

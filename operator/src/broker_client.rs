@@ -1,11 +1,11 @@
 //! Sends requests to brokers. The operator asks for:
 //!
-//! - log end offsets, for recovery elections (rule 8)
-//! - the topics on their disks, before it creates topics (rule 12)
-//! - the partition states that they remember, after an etcd restore (rule 13)
+//! - log end offsets, for recovery elections (safety rule 8)
+//! - the topics on their disks, before it creates topics (safety rule 12)
+//! - the partition states that they remember, after an etcd restore (safety rule 13)
 //! - disk usage and traffic, for load balancing
-//! - the progress of mirrors (rule 15)
-//! - after a broker has died, whether the others run with the log generation in their Leases (rule 7)
+//! - the progress of mirrors (safety rule 15)
+//! - after a broker has died, whether the others run with the log generation in their Leases (safety rule 7)
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

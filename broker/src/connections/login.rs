@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Authenticates a new connection if its listener requires that. Returns `None` if the client disconnected or
-/// only used the OAuth token endpoint.
+/// only requested an OAuth token over HTTP, which the broker serves on the same port.
 ///
 /// # Errors
 /// Authentication failed or timed out.

@@ -520,7 +520,7 @@ fn lead(hosted: &Hosted, topics: &[Arc<Topic>], from_memory: bool) {
         part.iter().for_each(|(replica, state)| match state {
             Some(state) => replica.act_on(state, source),
             // The image has no state for the partition, because the control plane's state is older than a
-            // state that this broker has already acted on, as after an etcd restore (rule 13).
+            // state that this broker has already acted on, as after an etcd restore (safety rule 13).
             None => replica.suspend(),
         });
     };

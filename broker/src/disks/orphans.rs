@@ -1,4 +1,4 @@
-//! Handles logs on disk that belong to no hosted partition (rule 12).
+//! Handles logs on disk that belong to no hosted partition (safety rule 12).
 //!
 //! Logs that were deleted or reassigned while this broker was down are removed. Logs of unknown topics are
 //! kept, not served, and reported.

@@ -1,5 +1,5 @@
-//! Logs of soft-deleted topics (rule 12). They are closed and hidden, and are found again by topic ID, even
-//! if the topic is restored under another name.
+//! Logs of soft-deleted topics (safety rule 12). They are closed and hidden, and are found again by topic ID,
+//! even if the topic is restored under another name.
 
 use std::{
     collections::{HashMap, HashSet},

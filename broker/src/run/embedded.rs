@@ -327,10 +327,13 @@ fn settings(cli: &Cli, embedded: &Embedded, given: &Values) -> Result<Values, St
     Ok(defaults.with(&cluster).with(given))
 }
 
-fn address(cli: &Cli, id: i32) -> Result<std::net::SocketAddr, String> {
-    let port = u16::try_from(id).ok().and_then(|id| cli.listen.port().checked_add(id));
+fn address(cli: &Cli, index: i32) -> Result<std::net::SocketAddr, String> {
+    let port = u16::try_from(index).ok().and_then(|index| cli.listen.port().checked_add(index));
     let port = port.ok_or_else(|| {
-        format!("--listen {}: the port of broker {id} (this port plus {id}) would exceed 65535", cli.listen)
+        format!(
+            "--listen {}: each broker takes the next port, and this port plus {index} would exceed 65535",
+            cli.listen
+        )
     })?;
     Ok(std::net::SocketAddr::new(cli.listen.ip(), port))
 }
@@ -355,7 +358,7 @@ async fn start_all(
         // continues with higher epochs.
         let in_order = dirs.opened().iter().all(|dir| dir.open_mode() == OpenMode::Clean);
         // A broker on a copy of another broker's data directory gets new leader epochs, so that the records
-        // that it uploads to the bucket can be told from the original's (rule 20).
+        // that it uploads to the bucket can be told from the original's (safety rule 20).
         let same_life = in_order
             && (alone || dirs.kafka_metadata().is_some())
             && !milena_archive_io::is_copy_of_bucket_owner(&dirs);

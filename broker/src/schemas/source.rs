@@ -64,7 +64,7 @@ impl Source {
         Ok(Some(Source { topic: topic.clone(), leader, leader_epoch, replica }))
     }
 
-    /// Returns the high watermark. Fails while a new leader does not know it yet (rule 4).
+    /// Returns the high watermark. Fails while a new leader does not know it yet (safety rule 4).
     pub async fn committed_end(&self, peers: &Peers) -> Result<i64, Error> {
         let Some(replica) = &self.replica else { return self.ask_offset(peers, LATEST).await };
         let end = replica.latest_offset(Reach::HighWatermark).map_err(unavailable)?;

@@ -1,4 +1,4 @@
-//! A broker whose volume is restored from a snapshot (rule 3).
+//! A broker whose volume is restored from a snapshot (safety rule 3).
 
 use std::{collections::BTreeSet, fs, path::Path};
 

@@ -6,10 +6,11 @@
 //!
 //! # Invariants
 //!
-//! - Nothing is written to the bucket prefix until it is verified to be this cluster's (rule 22), apart from
-//!   the two objects that establish ownership: `cluster.json` (the claim) and `owner.json` (the token).
+//! - Nothing is written to the bucket prefix until it is verified to be this cluster's (safety rule 22),
+//!   apart from the two objects that establish ownership: `cluster.json` (the claim) and `owner.json` (the
+//!   token).
 //! - Clients are served only after a restore has completed.
-//! - The bucket prefix that a cluster is restored from is only read (rule 21).
+//! - The bucket prefix that a cluster is restored from is only read (safety rule 21).
 
 mod args;
 mod catalog;

@@ -1,5 +1,5 @@
-//! This broker's part in a restore point (rule 23). It pauses its transaction coordinators, *marks* each
-//! partition that it leads by noting its end offset, and then saves the records up to that offset to the
+//! This broker's part in a restore point (safety rule 23). It pauses its transaction coordinators, *marks*
+//! each partition that it leads by noting its end offset, and then saves the records up to that offset to the
 //! bucket.
 
 use std::{sync::Arc, time::Duration};
@@ -216,7 +216,7 @@ fn bounds(replica: &Partition, scope: Scope) -> Option<Bounds> {
         return Some(Bounds::default());
     }
     // Return `None` if a new leader has not established its high watermark yet, because the old high
-    // watermark may be below transaction markers that are already committed (rule 4).
+    // watermark may be below transaction markers that are already committed (safety rule 4).
     replica.latest_offset(Reach::HighWatermark).ok().filter(|_| !replica.is_held())?;
     let start = replica.earliest_offset().ok()?.offset;
     replica.with_log(|log| Bounds::of(log, start..replica.high_watermark()))

@@ -1,6 +1,6 @@
-//! Stores the tokens with which a cluster proves that it owns its bucket prefix (rule 22). They are kept in
-//! the data directories. In Kubernetes they are also kept in the brokers' Leases, so that a broker with a new
-//! or outdated volume learns the current token from the other brokers.
+//! Stores the tokens with which a cluster proves that it owns its bucket prefix (safety rule 22). They are
+//! kept in the data directories. In Kubernetes they are also kept in the brokers' Leases, so that a broker
+//! with a new or outdated volume learns the current token from the other brokers.
 
 use std::{
     fs::File,

@@ -65,7 +65,7 @@ impl fmt::Display for PartitionFolder {
 }
 
 /// The name of a segment object within its partition's folder. Each upload has a unique name, so no object is
-/// ever overwritten (rule 17).
+/// ever overwritten (safety rule 17).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct ObjectId {
@@ -75,7 +75,8 @@ pub struct ObjectId {
     pub leader_epoch: i32,
     /// A random value that distinguishes uploads of the same records in one epoch.
     pub random: u64,
-    /// Whether the object was uploaded for a restore point, with records that were not tiered yet (rule 23).
+    /// Whether the object was uploaded for a restore point, with records that were not tiered yet (safety
+    /// rule 23).
     pub is_tail: bool,
 }
 

@@ -7,12 +7,12 @@
 //!
 //! # Invariants
 //!
-//! - A manifest changes only by compare-and-swap, and never to a lower leader epoch (rule 16).
-//! - Only committed records are uploaded, and no segment is overwritten (rule 17).
-//! - A local record is deleted only after the manifest lists its copy (rule 18).
-//! - A segment is deleted only after a manifest has retired it and no restore point needs it (rules 19 and
-//!   23).
-//! - Another cluster's objects are only read (rule 21).
+//! - A manifest changes only by compare-and-swap, and never to a lower leader epoch (safety rule 16).
+//! - Only committed records are uploaded, and no segment is overwritten (safety rule 17).
+//! - A local record is deleted only after the manifest lists its copy (safety rule 18).
+//! - A segment is deleted only after a manifest has retired it and no restore point needs it (safety rules 19
+//!   and 23).
+//! - Another cluster's objects are only read (safety rule 21).
 
 pub mod bucket;
 mod buffers;

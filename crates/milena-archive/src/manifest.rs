@@ -24,7 +24,7 @@ pub const BORROWED_EPOCH: i32 = 0;
 #[serde(rename_all = "camelCase")]
 pub struct Manifest {
     format: u32,
-    /// Leader epoch of the last writer. A leader with a lower epoch must not write (rule 16).
+    /// Leader epoch of the last writer. A leader with a lower epoch must not write (safety rule 16).
     pub leader_epoch: i32,
     /// Number of times that the manifest was written. It makes the content of each write unique, because
     /// buckets derive an object's version from its content.
@@ -35,13 +35,13 @@ pub struct Manifest {
     #[serde(default)]
     pub remote_version: u32,
     /// When a cluster takes over a bucket prefix from another cluster, each partition leader must verify that
-    /// the manifest's records match its log (rule 22). This is the ID of the last takeover for which this
-    /// manifest was verified.
+    /// the manifest's records match its log (safety rule 22). This is the ID of the last takeover for which
+    /// this manifest was verified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) takeover: Option<Uuid>,
     /// Log end offset at the first upload of a compacted partition. The segments below it are the *baseline*.
     /// They must all come from one replica, because replicas may have dropped different tombstones there
-    /// (rule 18).
+    /// (safety rule 18).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) baseline_end: Option<i64>,
     /// The log start offset.
@@ -57,7 +57,7 @@ pub struct Manifest {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub origins: Vec<OriginLocation>,
     /// Objects that were removed from the manifest and wait for deletion, each with its earliest deletion
-    /// time in milliseconds (rule 19).
+    /// time in milliseconds (safety rule 19).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retired: Vec<(ObjectId, i64)>,
 }
@@ -272,7 +272,7 @@ impl Manifest {
     }
 
     fn retire_where(&mut self, goes: impl Fn(&Segment) -> bool, delete_at_ms: i64) {
-        // Another cluster's objects are never deleted (rule 21).
+        // Another cluster's objects are never deleted (safety rule 21).
         let own = self.segments.iter().filter(|segment| segment.origin.is_none() && goes(segment));
         self.retired.extend(own.map(|segment| (segment.id, delete_at_ms)));
         self.segments.retain(|segment| !goes(segment));

@@ -2,7 +2,7 @@
 //! has records in the bucket.
 //!
 //! ISR changes take one JSON Patch per object. It tests and replaces the state strings of the changed
-//! partitions and leaves the other partitions alone (rule 1).
+//! partitions and leaves the other partitions alone (safety rule 1).
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -111,8 +111,8 @@ impl Isr {
         }
     }
 
-    /// Records whether partitions have records in the bucket (rule 18). The caller repeats the changes that
-    /// the metadata image does not show afterward.
+    /// Records whether partitions have records in the bucket (safety rule 18). The caller repeats the changes
+    /// that the metadata image does not show afterward.
     ///
     /// # Errors
     /// The last failure, after all objects were tried.

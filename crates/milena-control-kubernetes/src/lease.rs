@@ -1,7 +1,8 @@
 //! This broker's Lease: acquired at startup, renewed every second, and released on a clean shutdown.
 //!
-//! The Lease is a liveness hint, not a fence: a broker that cannot renew it keeps serving (rule 10). Renewal
-//! has its own thread, because a slow disk can block all request threads for longer than the Lease duration.
+//! The Lease is a liveness hint, not a fence: a broker that cannot renew it keeps serving (safety rule 10).
+//! Renewal has its own thread, because a slow disk can block all request threads for longer than the Lease
+//! duration.
 
 mod clock_skew;
 pub mod record;
@@ -468,7 +469,7 @@ impl LeaseRenewer {
         // Before releasing the Lease, remove the witness files (copies of the log end offsets, kept outside
         // the volume). Otherwise the next process would trust them and could acknowledge records without
         // acquiring the Lease, while the released Lease still says that nothing was written since this
-        // shutdown (rule 3).
+        // shutdown (safety rule 3).
         if let Err(error) = self.dirs.iter().try_for_each(|dir| dir.remove_witness()) {
             return warn!(
                 %error,

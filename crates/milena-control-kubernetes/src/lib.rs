@@ -8,9 +8,9 @@
 //!
 //! # Invariants
 //!
-//! - The broker keeps serving while the API server is down (rule 10).
-//! - It never acts on a partition state that is older than one it has seen (rule 13).
-//! - Every change of a partition state is a compare-and-swap (rule 1).
+//! - The broker keeps serving while the API server is down (safety rule 10).
+//! - It never acts on a partition state that is older than one it has seen (safety rule 13).
+//! - Every change of a partition state is a compare-and-swap (safety rule 1).
 
 mod api_error;
 mod broker_identity;

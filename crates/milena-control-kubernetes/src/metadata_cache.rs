@@ -1,7 +1,7 @@
 //! An on-disk cache of the newest metadata that this broker has seen.
 //!
-//! The broker starts from the cache while the API server is down (rule 10), and uses it to reject older
-//! partition states (rule 13).
+//! The broker starts from the cache while the API server is down (safety rule 10), and uses it to reject
+//! older partition states (safety rule 13).
 //!
 //! Changes are appended to a file, which is rewritten when it has doubled in size. The state of a partition
 //! with a replica on this broker is synced before the broker acts on it; other metadata is written without a
@@ -116,7 +116,7 @@ impl MetadataCache {
             missing: HashMap::new(),
             broker_epoch: 0,
             // After the log generation changed, the logs may have lost records, so the broker must wait for
-            // the API server instead of starting from the cache (rule 3).
+            // the API server instead of starting from the cache (safety rule 3).
             resumable: newest.generation == Some(generation),
             copies,
             rewrite: true,
@@ -324,7 +324,7 @@ impl MetadataCache {
         for (old, mut new) in topics {
             let mut newest = self.newest(old.as_deref(), &new);
             // Remember that a mirrored topic was cut over, even if its KafkaTopic is replaced or restored
-            // without its annotations (rule 15).
+            // without its annotations (safety rule 15).
             if let Some(old) = old.as_ref().filter(|old| old.is_cut_over() && new.origin.is_none())
                 && newest.partitions.iter().flatten().all(|state| state.mirror.is_none())
             {

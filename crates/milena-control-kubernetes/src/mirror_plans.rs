@@ -2,7 +2,7 @@
 //! credentials Secret.
 //!
 //! The broker writes a plan to disk before it acts on it, so it blocks the same writes after a restart while
-//! the API server is down (rule 15).
+//! the API server is down (safety rule 15).
 
 use std::{
     fs, io,

@@ -65,7 +65,7 @@ pub struct ImagePublisher {
     pub unchecked: Option<StartupEvidence>,
     /// Whether the broker must acquire its Lease before it serves replicated partitions. Set if startup found
     /// no witness file (a copy of the log end offsets, kept outside the volume). Without that file, only the
-    /// Lease can tell the next start that this process may have acknowledged records (rule 3).
+    /// Lease can tell the next start that this process may have acknowledged records (safety rule 3).
     pub needs_lease: bool,
     /// Whether the broker needs KafkaUsers and their credentials, because the KafkaCluster sets
     /// `spec.listeners` or `spec.authorization`. The KafkaCluster watch keeps this up to date.
@@ -132,7 +132,7 @@ impl ImagePublisher {
                 continue;
             }
             // Check for a restored volume snapshot before acting on newer partition states. Those states may
-            // list this broker as in sync although the snapshot lacks the latest records (rule 3).
+            // list this broker as in sync although the snapshot lacks the latest records (safety rule 3).
             if let Some(found) = self.unchecked {
                 let Some(left) = read_previous_lease(&client, &place).await else { continue };
                 if found.judge(left.as_ref(), Timestamp::now()).is_some() {

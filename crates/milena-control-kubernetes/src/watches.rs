@@ -130,14 +130,14 @@ pub fn changes(
     stream::select_all(streams)
 }
 
-/// Watches one kind, starting with a consistent list. That is kube's default, and rules 3 and 13 depend on
-/// it.
+/// Watches one kind. The first list bypasses the API server's cache, as is kube's default, because a broker
+/// must not start from outdated partition state (safety rules 3 and 13).
 ///
 /// An object that cannot be deserialized is skipped without affecting the others. An object that is removed
 /// together with its CRD keeps its last state, because nobody deleted it deliberately.
 ///
-/// `needed` is `Some` for kinds that the brokers' Role grants only if the cluster uses them. While its flag
-/// is false, a 403 is expected.
+/// `needed` is `Some` for kinds that the brokers' Role grants only if the cluster uses them. It holds
+/// whether the cluster does. If not, a 403 is expected.
 pub fn watch_objects<K>(
     client: &Client,
     namespace: &str,

@@ -173,7 +173,7 @@ impl Assembler {
         self.rebuild(id);
     }
 
-    /// Removes a KafkaTopic. Its data stays until the deletion is recorded (rule 12).
+    /// Removes a KafkaTopic. Its data stays until the deletion is recorded (safety rule 12).
     pub fn remove_topic(&mut self, topic: &KafkaTopic) {
         if let Some(id) = topic.topic_id() {
             self.forget_topic(id);

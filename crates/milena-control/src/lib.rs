@@ -8,7 +8,7 @@
 //!   builds from the objects.
 //!
 //! A change has taken effect only once an image shows it. Partition states change only by compare-and-swap
-//! (rule 1), and data is removed only after its deletion is recorded (rule 12).
+//! (safety rule 1), and data is removed only after its deletion is recorded (safety rule 12).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -135,13 +135,13 @@ pub trait ControlPlane: Send + Sync {
     fn reassign(&self, name: &str, moves: Moves, replicas: Option<i32>)
     -> BoxFuture<'_, Result<(), Refusal>>;
 
-    /// Changes the ISRs of partitions that this broker leads, each by compare-and-swap (rule 1). Calls
+    /// Changes the ISRs of partitions that this broker leads, each by compare-and-swap (safety rule 1). Calls
     /// `answered` with each change's index and outcome as soon as it is known.
     fn change_isr<'a>(&'a self, changes: Vec<IsrChange>, answered: OutcomeCallback<'a>) -> BoxFuture<'a, ()>;
 
-    /// Records whether partitions that this broker leads have records in the bucket (rule 18). Changes from a
-    /// former leader are ignored, so a change counts only once the image shows it. The default implementation
-    /// refuses, so no segment is uploaded or moved off the local disks.
+    /// Records whether partitions that this broker leads have records in the bucket (safety rule 18). Changes
+    /// from a former leader are ignored, so a change counts only once the image shows it. The default
+    /// implementation refuses, so no segment is uploaded or moved off the local disks.
     fn change_remote(&self, _changes: Vec<RemoteChange>) -> BoxFuture<'_, Result<(), Refusal>> {
         let message = "This control plane cannot record which partitions have records in object storage.";
         Box::pin(std::future::ready(Err(Refusal::new(ResponseError::PolicyViolation, message))))
@@ -188,13 +188,13 @@ pub trait ControlPlane: Send + Sync {
 
     /// Returns the last leader epoch in which this broker led the partition before it restarted, or -1. The
     /// log may not show that epoch. If the broker leads in the same epoch again, ISR changes that it proposed
-    /// before the restart may still be in flight (rule 10).
+    /// before the restart may still be in flight (safety rule 10).
     fn led_before(&self, _key: &PartitionKey) -> i32 {
         -1
     }
 
     /// Returns whether the newest metadata is saved on disk for the next start. If not, a shutdown is not
-    /// clean (rule 13).
+    /// clean (safety rule 13).
     fn is_remembered(&self) -> bool {
         true
     }
@@ -203,7 +203,7 @@ pub trait ControlPlane: Send + Sync {
     fn delete_topic(&self, id: Uuid) -> BoxFuture<'_, Result<(), Refusal>>;
 
     /// Deletes the KafkaTopic like [`ControlPlane::delete_topic`], but keeps the topic restorable for
-    /// `milena.deleted.topics.retention.ms` (rule 12).
+    /// `milena.deleted.topics.retention.ms` (safety rule 12).
     fn soft_delete_topic(&self, _id: Uuid) -> BoxFuture<'_, Result<(), Refusal>> {
         let refusal = Refusal::new(ResponseError::PolicyViolation, "This cluster cannot soft-delete topics.");
         Box::pin(std::future::ready(Err(refusal)))

@@ -16,7 +16,7 @@ pub struct Lineage {
     /// cluster's bucket prefix.
     pub takes_over: Option<String>,
     /// The tokens that prove the cluster's ownership of its bucket prefix, from each broker's Lease, by
-    /// broker id (rule 22).
+    /// broker id (safety rule 22).
     pub owner_tokens: BTreeMap<i32, Vec<Uuid>>,
 }
 

@@ -1,4 +1,4 @@
-//! Adoption of topics that are on the brokers' disks but that no resource refers to (rule 12).
+//! Adoption of topics that are on the brokers' disks but that no resource refers to (safety rule 12).
 //!
 //! When volumes move to another cluster, the manifests usually lack the topic ids. A new KafkaTopic with the
 //! name of such a topic gets its id, and therefore its records.

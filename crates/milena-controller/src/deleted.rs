@@ -1,4 +1,4 @@
-//! Soft deletion of topics (rule 12).
+//! Soft deletion of topics (safety rule 12).
 //!
 //! When a KafkaTopic's deletion is observed, its partition states move into a soft-deletion record in
 //! KafkaPartitions that elections, reassignments and counts ignore, and brokers stop serving them. A

@@ -1,4 +1,4 @@
-//! Leader election for one partition (rules 2, 7 and 8).
+//! Leader election for one partition (safety rules 2, 7 and 8).
 
 use milena_crds::elections::ElectionType;
 use milena_crds::partition::{Generation, Member, PartitionKey, PartitionState};
@@ -176,7 +176,7 @@ impl Election<'_> {
 
     /// Re-elects a partition's only ISR or ELR member after it has restarted with its disk but possibly
     /// without its unsynced records. With a single member there are no logs to compare, so it leads at once
-    /// (rule 8).
+    /// (safety rule 8).
     fn recover_sole_member(&self) -> Option<PartitionState> {
         let mut members = self.state.isr.iter().chain(&self.state.elr);
         let (Some(only), None) = (members.next(), members.next()) else { return None };

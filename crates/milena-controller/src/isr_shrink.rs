@@ -1,6 +1,6 @@
 //! Removes a dead broker from the ISR in the same write that elects new leaders, if enough replicas remain
-//! (rule 7). A broker failure then costs one write per KafkaPartitions object, and `acks=all` writes resume
-//! immediately.
+//! (safety rule 7). A broker failure then costs one write per KafkaPartitions object, and `acks=all` writes
+//! resume immediately.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Determines broker liveness from Leases (rule 9), using the caller's monotonic clock. The timestamps in a
-//! Lease are not interpreted; only changes to the Lease count.
+//! Determines broker liveness from Leases (safety rule 9), using the caller's monotonic clock. The timestamps
+//! in a Lease are not interpreted; only changes to the Lease count.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -183,8 +183,8 @@ impl Leases {
         }
         (seen.since, seen.asked) = (now, None);
         // A broker delays its first Lease renewal until it has compared the partition states in the API
-        // server with its cached states (rule 13), and must not be elected before that. So a probe response
-        // counts as that first renewal only if the other brokers cannot renew their Leases either.
+        // server with its cached states (safety rule 13), and must not be elected before that. So a probe
+        // response counts as that first renewal only if the other brokers cannot renew their Leases either.
         seen.changed |= others_are_stuck && seen.is_stuck(now);
     }
 

@@ -8,12 +8,14 @@
 //!
 //! # Invariants
 //!
-//! - A partition state changes only by compare-and-swap on the state that the change was based on (rule 1).
-//! - Only ISR and ELR members are elected, unless an unclean election is requested or enabled (rule 7).
-//! - A wrong liveness estimate causes an election, but never loses a record (rule 9).
-//! - Data is not deleted merely because its KafkaTopic is missing (rule 12).
+//! - A partition state changes only by compare-and-swap on the state that the change was based on (safety
+//!   rule 1).
+//! - Only ISR and ELR members are elected, unless an unclean election is requested or enabled (safety rule
+//!   7).
+//! - A wrong liveness estimate causes an election, but never loses a record (safety rule 9).
+//! - Data is not deleted merely because its KafkaTopic is missing (safety rule 12).
 //! - After an etcd restore, partitions are on hold until their latest states are recovered from the brokers
-//!   (rule 13).
+//!   (safety rule 13).
 //!
 //! Rule numbers refer to `docs/internals/safety-rules.md`.
 

@@ -1,5 +1,5 @@
 //! Drives KafkaMirrors: builds the mirror plans that tell brokers what to mirror, and runs the rounds
-//! (attempts) of a cutover or failback (rule 15).
+//! (attempts) of a cutover or failback (safety rule 15).
 //!
 //! [`Mirrors::step`] takes the KafkaMirrors, their persisted state ([`MirrorRecords`]) and the brokers'
 //! reports. The caller writes the returned records by compare-and-swap, and may act on the rest of the result

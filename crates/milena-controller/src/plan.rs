@@ -266,8 +266,8 @@ impl Controller {
     }
 
     /// Reports that the write of a KafkaPartitions object failed or has an unknown outcome, so that its
-    /// changes are planned again. First pass the current object to [`Controller::apply_chunk`] (rule 1: a
-    /// proposal is retried, never withdrawn).
+    /// changes are planned again. First pass the current object to [`Controller::apply_chunk`] (safety rule
+    /// 1: a proposal is retried, never withdrawn).
     pub fn chunk_failed(&mut self, write: &ChunkWrite) {
         self.dirty_chunks.insert(write.chunk);
         let there: BTreeSet<Uuid> = write.spec.partitions.keys().filter_map(|key| topic_of(key)).collect();
@@ -360,7 +360,7 @@ impl Controller {
     }
 
     /// Reports topics that have data but no KafkaTopic. Their data is deleted only on request or after
-    /// [`MISSING_TOPIC_RETENTION`] (rule 12).
+    /// [`MISSING_TOPIC_RETENTION`] (safety rule 12).
     fn report_missing_topics(&mut self, writes: &mut Writes<'_>, notes: &mut Vec<Note>, now: Timestamp) {
         let Some(cluster) = &self.cluster else { return };
         let for_good: BTreeSet<Uuid> =

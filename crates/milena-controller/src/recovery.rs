@@ -1,4 +1,4 @@
-//! Recovery elections after all replicas lost power (rule 8).
+//! Recovery elections after all replicas lost power (safety rule 8).
 //!
 //! Once the log generation of every ISR and ELR member is known to have changed, each member is asked for its
 //! log end offset. When all have responded, the member with the longest log becomes the leader.

@@ -1,4 +1,4 @@
-//! Recovers partition states after etcd was restored from a backup (rule 13).
+//! Recovers partition states after etcd was restored from a backup (safety rule 13).
 //!
 //! The stored states may be older than the states that brokers have acted on, so nothing may be decided on
 //! them. The partitions are put on hold in the KafkaPartitions objects, where brokers see it too. Every
@@ -29,7 +29,7 @@ use crate::writes::Writes;
 
 /// Assumed upper bound on a partition's elections between a backup and its restore. A restored partition's
 /// leader epoch is raised by this much. Otherwise its tiered storage manifest could name a higher epoch from
-/// after the backup, which would fence the new leader (rule 16).
+/// after the backup, which would fence the new leader (safety rule 16).
 const EPOCHS_SINCE_BACKUP: i32 = 10_000;
 
 /// The reason for putting a partition on hold if its topic was created with the id of an earlier topic, to
@@ -88,7 +88,8 @@ impl Restore {
         // KafkaPartitions object was restored from a backup that is newer than the snapshots of the brokers'
         // volumes. The brokers' older state is then right, because it names the replicas that have the
         // records. Because the volumes were restored, all those replicas have new log generations. The
-        // replica with the longest log is therefore elected, and the possible data loss is reported (rule 8).
+        // replica with the longest log is therefore elected, and the possible data loss is reported (safety
+        // rule 8).
         let is_of_volumes = |newest| self.is_copy && self.has_lost_logs(stored) && self.has_lost_logs(newest);
         newest.filter(|newest| !stored.is_successor_of(newest) || is_of_volumes(newest)).unwrap_or(stored)
     }
@@ -262,7 +263,7 @@ impl Controller {
     }
 
     /// Builds a state for a partition that has logs but no known state, so that the longest log is elected
-    /// (rule 8).
+    /// (safety rule 8).
     fn state_from_logs(&self, key: PartitionKey, stored: &PartitionState) -> Option<PartitionState> {
         let (replicas, leader_epoch) = self.disks.holders(key);
         let replicas: Vec<i32> = replicas.into_iter().take(MAX_REPLICAS).collect();

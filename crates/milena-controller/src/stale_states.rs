@@ -1,4 +1,4 @@
-//! Detects stored partition states that are older than a broker's last known state (rule 13).
+//! Detects stored partition states that are older than a broker's last known state (safety rule 13).
 //!
 //! When a broker reports that it knows a newer state, the controller first asks for that state and compares
 //! it. The report alone is not enough, because the broker may merely have received a stale watch event.

@@ -1,6 +1,6 @@
-//! Applies the changes that partition leaders make, by compare-and-swap on one partition's state (rule 1).
-//! Standalone mode uses this because it stores the KafkaPartitions objects itself. With an API server, a JSON
-//! Patch does the same.
+//! Applies the changes that partition leaders make, by compare-and-swap on one partition's state (safety rule
+//! 1). Standalone mode uses this because it stores the KafkaPartitions objects itself. With an API server, a
+//! JSON Patch does the same.
 
 use std::collections::BTreeMap;
 

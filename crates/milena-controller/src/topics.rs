@@ -236,8 +236,8 @@ impl Controller {
         let together = is_hashed.then(|| writes.room().assign_together(new.clone())).flatten();
         let runs = together.unwrap_or_else(|| writes.room().assign(new, last));
         // If the KafkaTopic takes over an earlier topic's id, brokers may remember partition states that must
-        // be recovered first (rule 13). A mirrored topic takes its id from the source cluster, so it needs
-        // this recovery only if a broker has logs or states with that id on disk.
+        // be recovered first (safety rule 13). A mirrored topic takes its id from the source cluster, so it
+        // needs this recovery only if a broker has logs or states with that id on disk.
         let adopts = object.own_id() != Some(id) && (object.mirror().is_none() || self.disks.know(id));
         let mirror = self.mirror_of_new_partitions(object, found);
         if runs.iter().any(|(chunk, _)| runs.first().is_some_and(|(first, _)| first != chunk)) {

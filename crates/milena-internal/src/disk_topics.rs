@@ -1,5 +1,5 @@
 //! Lists the topics that are in a broker's log directories but that it does not serve. The operator sends
-//! this request before it creates topics (rule 12).
+//! this request before it creates topics (safety rule 12).
 //!
 //! The request is `{}` for the first page and `{"after": "<topic id>"}` for later pages. The response is
 //! `{"broker": 1, "epoch": 7, "generation": "9f2c41d7-1", "topics": {"<topic id>": {"name": "orders",

@@ -1,5 +1,5 @@
 //! Fetches a broker's last known partition states. After etcd is restored from a backup, they may be newer
-//! than the states stored in KafkaPartitions (rule 13).
+//! than the states stored in KafkaPartitions (safety rule 13).
 //!
 //! The request is `{"<topic id>/<partition>": {"leaderEpoch": 3, "refuse": true}, …}`, with the stored leader
 //! epochs. The response is `{"broker": 1, "generation": "9f2c41d7-1", "partitions": {"<topic

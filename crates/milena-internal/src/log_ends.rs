@@ -1,5 +1,5 @@
 //! Fetches a broker's log end offsets, which the operator compares to elect a leader in a recovery election
-//! (rule 8).
+//! (safety rule 8).
 //!
 //! The request is `{"<topic id>/<partition>": <leader epoch>, …}`, with the leader epochs that the broker
 //! must reject from then on. The response is `{"broker": 1, "reports": {"<topic id>/<partition>":

@@ -1,4 +1,5 @@
-//! Fetches the progress of a broker's mirrors, for their status and for the phases of a cutover (rule 15).
+//! Fetches the progress of a broker's mirrors, for their status and for the phases of a cutover (safety rule
+//! 15).
 //!
 //! The request is `{}`. The response is `{"broker": 1, "mirrors": [{"name": "old-kafka", "phase": "Holding",
 //! "round": 2, …}]}`.

@@ -1,5 +1,5 @@
-//! The requests that one broker sends to take a restore point of the whole cluster (rule 23), in the order of
-//! sending.
+//! The requests that one broker sends to take a restore point of the whole cluster (safety rule 23), in the
+//! order of sending.
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

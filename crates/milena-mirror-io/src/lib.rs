@@ -14,7 +14,7 @@
 //! - A proxied write is acknowledged only after it is committed in this cluster too, so a cutover cannot lose
 //!   it.
 //! - A broker reports a phase only after every task of the mirror has acted on that phase in the current
-//!   *round*, which is one cutover or failback attempt (rule 15).
+//!   *round*, which is one cutover or failback attempt (safety rule 15).
 //! - A cutover round waits for the responses to all proxied writes before it reads the source's final state.
 
 pub mod coordinators;

@@ -19,8 +19,8 @@
 //! - A record has the same offset in both clusters.
 //! - A mirrored log grows only while it is a prefix of the source's. A log that has diverged stops and keeps
 //!   its records.
-//! - A topic is never deleted only because it is missing from the source's topic list (rule 12).
-//! - A topic that was cut over stays local until the user asks to mirror it again (rule 15).
+//! - A topic is never deleted only because it is missing from the source's topic list (safety rule 12).
+//! - A topic that was cut over stays local until the user asks to mirror it again (safety rule 15).
 
 pub mod coordinators;
 mod deprecated;

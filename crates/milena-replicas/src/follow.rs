@@ -74,7 +74,7 @@ impl Partition {
     }
 
     /// Steps down because a follower reported a new leader, and redirects waiting and future requests there
-    /// (rule 2). Returns whether this broker was the leader.
+    /// (safety rule 2). Returns whether this broker was the leader.
     pub fn step_down_for(&self, successor: Successor) -> bool {
         let led = {
             let _log = self.log.lock();
@@ -238,7 +238,7 @@ impl Partition {
         }
     }
 
-    /// Returns the ISR change that is due, if any (rules 1, 5 and 7).
+    /// Returns the ISR change that is due, if any (safety rules 1, 5 and 7).
     pub fn propose(&self, max_lag_ms: i64, belief: impl Fn(i32) -> PeerHealth) -> Option<Change> {
         self.isr_queued.store(false, Ordering::Release);
         let change = self.replica.lock().leader_mut()?.propose(clock::steady_ms(), max_lag_ms, belief)?;

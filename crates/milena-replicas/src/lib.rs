@@ -12,9 +12,9 @@
 //!
 //! - A partition's log lock is taken before its replication lock. Reads and waits for an acknowledgement
 //!   never take the log lock.
-//! - Consumers see only records below the high watermark (rule 4).
+//! - Consumers see only records below the high watermark (safety rule 4).
 //! - An `acks=all` write succeeds only if this broker has led without interruption since the append.
-//! - An unavailable bucket is never treated as an empty one (rules 18 and 20).
+//! - An unavailable bucket is never treated as an empty one (safety rules 18 and 20).
 
 mod accept;
 mod append;

@@ -111,7 +111,7 @@ impl Partition {
             log.set_config(mirroring.log_config(&config));
         }
         let reader = log.reader();
-        // This broker may have been the leader in the log's latest epoch (rule 10).
+        // This broker may have been the leader in the log's latest epoch (safety rule 10).
         let remembered = log.latest_epoch().map_or(-1, |latest| latest.epoch);
         Partition {
             topic,
@@ -159,7 +159,7 @@ impl Partition {
     }
 
     /// Records that a previous incarnation of this broker led in `epoch`, even if the log does not show it
-    /// (rule 10).
+    /// (safety rule 10).
     #[must_use]
     pub fn led_before(mut self, epoch: i32) -> Partition {
         let replica = self.replica.get_mut();
@@ -228,8 +228,8 @@ impl Partition {
         }
         if self.may_have_remote_records() {
             // A tiered partition's records are deleted from the manifest first and from the disks afterward,
-            // so that no gap opens between the manifest and the local log (rule 18). The request therefore
-            // fails on a broker that has no bucket configured.
+            // so that no gap opens between the manifest and the local log (safety rule 18). The request
+            // therefore fails on a broker that has no bucket configured.
             let message = "the partition has records in a bucket, and this broker has no bucket";
             let start = self.delete_in_bucket(offset);
             self.watchers.mark();
@@ -333,8 +333,8 @@ impl Partition {
         Ok(Some(old))
     }
 
-    /// Reports the log's end for a recovery election in leader epoch `stored` (rule 8). Returns `None` if
-    /// this replica has not seen that epoch or the partition has a leader.
+    /// Reports the log's end for a recovery election in leader epoch `stored` (safety rule 8). Returns `None`
+    /// if this replica has not seen that epoch or the partition has a leader.
     pub fn report(&self, stored: i32) -> Option<Report> {
         // Take the log and replica locks, so that no append is in progress. The reported log end cannot
         // change afterward, because it is reported only while the partition has no leader.
@@ -361,7 +361,7 @@ impl Partition {
     }
 
     /// Fences this replica after an etcd restore: from now on it rejects all leader epochs up to `known`, and
-    /// all in which it may have acted. Returns the highest rejected epoch (rule 13).
+    /// all in which it may have acted. Returns the highest rejected epoch (safety rule 13).
     pub fn freeze(&self, known: i32) -> i32 {
         let refuses = {
             let _log = self.log.lock();

@@ -356,7 +356,7 @@ impl Partition {
     /// Returns the end offset that is visible with `reach`.
     ///
     /// # Errors
-    /// OFFSET_NOT_AVAILABLE while a new leader's high watermark may still be behind (rule 4).
+    /// OFFSET_NOT_AVAILABLE while a new leader's high watermark may still be behind (safety rule 4).
     pub fn latest_offset(&self, reach: Reach) -> Result<FoundOffset, PartitionError> {
         if !self.can_report_latest(reach)? {
             return Err(self.too_new());
@@ -370,8 +370,8 @@ impl Partition {
         FoundOffset { offset: self.end_of(reach), timestamp: -1, leader_epoch: self.state().leader_epoch }
     }
 
-    /// Returns whether this leader may report the end offset for `reach` (rule 4). The log end offset is
-    /// always known.
+    /// Returns whether this leader may report the end offset for `reach` (safety rule 4). The log end offset
+    /// is always known.
     pub(super) fn can_report_latest(&self, reach: Reach) -> Result<bool, PartitionError> {
         if reach == Reach::LogEnd {
             return Ok(true);

@@ -1,5 +1,5 @@
-//! What a replica knows about its partition's records in the bucket (rules 18 and 20). This applies even if the broker was started
-//! without a bucket.
+//! What a replica knows about its partition's records in the bucket (safety rules 18 and 20). This applies
+//! even if the broker was started without a bucket.
 
 use std::{
     fs,
@@ -23,7 +23,8 @@ pub(super) struct Remote {
     /// Whether `tracker` says that the partition has, or may have, a manifest. If false, requests need not
     /// lock `tracker`.
     is_relevant: AtomicBool,
-    /// Whether the log is empty and serves nothing until the manifest or a leader tells where it starts (rule 20).
+    /// Whether the log is empty and serves nothing until the manifest or a leader tells where it starts
+    /// (safety rule 20).
     pub(super) is_held: AtomicBool,
 }
 

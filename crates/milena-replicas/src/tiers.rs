@@ -88,7 +88,7 @@ impl Partition {
     }
 
     /// Returns whether segments are uploaded. Local records are then deleted only after the bucket has them
-    /// (rule 18).
+    /// (safety rule 18).
     pub fn copies_to_bucket(&self) -> bool {
         self.archived.is_some() && self.config.load().tier.copies()
     }

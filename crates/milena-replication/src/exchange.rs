@@ -28,7 +28,7 @@ pub trait LogView {
 /// A follower's fetch request. It also acknowledges every record below `offset`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FollowerFetch {
-    /// The follower's broker id and log generation (rule 3).
+    /// The follower's broker id and log generation (safety rule 3).
     pub replica: Member,
     /// The follower's current leader epoch.
     pub leader_epoch: i32,
@@ -53,7 +53,7 @@ pub enum LeaderResponse {
     /// The fetch was rejected.
     Refused(Refusal),
     /// The logs diverge. The follower truncates to the end of `epoch` in the leader's log or in its own log,
-    /// whichever is lower (rule 6).
+    /// whichever is lower (safety rule 6).
     Diverging {
         /// The leader's largest epoch that is at most the epoch of the follower's last record, or -1 if there
         /// is none.
@@ -82,13 +82,14 @@ pub enum Refusal {
     /// This broker is not the leader.
     #[error("not the leader")]
     NotLeader,
-    /// The follower has an older leader epoch (rule 2).
+    /// The follower has an older leader epoch (safety rule 2).
     #[error("the fetch has an older leader epoch than the current epoch {current}")]
     LowerEpoch {
         /// The leader's epoch.
         current: i32,
     },
-    /// The follower has a newer leader epoch, so the broker that received the fetch steps down (rule 2).
+    /// The follower has a newer leader epoch, so the broker that received the fetch steps down (safety rule
+    /// 2).
     #[error("the fetch has a newer leader epoch than the current epoch {current}")]
     HigherEpoch {
         /// The leader epoch of the broker that received the fetch.

@@ -1,4 +1,4 @@
-//! The follower state machine for one partition in one leader epoch (rules 2, 3 and 6).
+//! The follower state machine for one partition in one leader epoch (safety rules 2, 3 and 6).
 
 use milena_crds::partition::Member;
 

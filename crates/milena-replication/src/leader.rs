@@ -1,4 +1,5 @@
-//! The leader state machine: tracks follower positions and computes the high watermark (rules 3, 4 and 10).
+//! The leader state machine: tracks follower positions and computes the high watermark (safety rules 3, 4 and
+//! 10).
 
 mod isr;
 
@@ -18,7 +19,7 @@ pub enum Leadership {
     Elected,
     /// The broker restarted during an epoch in which it was already the leader. An ISR change from its
     /// previous incarnation may still be in flight, so it proposes no changes and its high watermark waits
-    /// for every replica (rule 10).
+    /// for every replica (safety rule 10).
     Resumed,
 }
 
@@ -74,7 +75,7 @@ pub struct Served {
 
 impl Leader {
     /// Starts leading at the current log end. Returns `None` unless `state` names `me` as the leader, with
-    /// the same log generation (rule 3).
+    /// the same log generation (safety rule 3).
     pub fn new(
         me: Member,
         state: &PartitionState,
@@ -120,7 +121,7 @@ impl Leader {
     }
 
     /// Returns whether the latest offset may be reported to clients. Once this is true, the reported offset
-    /// cannot go backward (rule 4).
+    /// cannot go backward (safety rule 4).
     pub fn can_report_latest_offset(&self) -> bool {
         self.high_watermark >= self.start || !is_enabled(Rule::TellsFromStart)
     }
@@ -169,7 +170,7 @@ impl Leader {
     }
 
     /// Records that the leader's log now starts and ends at `offset`. All earlier records must be committed
-    /// and stored in the bucket (rule 20).
+    /// and stored in the bucket (safety rule 20).
     pub fn restart_log_at(&mut self, offset: i64) {
         (self.start, self.log_end, self.durable_end, self.high_watermark) = (offset, offset, offset, offset);
     }
@@ -177,7 +178,7 @@ impl Leader {
     /// Handles a follower's fetch against the leader's `log`.
     ///
     /// The fetch offset counts only in this leader epoch, only for the log generation that sent it, and only
-    /// if the follower's log is a prefix of the leader's (rules 2, 3 and 6).
+    /// if the follower's log is a prefix of the leader's (safety rules 2, 3 and 6).
     pub fn fetch(&mut self, fetch: &FollowerFetch, log: &impl LogView, now_ms: i64) -> Served {
         let nothing = |answer| Served { answer, moved: false, may_join: false };
         let current = self.epoch();

@@ -8,11 +8,11 @@
 //!
 //! # Invariants
 //!
-//! - A replica never acts on a lower leader epoch than the highest that it has seen (rule 2).
+//! - A replica never acts on a lower leader epoch than the highest that it has seen (safety rule 2).
 //! - A broker leads only if the ISR names its current log generation, which changes whenever the log may have
-//!   lost data (rule 3).
+//!   lost data (safety rule 3).
 //! - The high watermark advances only over records that every member of the maximal ISR has. The maximal ISR
-//!   includes the members of a pending change (rule 4).
+//!   includes the members of a pending change (safety rule 4).
 //! - A follower truncates only where its log diverges from the leader's, never to the high watermark (rule
 //!   6).
 //!

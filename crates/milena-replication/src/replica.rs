@@ -1,4 +1,5 @@
-//! A replica's role, and the checks that decide which partition states it accepts (rules 2, 3, 8, 10 and 13).
+//! A replica's role, and the checks that decide which partition states it accepts (safety rules 2, 3, 8, 10
+//! and 13).
 
 use milena_crds::partition::{Member, PartitionState, Report};
 
@@ -90,7 +91,7 @@ impl Replica {
     /// Creates an idle replica at broker startup.
     ///
     /// `remembered` is the highest leader epoch in which this broker may have acted before, or -1. `changed`
-    /// is whether the log generation differs from that of the previous incarnation (rule 3).
+    /// is whether the log generation differs from that of the previous incarnation (safety rule 3).
     pub fn new(me: Member, remembered: i32, changed: bool) -> Replica {
         Replica {
             me,
@@ -145,7 +146,8 @@ impl Replica {
         self.state.as_ref()
     }
 
-    /// Returns whether the replica accepts only a state from an uncached read, [`Source::Store`] (rule 3).
+    /// Returns whether the replica accepts only a state from an uncached read, [`Source::Store`] (safety rule
+    /// 3).
     pub fn needs_fresh(&self) -> bool {
         self.needs_fresh
     }
@@ -155,7 +157,8 @@ impl Replica {
         self.lowest
     }
 
-    /// Applies a partition state. The caller must write the state to disk before acting on it (rule 13).
+    /// Applies a partition state. The caller must write the state to disk before acting on it (safety rule
+    /// 13).
     pub fn learn(&mut self, state: &PartitionState, source: Source, conditions: Conditions) -> Learned {
         if state.leader_epoch < self.lowest || (self.needs_fresh && source != Source::Store) {
             return Learned::Refused;
@@ -195,7 +198,7 @@ impl Replica {
         self.role = match state.leader {
             Some(leader) if leader == self.me.broker => {
                 // If a previous incarnation may have led in this epoch, its ISR changes may still be in
-                // flight (rule 10).
+                // flight (safety rule 10).
                 let former = state.leader_epoch <= self.former && is_enabled(Rule::ResumesWaiting);
                 let how = if former { Leadership::Resumed } else { Leadership::Elected };
                 Leader::new(self.me, state, how, &conditions)
@@ -215,8 +218,8 @@ impl Replica {
     }
 
     /// Handles a leader epoch seen in a request or response. If it is higher than any known epoch, the
-    /// replica stops leading or following until it learns that epoch's state (rule 2). Returns whether it
-    /// gave up a role.
+    /// replica stops leading or following until it learns that epoch's state (safety rule 2). Returns whether
+    /// it gave up a role.
     pub fn saw_epoch(&mut self, epoch: i32) -> bool {
         if epoch <= self.lowest {
             return false;
@@ -229,7 +232,7 @@ impl Replica {
     /// replica gave up a role.
     ///
     /// A leader's ISR changes may still be in flight. If it leads again in the same epoch, it therefore
-    /// assumes that they may still take effect, as it does after a restart (rule 10).
+    /// assumes that they may still take effect, as it does after a restart (safety rule 10).
     pub fn stand_down(&mut self) -> bool {
         if let Role::Leader(leader) = &self.role {
             self.former = self.former.max(leader.epoch());
@@ -281,7 +284,7 @@ impl Replica {
     }
 
     /// Reports the log's position for a recovery election, and rejects every leader epoch up to `stored` from
-    /// now on (rule 8). `stored` is the leader epoch of the state that the election is based on.
+    /// now on (safety rule 8). `stored` is the leader epoch of the state that the election is based on.
     ///
     /// Returns `None` unless the replica has learned the state of epoch `stored` or a later state, and the
     /// partition has no leader. A learned state is already on disk, so the replica still rejects the older
@@ -300,8 +303,8 @@ impl Replica {
     }
 
     /// Fences the replica when it reports its last known partition state to the operator after an etcd
-    /// restore (rule 13). From now on it rejects every leader epoch up to `stored`, and every epoch in which
-    /// it may have acted. Returns the highest rejected epoch.
+    /// restore (safety rule 13). From now on it rejects every leader epoch up to `stored`, and every epoch in
+    /// which it may have acted. Returns the highest rejected epoch.
     ///
     /// Epochs that the replica has only seen in a message ([`Replica::saw_epoch`]) are not fenced. This
     /// matters if the call is repeated, by a late request or after a restart. By then the operator may have

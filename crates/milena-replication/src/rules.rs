@@ -5,36 +5,36 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rule {
     /// A proposed ISR change whose response was lost stays pending until a later partition epoch is seen
-    /// (rule 1).
+    /// (safety rule 1).
     KeepProposal,
-    /// Requests and responses with a lower leader epoch are rejected (rule 2).
+    /// Requests and responses with a lower leader epoch are rejected (safety rule 2).
     RefuseLower,
-    /// A broker leads only if the ISR names its own log generation (rule 3).
+    /// A broker leads only if the ISR names its own log generation (safety rule 3).
     OwnGeneration,
     /// A follower's fetch offset counts only for the log generation that the follower had when it fetched,
-    /// because a new generation may have lost records (rule 3).
+    /// because a new generation may have lost records (safety rule 3).
     FetchGeneration,
-    /// The high watermark waits for proposed ISR members as well as committed members (rule 4).
+    /// The high watermark waits for proposed ISR members as well as committed members (safety rule 4).
     MaximalIsr,
-    /// The high watermark does not advance while the ISR is below `min.insync.replicas` (rule 4).
+    /// The high watermark does not advance while the ISR is below `min.insync.replicas` (safety rule 4).
     WaitsBelowMin,
-    /// The high watermark does not advance while the ELR has members (rules 4 and 7).
+    /// The high watermark does not advance while the ELR has members (safety rules 4 and 7).
     WaitsForElr,
     /// The latest offset is not reported until the high watermark reaches the leader epoch's start offset
-    /// (rule 4).
+    /// (safety rule 4).
     TellsFromStart,
-    /// A follower joins the ISR only after it reaches the high watermark (rule 5).
+    /// A follower joins the ISR only after it reaches the high watermark (safety rule 5).
     JoinsAtWatermark,
-    /// A follower joins the ISR only after it reaches the leader epoch's start offset (rule 5).
+    /// A follower joins the ISR only after it reaches the leader epoch's start offset (safety rule 5).
     JoinsAtStart,
     /// The high watermark waits for a replica that is leaving the ISR until its removal has succeeded (rule
     /// 5).
     ShrinkSucceeds,
     /// A leader that restarts and resumes in the same leader epoch proposes no ISR changes, and its high
-    /// watermark waits for every replica (rule 10).
+    /// watermark waits for every replica (safety rule 10).
     ResumesWaiting,
     /// A broker that reports its last known state after an etcd restore rejects the reported epochs from then
-    /// on (rule 13).
+    /// on (safety rule 13).
     ReportFreezes,
 }
 

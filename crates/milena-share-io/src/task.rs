@@ -106,7 +106,7 @@ async fn load(queues: &Queues, queue: &Queue) -> Result<(), Refusal> {
     if stored.summary.start_offset == NO_START_OFFSET {
         // Refresh the config first, because the start offset is chosen only once and
         // `share.auto.offset.reset` may just have been set through another broker. If the control plane is
-        // unavailable, the last known config applies (rule 10).
+        // unavailable, the last known config applies (safety rule 10).
         let _ = queues.node.catch_up(Scope::ClusterConfig).await;
     }
     let settings = queues.settings(&queue.key.group_id);

@@ -14,7 +14,7 @@
 //! - File names and formats are Kafka's, so Kafka and its tools can read them.
 //! - A successful append is in the page cache and survives a process crash. Records below the recovery point
 //!   ([`Log::flush`]) also survive a power loss.
-//! - The [`Generation`] changes whenever a directory may have lost acknowledged records (rule 3).
+//! - The [`Generation`] changes whenever a directory may have lost acknowledged records (safety rule 3).
 //! - A failed write or sync is never retried, because the kernel may have dropped the data. The directory
 //!   goes offline instead. An append that fails because the disk is full leaves the log unchanged.
 

@@ -210,7 +210,7 @@ pub fn generate(
     })
 }
 
-/// Returns the names of a generated node's children.
+/// Returns the children of a znode that is derived from the cluster's metadata, such as `/brokers/ids`.
 pub fn children(cluster: &impl Cluster, place: NodeKind<'_>) -> Option<Vec<String>> {
     let numbers = |all: Vec<i32>| all.iter().map(i32::to_string).collect();
     Some(match place {

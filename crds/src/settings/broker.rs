@@ -861,8 +861,8 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "milena.request.progress.ms",
         long(1),
         "30000",
-        "A connection is closed if less than 64 KiB (or the remainder) of a partly received request arrives \
-         within this time, because the request holds memory that others need.",
+        "Time in which a client must send the next 64 KiB of a request that it has begun. Otherwise, the \
+         broker closes the connection, because the request holds memory that others need.",
     ),
     setting(
         "milena.socket.unsent.bytes",

@@ -1,6 +1,7 @@
 //! Marks a dead broker with one annotation on its Lease, so that all partition leaders remove it from their
-//! ISRs (rule 7). The annotation is only a hint, because leaders change the ISR by compare-and-swap. The same
-//! write removes the label `milena.dev/renewal`, because brokers only watch Leases without that label.
+//! ISRs (safety rule 7). The annotation is only a hint, because leaders change the ISR by compare-and-swap.
+//! The same write removes the label `milena.dev/renewal`, because brokers only watch Leases without that
+//! label.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::Api;

@@ -68,7 +68,7 @@ impl Records {
 
     /// Replaces the mirrors' persisted state. Set `confirm` if partitions are about to switch between
     /// mirrored and local. Then, even if the state is unchanged, this verifies that it is still the latest
-    /// version (rule 15).
+    /// version (safety rule 15).
     ///
     /// # Errors
     /// [`Error::Conflict`] if the Secret has changed since it was read.

@@ -49,7 +49,7 @@ pub type Versions = Vec<Option<String>>;
 impl State {
     /// Returns the controller's next writes and the KafkaPartitions versions that they are based on. They are
     /// captured together, because a watch may deliver a newer version before the write, which an old decision
-    /// must not overwrite (rule 1).
+    /// must not overwrite (safety rule 1).
     pub fn plan(&mut self, now: Timestamp) -> (Plan, Versions) {
         let mut plan = self.controller.plan(now);
         for chunk in self.chunks_with_old_metadata() {

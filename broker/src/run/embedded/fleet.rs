@@ -114,7 +114,7 @@ impl Fleet {
     }
 
     /// Runs the in-process partition controller. First collects the replicas' log end offsets that it needs
-    /// to elect a leader for a partition under recovery (rule 8).
+    /// to elect a leader for a partition under recovery (safety rule 8).
     pub fn decide(&self) {
         for (id, asked) in self.embedded.wanted_log_ends() {
             if let Some(running) = self.running.get(&id) {

@@ -1,6 +1,6 @@
 //! Removes the objects of deleted topics from the bucket. A topic counts as deleted only if the control plane
-//! has a record of its deletion (rule 12). One broker copies that record to the bucket, and removes the
-//! objects once no restore point contains the topic (rule 23).
+//! has a record of its deletion (safety rule 12). One broker copies that record to the bucket, and removes
+//! the objects once no restore point contains the topic (safety rule 23).
 
 use std::{collections::HashMap, sync::atomic::Ordering, time::Duration};
 
@@ -60,7 +60,7 @@ async fn delete_unreferenced(node: &Node, storage: &Storage, archive: &Archive) 
     let topics = std::mem::take(&mut *storage.unreferenced_topics.lock());
     for topic_id in topics {
         // Check that the topic is still deleted, because restoring a backup of the custom resources can bring
-        // it back (rule 13).
+        // it back (safety rule 13).
         let image = node.view().image.clone();
         if image.deleted.contains(&topic_id) || !image.known.contains(&topic_id) {
             let objects = archive.delete_topic(topic_id).await?;

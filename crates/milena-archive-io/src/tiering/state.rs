@@ -1,5 +1,6 @@
 //! Records in the control plane, for each partition that this broker leads, whether it has records in the
-//! bucket (its *remote state*, rule 18). Also reports partitions whose records in the bucket are unavailable.
+//! bucket (its *remote state*, safety rule 18). Also reports partitions whose records in the bucket are
+//! unavailable.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! `owner.json`: decides which of several identical copies of a cluster may use a prefix (rule 22).
+//! `owner.json`: decides which of several identical copies of a cluster may use a prefix (safety rule 22).
 //!
 //! A cloned data directory or a restored etcd backup has every identifier that the original has, so no fixed value can tell them
 //! apart. The prefix therefore holds a random token that its owner keeps replacing by compare-and-swap. The owner saves each token

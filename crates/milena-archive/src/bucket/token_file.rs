@@ -1,4 +1,4 @@
-//! The format of the file in which a data directory keeps its ownership tokens (rule 22).
+//! The format of the file in which a data directory keeps its ownership tokens (safety rule 22).
 
 use std::{fs, io, os::unix::fs::MetadataExt as _, path::Path, time::SystemTime};
 

@@ -1,5 +1,5 @@
 //! Takes a consistent cut of a cluster for a restore point: partition end offsets and group offsets that
-//! match each other (rule 23).
+//! match each other (safety rule 23).
 //!
 //! While commits are paused, every transaction has either all of its commit markers or none. Group offsets are read before the
 //! end offsets, so no group is ahead of the records that it consumed or produced. The cut is discarded unless every partition

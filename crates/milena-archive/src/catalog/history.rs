@@ -1,4 +1,5 @@
-//! `restore-points.json` of a partition: which objects hold its records at each restore point (rule 23).
+//! `restore-points.json` of a partition: which objects hold its records at each restore point (safety rule
+//! 23).
 //!
 //! Consecutive restore points share most objects, so each entry applies to a range of sequence numbers. Only the partition's
 //! leader writes the file, by compare-and-swap. It deletes no object that the file names.
@@ -74,8 +75,8 @@ pub(crate) fn is_needed((since, until): (u64, u64), retained: &[u64]) -> bool {
 }
 
 impl History {
-    /// Reads a partition's `restore-points.json`. A partition without the file has an empty history and no
-    /// version.
+    /// Reads a partition's `restore-points.json` and the object's version, for a later conditional write. If the
+    /// object does not exist, returns an empty history and no version.
     ///
     /// # Errors
     /// The bucket does not respond, or the file is damaged.

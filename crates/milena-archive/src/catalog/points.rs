@@ -1,4 +1,4 @@
-//! Adds restore points to the bucket, expires them, and works out what they still need (rule 23).
+//! Adds restore points to the bucket, expires them, and works out what they still need (safety rule 23).
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -223,14 +223,14 @@ impl Archive {
         Ok(self.bucket.folders(layout::TOPICS).await?.iter().filter_map(|name| name.parse().ok()).collect())
     }
 
-    /// Deletes all objects of a topic whose deletion is recorded (rule 12), and returns their number.
+    /// Deletes all objects of a topic whose deletion is recorded (safety rule 12), and returns their number.
     ///
     /// # Errors
     /// A bucket request failed. Some objects may remain.
     pub async fn delete_topic(&self, topic_id: Uuid) -> Result<usize, TierError> {
         let mut found = self.bucket.list(&layout::topic_folder(topic_id)).await?;
         // Confirm ownership of the prefix first, so that a clone or restored backup of this cluster, which
-        // may still have the topic, cannot take the prefix after the deletion (rule 22).
+        // may still have the topic, cannot take the prefix after the deletion (safety rule 22).
         self.bucket.confirm_owner().await?;
         // Delete the manifests first, so that none lists a missing object.
         found.sort_by_key(|entry| entry.name.ends_with(".segment"));
@@ -256,7 +256,7 @@ impl Archive {
         url
     }
 
-    /// Returns a read-only client for another cluster's bucket (rule 21).
+    /// Returns a read-only client for another cluster's bucket (safety rule 21).
     pub(super) fn bucket_at(&self, place: &OriginLocation) -> Result<Bucket, TierError> {
         if let Some((_, bucket)) = self.origins.lock().iter().find(|(url, _)| *url == place.url) {
             return Ok(bucket.clone());

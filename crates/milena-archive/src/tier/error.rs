@@ -10,7 +10,7 @@ pub enum TierError {
     /// A bucket request failed.
     #[error(transparent)]
     Bucket(#[from] BucketError),
-    /// A leader of a higher epoch has written the manifest (rule 16).
+    /// A leader of a higher epoch has written the manifest (safety rule 16).
     #[error("the manifest belongs to leader epoch {0}, which is higher than this broker's")]
     Fenced(i32),
     /// The leadership, the log or the manifest changed during the operation, which must be retried.

@@ -4,7 +4,7 @@
 //! Every manifest change is a compare-and-swap on the version that the keeper last read or wrote. After a
 //! failed change, the keeper rereads the manifest and never lists an object that it uploaded before the
 //! failure. An object that the manifest lists neither before nor after a successful change therefore can
-//! never be listed later, and that change can safely schedule the object for deletion (rule 19).
+//! never be listed later, and that change can safely schedule the object for deletion (safety rule 19).
 
 use std::{
     pin::pin,
@@ -159,13 +159,14 @@ impl Keeper {
         self.held.as_ref().map(|held| held.manifest.clone()).ok_or(TierError::Changed)
     }
 
-    /// Reads the manifest, makes it agree with the log, and fences earlier leaders by writing it (rules 16 and 20).
+    /// Reads the manifest, makes it agree with the log, and fences earlier leaders by writing it (safety
+    /// rules 16 and 20).
     async fn take_over(&mut self, policy: &Policy) -> Result<(), TierError> {
         let (found, version) = self.read_manifest(policy).await?;
         if version.is_some() {
             // Verify that this cluster owns the bucket prefix, and do so after reading the manifest. A clone
             // of this cluster takes ownership of the prefix before it writes a manifest, so this check fails
-            // if the manifest came from a clone (rule 22).
+            // if the manifest came from a clone (safety rule 22).
             let verified = self.log.archive.bucket.verify_owner().await;
             verified.inspect_err(|_| self.serve_shared_history(&found))?;
         }
@@ -255,7 +256,8 @@ impl Keeper {
     }
 
     /// After another cluster has taken ownership of the bucket prefix, lets this fenced cluster keep serving
-    /// the tiered records that both clusters share. `theirs` is the other cluster's manifest (rule 22).
+    /// the tiered records that both clusters share. `theirs` is the other cluster's manifest (safety rule
+    /// 22).
     fn serve_shared_history(&self, theirs: &Manifest) {
         let local_start = self.local.reader().log_start_offset();
         let is_shared = self.log.archive.bucket.fenced().is_some_and(|fenced| fenced.shares_history);
@@ -269,8 +271,8 @@ impl Keeper {
         }
     }
 
-    /// Rejects a manifest that ends before the local log starts. No leader leaves such a gap (rule 18), so the manifest is an
-    /// old copy, and consumers would skip the records in between.
+    /// Rejects a manifest that ends before the local log starts. No leader leaves such a gap (safety rule
+    /// 18), so the manifest is an old copy, and consumers would skip the records in between.
     fn check_is_current(&self, manifest: &Manifest, local_start: i64) -> Result<(), TierError> {
         let Some(RemoteState { data: RemoteData::Present { since }, .. }) = self.local.remote().recorded()
         else {
@@ -297,7 +299,7 @@ impl Keeper {
             && (self.local.reader().log_start_offset() > 0 || policy.log.cleanup_compact)
     }
 
-    /// Checks that a partition for which no manifest was found really has none (rule 20).
+    /// Checks that a partition for which no manifest was found really has none (safety rule 20).
     async fn confirm_no_manifest(&self, policy: &Policy) -> Result<(), TierError> {
         let (remote, local_start) = (self.local.remote(), self.local.reader().log_start_offset());
         if remote.is_present() {
@@ -442,7 +444,7 @@ impl Keeper {
         Ok(())
     }
 
-    /// Deletes the local records that the manifest lists and that exceed local retention (rule 18).
+    /// Deletes the local records that the manifest lists and that exceed local retention (safety rule 18).
     fn drop_local(&self, policy: &Policy) -> Result<(), TierError> {
         let (manifest, reader) = (self.manifest()?, self.local.reader());
         if manifest.end() <= reader.log_start_offset() || self.log.waits_for_restore_point() {
@@ -609,7 +611,7 @@ impl Keeper {
             return Ok(false);
         }
         // Do not delete an object that a restore point needs. It is scheduled for deletion again when the
-        // last restore point that needs it expires (rule 23).
+        // last restore point that needs it expires (safety rule 23).
         let Some(pinned) = self.pinned_objects().await? else { return Ok(false) };
         for id in due.iter().filter(|id| !pinned.contains(id)) {
             let _turn = self.log.archive.manifests.acquire().await;

@@ -1,5 +1,5 @@
-//! Saves one partition for a restore point (rule 23). The partition's leader first notes the end offset,
-//! which is called a *mark*, and then saves the records up to that offset.
+//! Saves one partition for a restore point (safety rule 23). The partition's leader first notes the end
+//! offset, which is called a *mark*, and then saves the records up to that offset.
 //!
 //! The records that the manifest does not have yet are uploaded as *tail* objects. Batches of transactions
 //! that were open at the mark are uploaded without their records, so a restored partition has no open

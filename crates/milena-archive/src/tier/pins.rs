@@ -1,4 +1,4 @@
-//! Keeps a partition's objects for as long as a retained restore point needs them (rule 23).
+//! Keeps a partition's objects for as long as a retained restore point needs them (safety rule 23).
 
 use std::{
     collections::BTreeSet,

@@ -123,7 +123,7 @@ pub(super) fn start_by_retention(manifest: &Manifest, uncopied_bytes: u64, polic
 }
 
 /// Returns the offset below which local records may be deleted. It is never beyond the manifest's end, so
-/// that only uploaded records are deleted (rule 18).
+/// that only uploaded records are deleted (safety rule 18).
 pub(super) fn local_start(
     manifest: &Manifest,
     sealed: &[SealedSegment],
@@ -209,7 +209,8 @@ pub(super) fn segments_to_merge(manifest: &Manifest, policy: &Policy) -> Option<
 
 /// Starts the initial upload of a compacted partition over if an earlier leader did not finish it, by
 /// removing the uploaded segments from the manifest. The whole initial upload must come from one replica,
-/// because replicas may have dropped different tombstones (rule 18). `log` is the new leader's offset range.
+/// because replicas may have dropped different tombstones (safety rule 18). `log` is the new leader's offset
+/// range.
 pub(super) fn restart_baseline(
     manifest: &mut Manifest,
     log: Range<i64>,
@@ -231,7 +232,7 @@ pub(super) fn restart_baseline(
     }
 }
 
-/// The relation between a leader's log and the manifest that it finds (rule 20).
+/// The relation between a leader's log and the manifest that it finds (safety rule 20).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lineage {
     /// The log matches the manifest or continues after it.

@@ -1,5 +1,5 @@
 //! A replica's view of its partition's remote state, which records in the control plane whether the partition
-//! has records in the bucket, and the change that it has proposed as leader (rule 18). No I/O.
+//! has records in the bucket, and the change that it has proposed as leader (safety rule 18). No I/O.
 
 use milena_crds::partition::{RemoteData, RemoteState};
 use milena_storage::{LogConfig, TierConfig};

@@ -1,4 +1,4 @@
-//! Compares a leader's log with the bucket after its cluster has taken the prefix over (rule 22).
+//! Compares a leader's log with the bucket after its cluster has taken the prefix over (safety rule 22).
 //!
 //! Two copies of a cluster count leader epochs independently, so they can write different records at one offset in the same
 //! epoch. Only the batches themselves show where the two separated.

@@ -19,7 +19,7 @@ use uuid::Uuid;
 use super::super::broker_identity::BrokerIdentity;
 
 /// Annotation of a broker's Lease: the tokens that prove the cluster's ownership of its bucket prefix,
-/// separated by spaces (rule 22).
+/// separated by spaces (safety rule 22).
 const OWNER_TOKENS: &str = "milena.dev/owner-tokens";
 /// The Lease duration. A broker that has not renewed for this long is probably dead.
 pub const DURATION: Duration = Duration::from_secs(3);
@@ -66,9 +66,9 @@ pub struct LeaseReport {
     /// Whether this broker can access the object storage bucket: `Ready`, or `Reason: message`. `None` if no
     /// bucket is configured.
     pub object_storage: Option<String>,
-    /// The random tokens with which this broker proves that its cluster owns the bucket prefix (rule 22). If
-    /// the list is empty, the Lease keeps the previous process's tokens, because they may have been lost with
-    /// that process's volume.
+    /// The random tokens with which this broker proves that its cluster owns the bucket prefix (safety rule
+    /// 22). If the list is empty, the Lease keeps the previous process's tokens, because they may have been
+    /// lost with that process's volume.
     pub owner_tokens: Vec<Uuid>,
     /// The number of etcd restores that this broker had detected when it last compared the API server's
     /// partition states with its metadata cache. `None` before the first comparison. After another restore,
@@ -179,7 +179,7 @@ pub fn label_renewal(lease: &mut Lease, before: &Lease, written: &BTreeMap<Strin
     }
 }
 
-/// Returns whether the Lease was released, or the operator has marked its holder as dead (rule 7).
+/// Returns whether the Lease was released, or the operator has marked its holder as dead (safety rule 7).
 pub fn is_holder_gone(lease: &Lease) -> bool {
     is_released(lease) || is_believed_dead(lease)
 }

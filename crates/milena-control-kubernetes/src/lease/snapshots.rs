@@ -1,5 +1,5 @@
 //! Detects that a broker's volume was restored from a snapshot, by comparing what the volume recorded about
-//! the previous broker process with what the Lease says (rule 3).
+//! the previous broker process with what the Lease says (safety rule 3).
 
 use std::{fmt, sync::Arc};
 

@@ -25,7 +25,7 @@ pub const NEARBY_READS: &str = "milena.nearby.reads.version";
 
 /// The feature of a broker that reads its cluster's bucket. Tiered records are removed from local disks only
 /// once every broker has this feature. From level 2 on, the broker takes part in consistent restore points
-/// and keeps their objects (rule 23).
+/// and keeps their objects (safety rule 23).
 pub const OBJECT_STORAGE: &str = "milena.object.storage.version";
 static HAS_OBJECT_STORAGE: AtomicBool = AtomicBool::new(false);
 

@@ -39,13 +39,13 @@ pub struct ClusterImage {
     pub known: HashSet<Uuid>,
     /// Soft-deleted topics. Their data is kept but not served.
     pub away: HashMap<Uuid, Arc<DeletedTopic>>,
-    /// Partitions on hold after an etcd restore, until their newest state is recovered (rule 13). They have
-    /// no state in the image.
+    /// Partitions on hold after an etcd restore, until their newest state is recovered (safety rule 13). They
+    /// have no state in the image.
     pub held: HashSet<PartitionKey>,
     /// Number of partitions for which this broker remembers a newer state than the API server has.
     pub older: usize,
     /// Whether this image comes from the broker's on-disk cache, because the control plane is unreachable
-    /// (rule 10).
+    /// (safety rule 10).
     pub from_memory: bool,
     /// Whether the broker failed to write this metadata image to its on-disk cache.
     pub unkept: bool,

@@ -119,7 +119,7 @@ impl Document<'_> {
     ) -> Result<Vec<Manifest>, ManifestError> {
         let unreadable = |error: serde_yaml::Error| {
             let noticed = error.location().map_or(1, |location| location.line());
-            // The parser reports an error at the end of a line on the following line.
+            // The parser may notice a mistake one line late, so look at the previous line too.
             let mut near = self.text.lines().enumerate().take(noticed).skip(noticed.saturating_sub(2));
             let (line, message) = near
                 .find_map(|(before, line)| Some((before + 1, format!("{}: {error}", syntax_hint(line)?))))

@@ -303,7 +303,7 @@ impl Store {
         self.controller.confirm_alive(word);
     }
 
-    /// Applies leaders' ISR changes, each as a compare-and-swap (rule 1).
+    /// Applies leaders' ISR changes, each as a compare-and-swap (safety rule 1).
     pub fn change_isr(&mut self, changes: &[IsrChange]) -> Vec<Outcome> {
         let states = changes.iter().map(|change| (change.key, &change.change.old, &change.change.new));
         let (writes, done) = self.controller.swap(states);

@@ -1,5 +1,5 @@
 //! Lets a mirror take over ("claim") topics that already exist in this cluster, so that they start following
-//! the source (rule 15).
+//! the source (safety rule 15).
 //!
 //! 1. The operator lists the topics in the mirror plan, its instructions to the brokers. Brokers block writes
 //!    to them.

@@ -1,6 +1,6 @@
 //! Corrects a mirror's persisted cutover state from the states of its partitions. An etcd restore rolls the
-//! persisted state back, whereas partition states are recovered from the brokers (rule 13). The partition
-//! states therefore determine which cluster serves clients (rule 15).
+//! persisted state back, whereas partition states are recovered from the brokers (safety rule 13). The
+//! partition states therefore determine which cluster serves clients (safety rule 15).
 
 use milena_crds::KafkaMirrorSpec;
 use milena_crds::mirror::{MirrorRecord, PartitionSet, Phase, Serving};

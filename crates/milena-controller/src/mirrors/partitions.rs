@@ -20,7 +20,7 @@ pub struct Switch {
     /// The partition.
     pub key: PartitionKey,
     /// The partition epoch that the decision is based on. A later state is left unchanged, because another
-    /// operator may have made a newer decision (rule 15).
+    /// operator may have made a newer decision (safety rule 15).
     pub partition_epoch: i32,
     /// The mirror that the partition should follow, or `None` for a cutover.
     pub mirror: Option<Arc<str>>,

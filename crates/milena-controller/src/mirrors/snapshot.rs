@@ -198,7 +198,7 @@ impl<'a> MirrorSnapshot<'a> {
     }
 
     /// Returns an obstacle if a broker has not applied this mirror plan yet. Every broker counts, because any
-    /// broker may become a leader (rule 15).
+    /// broker may become a leader (safety rule 15).
     pub(super) fn unreported_broker(&self, plan: &MirrorPlan) -> Option<Obstacle> {
         let mut brokers = self.brokers.iter();
         let message = match brokers.find(|(_, report)| !report.is_some_and(|report| is_current(report, plan)))

@@ -1,4 +1,4 @@
-//! Recovery elections after all replicas lost power (rule 8).
+//! Recovery elections after all replicas lost power (safety rule 8).
 
 use milena_crds::partition::{Generation, PartitionState, Report};
 

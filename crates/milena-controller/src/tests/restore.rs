@@ -1,4 +1,4 @@
-//! Recovering partition states after an etcd restore (rule 13).
+//! Recovering partition states after an etcd restore (safety rule 13).
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
 //! Holds back commit markers while a restore point is taken, so that no transaction is committed in only some of its
-//! partitions (rule 23). Aborts continue, because a restore point leaves out open transactions anyway.
+//! partitions (safety rule 23). Aborts continue, because a restore point leaves out open transactions anyway.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The task that lets transactions stay open across a cutover, which is called *carrying* them (rule 15). A
-//! *round* is one cutover attempt.
+//! The task that lets transactions stay open across a cutover, which is called *carrying* them (safety rule
+//! 15). A *round* is one cutover attempt.
 //!
 //! | phase | what it does |
 //! |---|---|

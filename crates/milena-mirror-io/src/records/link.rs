@@ -335,7 +335,7 @@ impl Fetcher {
         }
         // Do not store a transaction marker that arrives during the cutover. The transaction's other
         // partitions may already have been reported ready for cutover without their markers, so this cluster
-        // could give them a different outcome (rule 15).
+        // could give them a different outcome (safety rule 15).
         //
         // The mirror's phase is read under the partition's status lock. A marker that passes this check is
         // therefore included in the source's end offset before the partition can be reported ready.

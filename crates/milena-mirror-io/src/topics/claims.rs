@@ -1,6 +1,6 @@
 //! A broker's part in *claiming* an existing local topic, that is, making it follow the source's topic of the
-//! same name (rule 15). The broker blocks writes to the topics being claimed, and compares the logs that it
-//! leads with the source's.
+//! same name (safety rule 15). The broker blocks writes to the topics being claimed, and compares the logs
+//! that it leads with the source's.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 

@@ -21,7 +21,7 @@ const SILENT_FOLLOWER_WAIT_MS: i64 = 1_000;
 
 /// Time that a leader waits for the operator to remove a dead broker from ISRs before doing so itself.
 /// Waiting saves API server writes, because the operator updates each KafkaPartitions resource once for both
-/// ISR removals and leader elections (rule 7).
+/// ISR removals and leader elections (safety rule 7).
 const OPERATOR_GRACE: Duration = Duration::from_secs(1);
 
 /// Remaining time that a leader waits for the operator to remove a dead broker from ISRs, once all partitions

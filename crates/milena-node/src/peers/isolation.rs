@@ -1,6 +1,6 @@
 //! Handles a leader that none of its followers can reach. Writes to its partitions are blocked, but no
 //! election starts, because the leader still renews its Lease. So the leader asks to give up leadership, as
-//! it does when its disk is full, and a normal election follows (rule 7).
+//! it does when its disk is full, and a normal election follows (safety rule 7).
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! ISR changes: when a leader proposes them and how it handles their outcome (rules 1, 5, 7, 10 and 14).
+//! ISR changes: when a leader proposes them and how it handles their outcome (safety rules 1, 5, 7, 10 and
+//! 14).
 
 use milena_crds::partition::{Member, PartitionState};
 
@@ -28,7 +29,7 @@ pub enum Outcome {
     Unknown,
 }
 
-/// A leader's estimate of another broker's health. It is only a hint and may be wrong (rule 9).
+/// A leader's estimate of another broker's health. It is only a hint and may be wrong (safety rule 9).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PeerHealth {
     /// There is no sign of a failure.
@@ -69,9 +70,10 @@ impl Leader {
     /// The change stays pending until [`Leader::answered`] or [`Leader::committed`] resolves it. Only one
     /// change is pending at a time.
     ///
-    /// A follower is removed if the operator (rule 7) or the leader considers it dead, or if it has lagged
-    /// for more than `max_lag_ms` (`replica.lag.time.max.ms`). If enough replicas remain in sync, a follower
-    /// is removed sooner when it reports that it cannot append, or when it is both silent and lagging.
+    /// A follower is removed if the operator (safety rule 7) or the leader considers it dead, or if it has
+    /// lagged for more than `max_lag_ms` (`replica.lag.time.max.ms`). If enough replicas remain in sync, a
+    /// follower is removed sooner when it reports that it cannot append, or when it is both silent and
+    /// lagging.
     pub fn propose(
         &mut self,
         now_ms: i64,
@@ -120,7 +122,7 @@ impl Leader {
     }
 
     /// Returns the state that completes a reassignment, once all target replicas are in sync in this epoch
-    /// (rule 14).
+    /// (safety rule 14).
     fn complete_reassignment(&self, dead: impl Fn(i32) -> bool) -> Option<PartitionState> {
         let target = self.state.target();
         let here = |member: &&Member| target.contains(&member.broker) && !dead(member.broker);
@@ -200,7 +202,7 @@ impl Leader {
     }
 
     /// Returns the ISR entry to add for a follower, if its log generation is not in the ISR yet and a fetch
-    /// in this epoch has reached the high watermark and the epoch's start offset (rule 5).
+    /// in this epoch has reached the high watermark and the epoch's start offset (safety rule 5).
     pub(super) fn may_join(&self, broker: i32) -> Option<Member> {
         let position = self.follower(broker).filter(|position| position.fresh && !position.stuck)?;
         let reached = self.has_reached(position.log_end);

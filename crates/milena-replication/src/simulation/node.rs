@@ -23,7 +23,7 @@ pub struct Disk {
     pub marker: bool,
     pub logs: Vec<Log>,
     /// The last known state of each partition. `memory_of` is the log generation that the disk had when these
-    /// states were saved (rules 10 and 13).
+    /// states were saved (safety rules 10 and 13).
     pub memory: Vec<Option<PartitionState>>,
     pub memory_of: Generation,
     /// The periodically checkpointed high watermarks.
@@ -55,7 +55,7 @@ pub struct Process {
     pub seen: Option<usize>,
     /// The latest version of the KafkaPartitions object when the process started.
     pub born: usize,
-    /// Whether the process must do an uncached read before it acts on any state (rule 3).
+    /// Whether the process must do an uncached read before it acts on any state (safety rule 3).
     pub needs_read: bool,
     pub draining: bool,
     /// This broker's view of `min.insync.replicas`.
@@ -225,7 +225,7 @@ impl World {
     }
 
     /// Registers in the Lease or renews it. A draining broker shuts down cleanly once it leads no partition
-    /// (rule 11).
+    /// (safety rule 11).
     fn renew(&mut self, broker: usize) {
         if !self.net.reaches_api(broker) || self.rng.percent(40) {
             return;
@@ -310,7 +310,7 @@ impl World {
     }
 
     /// Starts from the last known states while the API server is unreachable, if the log generation is
-    /// unchanged (rule 10).
+    /// unchanged (safety rule 10).
     fn resume(&mut self, broker: usize) {
         let node = &self.nodes[broker];
         let process = node.process.as_ref().unwrap();

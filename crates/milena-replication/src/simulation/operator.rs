@@ -295,7 +295,7 @@ impl World {
     }
 
     /// Returns the log generations that running brokers confirm. The operator needs a confirmation before it
-    /// removes other brokers from an ISR (rule 7).
+    /// removes other brokers from an ISR (safety rule 7).
     fn confirm_live_brokers(&mut self, at: usize) -> BTreeMap<i32, Generation> {
         let id = |broker: usize| i32::try_from(broker).unwrap();
         if self.broken == Some(Broken::LeaderShrinks) {
@@ -306,7 +306,7 @@ impl World {
     }
 
     /// Marks each dead broker's Lease as dead, so that partition leaders remove the broker from their ISRs.
-    /// Skips a Lease that has changed since this operator saw it (rule 7).
+    /// Skips a Lease that has changed since this operator saw it (safety rule 7).
     fn mark_dead_brokers(&mut self, at: usize, brokers: &Brokers) {
         for (id, _) in brokers.iter().filter(|(_, broker)| broker.liveness == Liveness::Dead) {
             let broker = usize::try_from(*id).unwrap();

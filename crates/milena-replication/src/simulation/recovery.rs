@@ -1,4 +1,4 @@
-//! Simulated recovery elections (rule 8), in which operators request log end offsets from brokers.
+//! Simulated recovery elections (safety rule 8), in which operators request log end offsets from brokers.
 
 use milena_crds::partition::{PartitionKey, Report};
 

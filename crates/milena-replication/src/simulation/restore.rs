@@ -1,5 +1,5 @@
-//! Simulated etcd restores (rule 13). An older version of the KafkaPartitions object reappears, brokers
-//! report their last known states, and an operator recovers the latest state.
+//! Simulated etcd restores (safety rule 13). An older version of the KafkaPartitions object reappears,
+//! brokers report their last known states, and an operator recovers the latest state.
 
 use milena_controller::Cluster;
 use milena_crds::partition::{Generation, PartitionKey, PartitionState, RememberedState};
@@ -171,14 +171,14 @@ impl World {
         let key = PartitionKey { topic_id: TOPIC, partition: i32::try_from(partition).unwrap() };
         let known = self.store.version(self.operators[at].known()).states[partition].clone();
         if self.broken == Some(Broken::RestoreMemory) {
-            // Break rule 13 on purpose: ignore the broker's last known partition state and use the state that
-            // etcd has.
+            // Break safety rule 13 on purpose: ignore the broker's last known partition state and use the
+            // state that etcd has.
             recollection.state = Some(known.clone());
         }
         let controller = &mut self.operators[at].controller;
         if self.broken == Some(Broken::RestoreAll) {
-            // Break rule 13 on purpose: assume that the other brokers know no newer partition state, instead
-            // of waiting for their responses.
+            // Break safety rule 13 on purpose: assume that the other brokers know no newer partition state,
+            // instead of waiting for their responses.
             let facts = self.operators[at].facts.clone();
             for (other, lease) in facts.into_iter().filter(|(id, _)| usize::try_from(*id) != Ok(broker)) {
                 let nothing = RememberedState { state: None, refuses: recollection.refuses };

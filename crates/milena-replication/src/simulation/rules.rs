@@ -12,59 +12,61 @@ use crate::rules::Rule;
 pub enum Broken {
     /// A rule that the state machines enforce.
     Machine(Rule),
-    /// Every state change is a compare-and-swap (rule 1).
+    /// Every state change is a compare-and-swap (safety rule 1).
     Swap,
-    /// A new disk gets a log generation that has never been used (rule 3).
+    /// A new disk gets a log generation that has never been used (safety rule 3).
     FreshGeneration,
-    /// The clean shutdown marker is removed before the first append (rule 3).
+    /// The clean shutdown marker is removed before the first append (safety rule 3).
     MarkerConsumed,
     /// A broker that may have lost records reads the partition state from the API server, not from a cache,
-    /// when it starts (rules 3 and 13).
+    /// when it starts (safety rules 3 and 13).
     FreshRead,
-    /// Follower positions from an earlier epoch do not count (rule 4).
+    /// Follower positions from an earlier epoch do not count (safety rule 4).
     ThisEpoch,
-    /// Followers truncate by leader epoch, not to the high watermark (rule 6).
+    /// Followers truncate by leader epoch, not to the high watermark (safety rule 6).
     TruncateEpoch,
-    /// A leader reads the records of a response in the same epoch in which it accepted the fetch (rules 2 and
-    /// 6).
+    /// A leader reads the records of a response in the same epoch in which it accepted the fetch (safety
+    /// rules 2 and 6).
     ReadsInEpoch,
-    /// A truncation is synced before the next fetch (rule 6).
+    /// A truncation is synced before the next fetch (safety rule 6).
     TruncationSynced,
-    /// Only ISR and ELR members are elected (rule 7).
+    /// Only ISR and ELR members are elected (safety rule 7).
     CleanOnly,
     /// An operator removes brokers from an ISR only if the new leader confirms that it is running with its
-    /// log intact (rule 7).
+    /// log intact (safety rule 7).
     LeaderShrinks,
-    /// The ELR is cleared once the ISR is large enough (rule 7).
+    /// The ELR is cleared once the ISR is large enough (safety rule 7).
     ElrCleared,
-    /// ELR entries include the log generation (rule 7).
+    /// ELR entries include the log generation (safety rule 7).
     ElrGeneration,
-    /// If the log generation of every ISR and ELR member has changed, the longest log is elected (rule 8).
+    /// If the log generation of every ISR and ELR member has changed, the longest log is elected (safety rule
+    /// 8).
     Recovery,
-    /// A recovery election waits for every broker that it queries (rule 8).
+    /// A recovery election waits for every broker that it queries (safety rule 8).
     RecoveryWaits,
-    /// A recovery election keeps the other ISR and ELR members as candidates for later elections (rule 8).
+    /// A recovery election keeps the other ISR and ELR members as candidates for later elections (safety rule
+    /// 8).
     RecoveryKeeps,
-    /// A broker saves its last known partition states, so that they survive a restart (rule 13).
+    /// A broker saves its last known partition states, so that they survive a restart (safety rule 13).
     Remember,
-    /// Etcd is restored while all brokers are stopped (rule 13).
+    /// Etcd is restored while all brokers are stopped (safety rule 13).
     RestoreStopped,
-    /// After an etcd restore, no broker acts until the latest partition state is recovered (rule 13).
+    /// After an etcd restore, no broker acts until the latest partition state is recovered (safety rule 13).
     RestoreHolds,
     /// After an etcd restore, the latest partition state that any replica knows replaces the state in etcd
-    /// (rule 13).
+    /// (safety rule 13).
     RestoreMemory,
     /// After an etcd restore, the operator waits for every replica to report its last known partition state
-    /// (rule 13).
+    /// (safety rule 13).
     RestoreAll,
     /// A partition state recovered after an etcd restore has higher epochs than all states that brokers
-    /// reported (rule 13).
+    /// reported (safety rule 13).
     RestoreAbove,
-    /// Old replicas are removed only after all target replicas are in sync (rule 14).
+    /// Old replicas are removed only after all target replicas are in sync (safety rule 14).
     LeavesInSync,
-    /// Removing a replica raises the leader epoch (rule 14).
+    /// Removing a replica raises the leader epoch (safety rule 14).
     LeavesInNewEpoch,
-    /// The leader completes a reassignment, not the operator (rules 7 and 14).
+    /// The leader completes a reassignment, not the operator (safety rules 7 and 14).
     LeaderEndsMoves,
 }
 

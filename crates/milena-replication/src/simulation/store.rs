@@ -43,7 +43,7 @@ pub struct Store {
     versions: Vec<Rc<Version>>,
     /// All versions of each broker's Lease.
     pub leases: Vec<Vec<Lease>>,
-    /// Whether writes are compare-and-swap (rule 1).
+    /// Whether writes are compare-and-swap (safety rule 1).
     swaps: bool,
     /// The oldest version of the KafkaPartitions object that a list can return. An etcd restore restarts the
     /// API server, which clears its caches.

@@ -1,4 +1,5 @@
-//! The log generation (rule 3), which changes whenever a data directory may have lost acknowledged records.
+//! The log generation (safety rule 3), which changes whenever a data directory may have lost acknowledged
+//! records.
 
 use std::{collections::BTreeSet, fmt, os::unix::fs::MetadataExt as _, path::Path};
 

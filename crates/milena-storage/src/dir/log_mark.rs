@@ -1,5 +1,6 @@
-//! The `log-mark` file, which reveals that a data directory was restored from a volume snapshot (rule 3). It
-//! holds a counter that increases while records are written, plus the file's own inode number and mount ID.
+//! The `log-mark` file, which reveals that a data directory was restored from a volume snapshot (safety rule
+//! 3). It holds a counter that increases while records are written, plus the file's own inode number and
+//! mount ID.
 //!
 //! The broker publishes each counter value in its Lease after writing it to disk. A directory with a lower
 //! value than the Lease was therefore restored.

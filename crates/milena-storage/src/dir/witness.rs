@@ -1,5 +1,5 @@
 //! The witness: a file in shared memory that records each log's end offset before an append is acknowledged
-//! (rule 3).
+//! (safety rule 3).
 //!
 //! A volume that was rolled back to a snapshot looks like the volume of a killed process. The witness is
 //! outside the volume and survives a process crash, so the next startup can tell the two apart. The witness

@@ -1,5 +1,5 @@
-//! Tests that only one copy of a cluster owns a prefix (rule 22), in single cases and in a seeded simulation
-//! of clones, kills, failing disks and lost responses.
+//! Tests that only one copy of a cluster owns a prefix (safety rule 22), in single cases and in a seeded
+//! simulation of clones, kills, failing disks and lost responses.
 
 use std::sync::Arc;
 

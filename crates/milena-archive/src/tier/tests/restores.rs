@@ -1,7 +1,7 @@
-//! Simulates restore points under load (rule 23). Three exactly-once pipelines read one topic and write three
-//! others, while leaders and coordinators move, the bucket fails, logs are compacted, and records and topics
-//! are deleted. These events also happen between the steps of taking a restore point. The simulation also
-//! restores from the retained restore points.
+//! Simulates restore points under load (safety rule 23). Three exactly-once pipelines read one topic and
+//! write three others, while leaders and coordinators move, the bucket fails, logs are compacted, and records
+//! and topics are deleted. These events also happen between the steps of taking a restore point. The
+//! simulation also restores from the retained restore points.
 //!
 //! The logs, the tiered storage tasks and the restore point protocol are the real code; the coordinators are
 //! a model. `MILENA_SEEDS=17..18` repeats a run.

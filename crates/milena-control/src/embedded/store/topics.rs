@@ -120,7 +120,7 @@ impl Store {
         Ok(self.forget(&name)?)
     }
 
-    /// Deletes the topic with this id, but keeps it restorable (rule 12).
+    /// Deletes the topic with this id, but keeps it restorable (safety rule 12).
     pub fn soft_delete(&mut self, id: Uuid) -> Result<(), Refusal> {
         let Some(name) = self.object_name_of(id) else { return Ok(()) };
         self.remove(&name)?;

@@ -106,7 +106,7 @@ impl Fixture {
 
     /// Advances one minute and responds to the usage requests. Moves start but do not complete.
     pub fn ask(&mut self) {
-        // Respond to the poll that started when the last moves completed.
+        // The controller asks the brokers for their load as soon as moves complete. Respond to that first.
         self.answer_questions();
         self.world.now += SignedDuration::from_mins(1);
         self.world.settle();

@@ -1,6 +1,6 @@
 //! A randomized test with two operators that pause and restart, delayed mirror plans, elections, and frequent
 //! changes of `spec.serving`. No partition may switch while one cluster has a record that the other lacks
-//! (rule 15).
+//! (safety rule 15).
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -18,7 +18,7 @@ use uuid::Uuid;
 use super::{Ledger, PARTITIONS};
 
 /// The resources at an earlier time. Partition states are not included, because the newest ones are recovered
-/// from the brokers (rule 13).
+/// from the brokers (safety rule 13).
 pub struct Backup {
     topics: BTreeMap<String, KafkaTopic>,
     mirrors: BTreeMap<String, Arc<KafkaMirror>>,

@@ -17,8 +17,8 @@ use uuid::Uuid;
 const LARGE: usize = 300_000;
 /// Number of warm-up requests, which grow the broker's socket buffer to several megabytes.
 const BEFORE: usize = 100;
-/// Maximum number of requests, from all clients, that the broker may handle until the other clients have been
-/// served. Without fair scheduling, all of the busy client's queued requests (about 12) would come first.
+/// The other clients must be served within this many requests, counted over all clients. Without fair
+/// scheduling, the broker would first handle all of the busy client's queued requests (about 12).
 const SOON: i64 = 8;
 
 fn signal(broker: &Process, signal: &str) {

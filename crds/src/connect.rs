@@ -1,5 +1,5 @@
 //! The KafkaConnect resource: Apache Kafka Connect workers. The fields follow Strimzi's.
-// Clippy mistakes printer columns of the same type for duplicated attributes.
+// This lint is allowed because Clippy mistakes printer columns of the same type for duplicated attributes.
 #![allow(clippy::duplicated_attributes)]
 
 use std::borrow::Cow;

@@ -19,13 +19,13 @@ const MAX_TEXT: usize = 256 * 1024;
 /// `spec.replicas` changes, the list becomes obsolete and the new value applies to all partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OwnReplicas {
-    /// The value of `spec.replicas` for which the annotation was written.
+    /// The topic's `spec.replicas` at the time that `partitions` was written to the KafkaTopic's annotation.
     pub asked: i32,
     /// The partitions whose replica count differs from the topic's `spec.replicas`.
     pub partitions: BTreeSet<i32>,
 }
 
-/// The error for an invalid list of partitions with a custom replica count.
+/// The error for text that cannot be parsed as [`OwnReplicas`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "expected REPLICAS=PARTITION,PARTITION,... (the topic's spec.replicas, then the partitions that have a \

@@ -334,8 +334,9 @@ impl KafkaUser {
     pub fn user_name(&self) -> String {
         let asked = self.requested_name();
         match self.established_name() {
-            // Keep the existing name, unless it is a default name (`alice` or `CN=alice`) and `spec.userName`
-            // is unset. A default name changes with the authentication type.
+            // Keep the user's existing name. The exception is a default name (`alice` or `CN=alice`) while
+            // `spec.userName` is unset, because the default depends on the authentication type, which may
+            // change.
             Some(kept)
                 if self.spec.user_name.is_some() || !self.default_names().iter().any(|own| own == kept) =>
             {
@@ -369,8 +370,8 @@ impl KafkaUser {
         status.and_then(|status| status.username.as_deref())
     }
 
-    /// Returns a message about spec changes that cannot be applied to the existing user, or `None` if there
-    /// are none.
+    /// Returns a message if `spec.cluster` or `spec.userName` was changed, because neither change can be
+    /// applied to an existing user.
     #[must_use]
     pub fn unapplied_spec(&self) -> Option<String> {
         let mut all = Vec::new();

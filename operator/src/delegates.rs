@@ -112,8 +112,8 @@ pub struct DelegateRecord {
     /// KafkaUser that it represents.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delegate_uid: Option<String>,
-    /// The last spec that the delegate had in common with the KafkaTopic that it represents. It is the base
-    /// of a three-way merge.
+    /// The spec that the delegate and the KafkaTopic that it represents had when they were last synchronized.
+    /// Comparing both with it shows which of them has changed a field since (a three-way merge).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub agreed: Option<KafkaTopicSpec>,
     /// Whether the user was issued a certificate, which cannot be revoked.
@@ -122,7 +122,7 @@ pub struct DelegateRecord {
 }
 
 impl DelegateRecord {
-    /// Returns the annotation content for the future delegate of a KafkaTopic or KafkaUser in another
+    /// Returns the initial record for a new delegate of `original`, a KafkaTopic or KafkaUser in another
     /// namespace.
     pub fn of(original: &impl Resource) -> Self {
         Self { of: name_of(original), uid: original.uid().unwrap_or_default(), ..Self::default() }
@@ -148,8 +148,8 @@ impl<K: Kind> Delegate<K> {
         let mut record: DelegateRecord =
             text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
         if record.of != of {
-            // The delegate was handed over to another KafkaTopic or KafkaUser, so what it recorded about the
-            // previous one no longer applies.
+            // The delegate now represents another KafkaTopic or KafkaUser, so the record in its annotation is
+            // obsolete.
             record = DelegateRecord { has_certificate: record.has_certificate, ..DelegateRecord::default() };
         }
         Some(Arc::new(Self { object: object.clone(), of, record }))
@@ -157,14 +157,15 @@ impl<K: Kind> Delegate<K> {
 
     /// Returns whether this delegate must be deleted with its original, the KafkaTopic or KafkaUser that it
     /// represents. If true, a missing original counts as deleted, even if no operator saw the deletion.
-    /// Returns false for a delegate that was restored from a backup and has a new UID, because its original
-    /// may not be restored yet.
+    ///
+    /// Returns false for a delegate that was restored from a backup, which gives it a new UID. Its original
+    /// may be missing only because it has not been restored yet.
     pub fn is_bound(&self) -> bool {
         self.record.delegate_uid.is_some() && self.record.delegate_uid == self.object.uid()
     }
 
-    /// Returns the delegate's record without `delegate_uid`. Once that record is written, deleting the
-    /// KafkaTopic or KafkaUser in the application's namespace no longer deletes the delegate.
+    /// Returns the content for the delegate's annotation, with `delegate_uid` cleared. Once that is written,
+    /// deleting the KafkaTopic or KafkaUser in the application's namespace no longer deletes the delegate.
     pub fn unbound(&self) -> DelegateRecord {
         DelegateRecord { delegate_uid: None, ..self.record.clone() }
     }

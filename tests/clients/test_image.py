@@ -229,7 +229,7 @@ def test_authentication_and_acls(container):
     writes_and_reads(port, **as_alice)
     assert kafka.stop() == 0 and "se=cret" not in kafka.log()
 
-    # This start lacks the argument that configured alice, so she can no longer authenticate.
+    # Restart without the JAAS config argument that defined the user alice, so she can no longer authenticate.
     kafka.start().wait_for(STARTED)
     kafka.put("/tmp/alice", f'{settings}{PLAIN_MODULE} username="alice" password="a";')
     refused = kafka.exec(f"kafka-topics --bootstrap-server localhost:{port} --command-config /tmp/alice --list")
@@ -318,7 +318,8 @@ def test_brokers_join_through_a_controller_and_keep_their_data_in_any_start_orde
     for topic, value in [("greetings", "hello\n"), ("copied", "on both\n")]:
         assert kcat(own[3], "-C", "-t", topic, "-c", "1").stdout == value
 
-    # Re-create the container that stores both brokers' data, this time without that data.
+    # The `host` container stores the data of both brokers. Replace it with an empty container: the other
+    # broker must exit.
     assert host.stop() == 0
     broker(5, *own[:2]).start()
     assert guest.process.wait(wait.PATIENCE) != 0 and "does not have this broker's previous data" in guest.log()

@@ -205,7 +205,8 @@ def test_missed_tombstones_block_the_cutover_across_restarts(start_broker):
         here.restart()
         is_blocked(here, "TombstonesMissed")
         assert b"deleted" in keys(Admin(here.bootstrap))
-        # While the mirror excludes the topic, deleting it here leaves the source's topic intact.
+        # Exclude the topic from the mirror before deleting the local copy, so that the source's topic is not
+        # deleted too.
         here.apply(topics=["!state"], serving="Source")
         here.is_ready()
         Admin(here.bootstrap).call("delete_topic", topic="state")

@@ -327,8 +327,8 @@ def test_records_written_during_a_claim_are_kept(own_broker, admin_of, brokers):
         records = here.data_dir / "__cluster_metadata-1/mirrors/all.yaml"
         claiming = re.compile(r'round"?: ?[1-9]')
         here.apply(topics=["*"])
-        # The mirror takes over (claims) the existing local topics. Write to one topic before that, to most of
-        # them during it, and to the last one after it.
+        # The mirror takes over (claims) the existing local topics. Write to the first topic before the
+        # takeover, to the last topic after it, and to all others while it is in progress.
         for name in names:
             if name == names[1]:
                 wait.until(lambda: claiming.search(records.read_text()), "the claim", every=0.001)

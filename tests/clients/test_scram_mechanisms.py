@@ -27,7 +27,7 @@ def array(*items):
 
 
 def ask_flexible(address, api, body):
-    """Returns the response after its header's tagged fields and the throttle time."""
+    """Sends version 0 of a flexible API, and returns the response body from after the throttle time."""
     with wire.Connection(address) as connection:
         return connection.ask(api, 0, b"\0" + body + b"\0")[5:]
 

@@ -114,7 +114,8 @@ def test_a_node_stopped_and_started_again(demo, operator, writes):
     number = node.removeprefix("node-")
     machine.tool("stop-node", number)
     if node not in busy:
-        # The operator is still running and sees the broker's Lease expire.
+        # The stopped node runs neither the operator leader nor DNS, so the operator sees the broker's Lease
+        # expire.
         until("partitions are offline", lambda: demo.get("kc", "demo")["status"]["offlinePartitions"] > 0)
         assert demo.ready("kafkacluster", "demo")["status"] == "False"
     machine.tool("start-node", number)

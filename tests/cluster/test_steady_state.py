@@ -68,8 +68,8 @@ def test_no_writes_and_no_reconciles(demo, operator):
 
     def is_quiet():
         before = counts()
-        # If the operator's metrics change during the wait, the cluster is not idle, even if the counts match
-        # afterward. The metrics can return to their old values if another operator replica led briefly.
+        # Watch the operator's metrics during the whole wait, because comparing them only afterward could miss
+        # activity. They can return to their old values if another operator replica led briefly.
         are_renewed = await_renewals(demo, lambda: not work(operator).items() <= before.items())
         after = counts()
         print("not quiet:", {name: (before.get(name), value) for name, value in after.items() if before.get(name) != value})

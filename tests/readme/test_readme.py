@@ -282,7 +282,10 @@ def is_chart_values(text):
 
 
 def chart_values_error(values):
-    """Renders the chart. NetworkPolicies contain the values verbatim, so the API server validates them too."""
+    """Returns the error from rendering the chart with `values`, or an empty string.
+
+    The chart copies values into NetworkPolicies unchecked, so those are also validated by the API server.
+    """
     has_policies = "networkPolicy" in TOP_LEVEL_KEY.findall(values)
     command = ["helm", "template", CHART, "--values=-", *["--show-only=templates/networkpolicy.yaml"] * has_policies]
     rendered = subprocess.run(command, input=values, capture_output=True, text=True, check=False)
@@ -293,10 +296,11 @@ def chart_values_error(values):
 
 def api_server_error(resources):
     """Validates resources with a server-side dry run."""
-    # A dry run needs the resources' namespaces to exist.
+    # Move all resources to `default`, because a dry run needs their namespaces to exist.
     resources = re.sub(r"^(  namespace:|metadata: \{.*\bnamespace:) [\w\"-]+", r"\1 default", resources, flags=re.MULTILINE)
     command = ["kubectl", "create", "--dry-run=server", "--validate=strict", "--filename=-"]
     result = subprocess.run(command, input=resources, capture_output=True, text=True, check=False)
-    # The API server detects a name conflict only after the resource has passed validation.
+    # Ignore AlreadyExists errors, because the API server reports them only for a resource that has passed
+    # validation.
     errors = [line for line in result.stderr.splitlines() if "(AlreadyExists)" not in line and not line.startswith("Warning:")]
     return "\n".join(errors) if result.returncode else ""

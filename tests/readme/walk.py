@@ -51,8 +51,8 @@ class Output:
 class Walk:
     """Runs a sequence of the manual's code blocks in `folder`.
 
-    `python_prefix` is a command that runs Python blocks elsewhere, such as in a pod's network. A consumer is ready when it
-    fetches from `brokers` brokers.
+    `python_prefix` is a command that runs Python blocks elsewhere, such as in a pod's network. `brokers` is the number of
+    brokers that a consumer must fetch from before it counts as ready.
     """
 
     def __init__(self, folder, python_prefix=(), brokers=1):

@@ -152,9 +152,9 @@ async fn add_to_one(
     if ClientState::Producers.is_full() && !partitions.iter().all(admits) {
         return answer(&transaction.topics, |_, _| Error::CoordinatorNotAvailable.code());
     }
-    // Only a broker's request means that the producer bumps its epoch in every transaction (KIP-890). A
-    // producer that sends AddPartitionsToTxn itself keeps its epoch, even if it uses the version meant for
-    // brokers.
+    // If a broker sent this request, it adds the partitions on behalf of a producer that bumps its epoch in
+    // every transaction (KIP-890). A producer that sends AddPartitionsToTxn itself keeps its epoch, even if
+    // it uses the request version meant for brokers.
     let is_implicit = call.head.api_version >= BATCHED && call.peer().is_broker();
     let generation = if is_implicit { Generation::EpochPerTransaction } else { Generation::First };
     let code = add(call, coordinators, mirrors, Add { id, producer, partitions, generation }, None).await;

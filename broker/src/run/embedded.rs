@@ -153,9 +153,10 @@ pub async fn serve(
         listening = served.start(&embedded)?;
     }
     // Bind the control socket before serving clients, so that a broker can be stopped as soon as it is
-    // reachable. Commands that arrive earlier wait.
+    // reachable. Commands that arrive during startup wait until it is complete.
     let mut orders = control::orders(main_path);
-    // Bind before serving clients, so that metrics are available as soon as a broker is.
+    // Bind the HTTP port before serving clients, so that metrics are available as soon as a broker is
+    // reachable.
     let http = listen_console(&cli).await?;
     let page = http.as_ref().map(Listener::address);
     let for_zookeeper = listen_zookeeper(&cli).await?;
@@ -283,8 +284,8 @@ fn open_cluster(data_dir: &Path, first: &LogDir) -> Result<Embedded, String> {
     Embedded::open(files, id).map_err(|error| error.to_string())
 }
 
-/// Returns the broker count from `--brokers`, else from the KafkaCluster, else `named`, which is the number
-/// of IDs listed in `--config node.id`.
+/// Returns the number of brokers to run. `--brokers` takes precedence, then the KafkaCluster's
+/// `spec.brokers`, then `named`, which is the number of IDs listed in `--config node.id`.
 fn number_of_brokers(cli: &Cli, embedded: &Embedded, named: Option<i32>) -> Result<i32, String> {
     let wanted = embedded.cluster().spec.brokers;
     match cli.brokers.map(i32::from) {
@@ -353,9 +354,10 @@ async fn start_all(
         let id = dir.node_id();
         let InternalPort { identity, listener: internal, endpoint } = InternalPort::open(alone).await?;
         let info = broker_info(cli, number, lowest, endpoint);
-        // A broker that shut down cleanly may keep its leader epochs in two cases. If it is the only broker,
-        // no other broker has led or followed meanwhile. If it shares its directory with Apache Kafka, Kafka
-        // continues with higher epochs.
+        // A restarted broker normally gets new leader epochs. After a clean shutdown, it may keep them in two
+        // cases:
+        // - It is the only broker, so no other broker has led or followed meanwhile.
+        // - It shares its directory with Apache Kafka, and Kafka continues with higher epochs anyway.
         let in_order = dirs.opened().iter().all(|dir| dir.open_mode() == OpenMode::Clean);
         // A broker on a copy of another broker's data directory gets new leader epochs, so that the records
         // that it uploads to the bucket can be told from the original's (safety rule 20).

@@ -106,8 +106,9 @@ fn more_connections_of_one_address_than_allowed_are_refused() {
 /// Starts a broker limited to 5 connections and checks that the limit is enforced.
 fn too_many(limit: &str) {
     let mut broker = Process::start(&["--config", limit]);
-    // The test harness connected once to see whether the broker had started. Connections are accepted in
-    // order, so after this request that connection has been accepted and cannot be counted later.
+    // The test harness opened a connection to see whether the broker had started. It must not count toward
+    // the limit later. The broker accepts connections in order, so once it has served this request, it has
+    // also accepted the harness's connection.
     still_serves(&mut broker);
     until("no connection is open", || broker.metric("milena_connections") == 0);
     let held: Vec<_> = (0..5).map(|_| broker.connect()).collect();

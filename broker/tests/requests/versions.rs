@@ -109,7 +109,8 @@ fn data_apis_respond_in_every_version() {
     }
 }
 
-/// Kafka 3 Java clients fail on a supported feature whose minimum level is 0.
+/// ApiVersions before version 4 omits supported features whose minimum level is 0, because Kafka 3 Java
+/// clients fail on them.
 #[test]
 fn supported_features_require_api_versions_4() {
     let broker = Process::start(&[]);

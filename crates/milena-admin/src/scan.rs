@@ -180,7 +180,8 @@ fn take(
         };
         let what = || format!("partition {} of topic {topic}", span.partition);
         if data.error_code == ResponseError::OffsetOutOfRange.code() {
-            // The offset was deleted in the meantime, or is past the end.
+            // If the requested offset was deleted in the meantime, continue at the log start offset.
+            // Otherwise it is past the end of the log, so nothing is left to read.
             span.from = if data.log_start_offset > span.from { data.log_start_offset } else { span.to };
             moved = true;
             continue;

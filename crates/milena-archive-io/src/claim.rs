@@ -49,8 +49,8 @@ const RACE_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
     .with_jitter()
     .with_max_times(7);
 /// Delay between a change in the control plane and the next check of who owns the bucket prefix. A broker
-/// writes a new ownership token to its Lease first, so an immediate check would still find the old token in
-/// the bucket.
+/// writes a new ownership token to its Lease before it writes the token to the bucket. A check right after
+/// the Lease changed would therefore still find the old token in the bucket.
 const CHANGE_DELAY: Duration = Duration::from_millis(500);
 
 impl Storage {
@@ -146,10 +146,10 @@ pub(super) async fn acquire_claim(storage: &Storage, node: &Node) -> Result<Clai
                             .await
                             .inspect_err(|error| storage.gate.set(Err(error.clone())))?;
                     }
-                    // An administrator deletes `cluster.json` to let a fenced cluster take over the bucket
-                    // prefix. A new incarnation ID in that file completes the takeover, because it
-                    // invalidates the previous owner's token in `owner.json`. So keep the old ID only if this
-                    // cluster still owns the prefix.
+                    // `cluster.json` is missing and must be written again. An administrator may have deleted
+                    // it to let this cluster, which was fenced, take over the bucket prefix. The takeover
+                    // needs a new incarnation ID in the file, which invalidates the previous owner's token in
+                    // `owner.json`. So keep the old ID only if this cluster still owns the prefix.
                     let is_owner =
                         storage.was_open.load(Ordering::Relaxed) && storage.ownership.fenced().is_none();
                     let incarnation = if is_owner { known.incarnation } else { own.incarnation };
@@ -179,8 +179,9 @@ pub(super) async fn acquire_claim(storage: &Storage, node: &Node) -> Result<Clai
     Ok(claim)
 }
 
-/// Refuses a prefix that this cluster has claimed before and that is now empty. Segments uploaded to the mount point of a missing
-/// volume would disappear when the volume is mounted.
+/// Fails if a bucket prefix that this cluster has claimed before is now empty. The prefix may be the mount
+/// point of a volume that is not mounted, and segments uploaded there would disappear when the volume is
+/// mounted.
 async fn check_not_empty(bucket: &Bucket) -> Result<(), BucketError> {
     if !bucket.folders("").await?.is_empty() || !bucket.list("").await?.is_empty() {
         return Ok(());
@@ -237,8 +238,9 @@ async fn plan_restore(storage: &Storage, node: &Node) -> Result<Option<RestorePl
 
 /// Returns whether the ISR of any of the topic's partitions lists this broker with its current disk.
 ///
-/// If so, and the disk has no logs, the topic has never been used. This happens when the topic was just
-/// created from a KafkaTopic that a deleted cluster of the same name left behind.
+/// An ISR member has all committed records. So if this returns true and the disk has no logs, the topic has
+/// never been used. This happens when the topic was just created from a KafkaTopic that a deleted cluster of
+/// the same name left behind.
 fn is_in_any_isr(topic: &Topic, me: Member) -> bool {
     topic.partitions.iter().flatten().any(|state| state.isr.contains(&me))
 }
@@ -302,9 +304,9 @@ async fn renew_until_denied(
             renew_at = now + RENEW_INTERVAL;
         }
         let check = async {
-            // If the KafkaCluster or a KafkaPartitions resource was re-created, add its new UID to
-            // `cluster.json` at once. The other resources may be re-created next, and then no listed UID
-            // would identify this cluster.
+            // `cluster.json` identifies its owner by the UIDs of the KafkaCluster and of a KafkaPartitions
+            // resource. If one of them was re-created, add its new UID to the file at once. Otherwise, if the
+            // other were re-created next, no listed UID would identify this cluster.
             if now >= settle_at
                 || storage.claimant.as_ref().is_some_and(|claimant| claimant.has_unlisted_uids())
             {

@@ -55,19 +55,20 @@ pub(super) async fn fetch_all(broker: &Services) -> Result<BTreeMap<String, Grou
     }
     let of_broker = |(id, samples): (i32, Vec<String>)| async move {
         let offsets = async {
-            // Fetch the offsets of a sample group per `__consumer_offsets` partition first. ListGroups
-            // silently omits partitions that the broker has not started loading, but OffsetFetch fails for
-            // them.
+            // Check that the broker has loaded all of its `__consumer_offsets` partitions, by sending
+            // OffsetFetch for one made-up group per partition. OffsetFetch fails for a partition that the
+            // broker has not started loading, whereas ListGroups silently omits its groups.
             fetch(broker, id, &samples).await?;
             let groups = list(broker, id).await?;
-            // Check again with OffsetFetch that the broker still serves each of its `__consumer_offsets`
-            // partitions. ListGroups also silently omits partitions that moved to another broker meanwhile.
+            // Repeat the check, because ListGroups also silently omits the groups of partitions that moved to
+            // another broker in the meantime.
             fetch(broker, id, &samples).await?;
             fetch(broker, id, &groups).await
         };
         offsets.await.map_err(|error| format!("failed to read group offsets from broker {id}: {error}"))
     };
-    // Query the coordinators concurrently, because transaction commits are paused meanwhile.
+    // Query the coordinators concurrently to finish quickly, because a consistent restore point pauses
+    // transaction commits while the offsets are read.
     let requests: Vec<_> = coordinators.into_iter().map(of_broker).collect();
     let mut all: BTreeMap<_, _> = try_join_all(requests).await?.into_iter().flatten().collect();
     all.retain(|_, offsets: &mut GroupOffsets| !offsets.is_empty());

@@ -29,9 +29,9 @@ pub struct Manifest {
     /// Number of times that the manifest was written. It makes the content of each write unique, because
     /// buckets derive an object's version from its content.
     pub sequence: u64,
-    /// Version of the control plane's record of whether the partition has records in the bucket (its *remote
-    /// state*), at the time that this manifest was written. The value is 0 if the control plane had no such
-    /// record, or if an earlier release wrote the manifest.
+    /// Version of the partition's `RemoteState` when this manifest was written. The control plane stores that
+    /// state, which says whether the partition has records in the bucket. The value is 0 if no state was
+    /// stored, or if an earlier Milena release wrote the manifest.
     #[serde(default)]
     pub remote_version: u32,
     /// When a cluster takes over a bucket prefix from another cluster, each partition leader must verify that
@@ -178,8 +178,9 @@ impl Manifest {
         self.segments.last().map_or(self.start, |last| last.end)
     }
 
-    /// Returns whether the first upload of a compacted partition is incomplete. The bucket may then hold a
-    /// deleted value whose tombstone exists only on the uploading replica.
+    /// Returns whether the initial upload of a compacted partition has begun but not reached `baseline_end`.
+    /// The bucket may then have the value of a deleted key, while the tombstone that deletes it is only on
+    /// the disk of the uploading replica.
     pub(crate) fn has_partial_baseline(&self) -> bool {
         !self.segments.is_empty() && self.baseline_end.is_some_and(|end| self.end() < end)
     }
@@ -217,7 +218,8 @@ impl Manifest {
         self.epochs.get(later).map(|(_, start)| (floor, self.start.max(*start)))
     }
 
-    /// Returns all objects that the manifest lists, including retired ones.
+    /// Returns all objects that the manifest lists: its current segments, and the removed segments that wait
+    /// for deletion.
     pub fn known_objects(&self) -> std::collections::HashSet<ObjectId> {
         let retired = self.retired.iter().map(|(id, _)| *id);
         self.segments.iter().map(|segment| segment.id).chain(retired).collect()
@@ -278,8 +280,9 @@ impl Manifest {
         self.segments.retain(|segment| !goes(segment));
     }
 
-    /// Returns the first manifest of a restored or copied partition. It refers to the records below `end` in
-    /// `theirs`, another cluster's manifest at `place`.
+    /// Returns the initial manifest of a partition that is restored or copied from another cluster. `theirs`
+    /// is that cluster's manifest, and `place` is its location. The new manifest points to that cluster's
+    /// segments for the records below `end`.
     pub fn borrowed(theirs: &Manifest, place: &OriginLocation, end: i64) -> Manifest {
         let end = end.clamp(0, theirs.end().max(0));
         let mut manifest = Manifest::empty(theirs.start.min(end));

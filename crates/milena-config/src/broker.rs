@@ -113,8 +113,8 @@ broker_config! {
     follower_rate: i64 = "follower.replication.throttled.rate";
     /// Maximum rate of replica moves between log directories, in bytes per second.
     directories_rate: i64 = "replica.alter.log.dirs.io.max.bytes.per.second";
-    /// Maximum rate of sending to replicas that copy a whole log, after a reassignment or from an empty disk,
-    /// in bytes per second.
+    /// Maximum rate, in bytes per second, at which a leader sends records to followers that copy a whole log.
+    /// A follower does that after a reassignment, or when it starts with an empty disk.
     reassignment_rate: i64 = "milena.reassignment.max.bytes.per.second";
     /// Maximum rate of uploads to the bucket, in bytes per second.
     remote_copy_rate: i64 = "remote.log.manager.copy.max.bytes.per.second";
@@ -276,7 +276,8 @@ mod tests {
     fn every_key_is_defined_and_has_a_default() {
         for name in BrokerConfig::NAMES {
             let setting = milena_crds::settings::broker_setting(name);
-            // This config has no default, because it is derived from the listeners if unset.
+            // `security.inter.broker.protocol` has no default, because it is derived from the listeners if
+            // unset.
             let has_default = *name != "security.inter.broker.protocol";
             assert_eq!(setting.map(|setting| setting.default.is_some()), Some(has_default), "{name}");
         }

@@ -97,8 +97,8 @@ impl CatchUp {
     async fn wait_for_topic_config(&self, name: &str) -> Result<(), Refusal> {
         let claimant = || self.index.read().claims(name).map(str::to_owned);
         let before = claimant();
-        // Catch up with the KafkaTopic before the partitions. If the KafkaTopic was re-created,
-        // `wait_for_topics` then also waits for the new topic's partitions.
+        // Wait for the current KafkaTopic first, and only then for the partitions. In this order, the wait
+        // also covers the new topic's partitions if the KafkaTopic was re-created.
         if let Some(object) = before.clone() {
             self.reach(Read::Topic(object)).await?;
         }
@@ -117,8 +117,8 @@ impl CatchUp {
         let version = response.await.map_err(|_| stopping())?.map_err(|cause| unavailable(&cause))?;
         let mut applied = self.applied.clone();
         applied.wait_for(|applied| applied.of(&read) >= version).await.map_err(|_| stopping())?;
-        // A metadata image from the on-disk cache is replaced only after every watch has completed its
-        // initial list, so wait for that replacement too.
+        // The broker may still be using the metadata image from its on-disk cache, which it replaces only
+        // after every watch has completed its initial list. Wait until that has happened too.
         self.images.clone().wait_for(|image| !image.from_memory).await.map(drop).map_err(|_| stopping())
     }
 }

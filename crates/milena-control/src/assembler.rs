@@ -40,9 +40,9 @@ pub struct Assembler {
     objects: HashMap<String, PartitionsEntry>,
     /// ID of the etcd restore that an administrator has declared on the KafkaCluster, if any.
     declared: Option<String>,
-    /// Zone config of the KafkaCluster. `node_ranges` has the address ranges that the operator read from
-    /// nodes.
+    /// Zone config of the KafkaCluster.
     zones: Zones,
+    /// Each zone's IP address ranges, which the operator read from the Kubernetes nodes.
     node_ranges: RangesByZone,
 }
 
@@ -78,8 +78,9 @@ impl Assembler {
         self.image.cluster_id = id;
     }
 
-    /// Sets the ID of the etcd restore that is declared on the KafkaCluster. Partitions are on hold, with no
-    /// visible state, until their KafkaPartitions object acknowledges the restore.
+    /// Sets the ID of the etcd restore that an administrator has declared on the KafkaCluster. The image
+    /// hides the partition states of each KafkaPartitions object until the operator has written the same ID
+    /// to that object, because the states may be outdated.
     pub fn set_declared(&mut self, declared: Option<String>) {
         if self.declared == declared {
             return;
@@ -173,7 +174,8 @@ impl Assembler {
         self.rebuild(id);
     }
 
-    /// Removes a KafkaTopic. Its data stays until the deletion is recorded (safety rule 12).
+    /// Removes a KafkaTopic from the image. The topic's data stays until the operator records the deletion in
+    /// the KafkaPartitions (safety rule 12).
     pub fn remove_topic(&mut self, topic: &KafkaTopic) {
         if let Some(id) = topic.topic_id() {
             self.forget_topic(id);
@@ -299,8 +301,8 @@ impl Assembler {
             return;
         };
         let count = states.keys().next_back().map_or(0, |last| last + 1);
-        // A topic that clients already see stays visible while partitions are being added. Internal topics
-        // never get more partitions.
+        // Hide a topic that has fewer than `min_partitions`, unless clients already see it and partitions are
+        // being added. That exception does not apply to internal topics, which never get more partitions.
         let may_grow = self.image.names.contains_key(&id) && !is_internal(&named.name);
         if count < named.min_partitions && !may_grow {
             self.image.remove_topic(id);
@@ -315,8 +317,8 @@ impl Assembler {
                 .range(key(0)..=key(i32::MAX))
                 .map(|(key, state)| (key.partition, *state))
                 .collect(),
-            // A topic whose KafkaTopic has lost its mirror annotation still belongs to the mirror until the
-            // cutover.
+            // If the KafkaTopic has lost its mirror annotation, take the mirror's name from the partition
+            // states, because the topic belongs to the mirror until the cutover.
             mirror: named.mirror.clone().or_else(|| states.values().find_map(|state| state.mirror.clone())),
             origin: named.origin.clone(),
             id,

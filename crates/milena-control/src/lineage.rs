@@ -27,8 +27,9 @@ impl Lineage {
         self.owner_tokens.values().any(|tokens| tokens.contains(&token))
     }
 
-    /// Returns the uids of the KafkaCluster and of its first KafkaPartitions, which survives re-creation of
-    /// the KafkaCluster. Returns `None` until the KafkaCluster has been received.
+    /// Returns the uids of the KafkaCluster and of its first KafkaPartitions object. The second uid still
+    /// identifies the cluster after the KafkaCluster is re-created. Returns `None` until the KafkaCluster has
+    /// been received.
     #[must_use]
     pub fn uids(&self) -> Option<Vec<String>> {
         Some([self.cluster.as_ref()?].into_iter().chain(self.partitions.values().next()).cloned().collect())

@@ -1,9 +1,9 @@
-//! Drives KafkaMirrors: builds the mirror plans that tell brokers what to mirror, and runs the rounds
-//! (attempts) of a cutover or failback (safety rule 15).
+//! Drives KafkaMirrors. Builds the plans that tell brokers what to mirror, and runs cutovers and failbacks
+//! (safety rule 15). Each attempt at a cutover or failback is called a *round*.
 //!
 //! [`Mirrors::step`] takes the KafkaMirrors, their persisted state ([`MirrorRecords`]) and the brokers'
-//! reports. The caller writes the returned records by compare-and-swap, and may act on the rest of the result
-//! only if that write succeeds.
+//! progress reports. It returns the new state, which the caller writes by compare-and-swap. The caller may
+//! act on the rest of the result only if that write succeeds.
 
 mod admission;
 mod blockers;
@@ -34,7 +34,7 @@ pub use partitions::Switch;
 pub use source::{SecretData, client_properties, refuse_files};
 pub use status::{is_status_due, new_troubles};
 
-/// Interval between broker polls while no cutover or failback is in progress.
+/// Interval between requests for the brokers' mirror reports while no cutover or failback is in progress.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A KafkaMirror with its resolved client configuration.
@@ -77,8 +77,8 @@ pub struct MirrorStep {
     /// The state of all mirrors, which the caller must persist.
     pub records: MirrorRecords,
     /// The partitions that must start or stop following their source cluster. Pass them to
-    /// [`Controller::permit_switches`] only after `records` has been stored, or has been read again after
-    /// this step and found unchanged.
+    /// [`Controller::permit_switches`] only once the mirror state in `records` is known to be stored: either
+    /// it was written, or a read after this step found it unchanged.
     pub switches: Vec<Switch>,
     /// The status of each KafkaMirror, by name.
     pub statuses: BTreeMap<String, KafkaMirrorStatus>,
@@ -195,8 +195,8 @@ impl Mirrors {
     }
 }
 
-/// Cleans up after a deleted KafkaMirror. A cutover that was already decided is completed; no other partition
-/// stops following the source.
+/// Cleans up after a deleted KafkaMirror. If its cutover was already decided, the cutover is completed.
+/// Otherwise its partitions stay marked as mirrored, and so keep rejecting writes.
 fn end_deleted(record: &MirrorRecord, snapshot: &MirrorSnapshot<'_>, step: &mut MirrorStep) {
     let name = &record.plan.name;
     let following = snapshot.following().count();

@@ -36,7 +36,8 @@ const EPOCHS_SINCE_BACKUP: i32 = 10_000;
 /// adopt that topic's logs.
 pub(crate) const ADOPTED: &str = "adopted";
 
-/// Partitions that are on hold until their latest state is recovered, by KafkaPartitions object.
+/// Partitions that are on hold (not served) until their latest state is recovered. The outer key is the
+/// number of their KafkaPartitions object.
 pub(crate) type Restores = BTreeMap<u32, BTreeMap<PartitionKey, Restore>>;
 
 /// A partition that is on hold until its latest state is recovered, with the states that brokers have
@@ -46,13 +47,13 @@ pub(crate) struct Restore {
     /// Leader epoch and partition epoch of the stored state.
     stored: (i32, i32),
     heard: BTreeMap<i32, (Generation, RememberedState)>,
-    /// Brokers that have not reported their last known state yet.
+    /// Brokers that have not yet reported the last state that they know of this partition.
     missing: BTreeSet<i32>,
     /// Whether the KafkaPartitions object was re-created from a backup of Kubernetes resources. That backup
     /// may be older or newer than the data on the brokers' volumes.
     is_copy: bool,
-    /// Amount by which the recovered leader epoch must exceed the stored epoch, to skip epochs that may have
-    /// been used although no broker remembers them.
+    /// Amount by which the recovered leader epoch must exceed the stored epoch. This skips the epochs that
+    /// leaders may have used after the backup was taken, but that no broker remembers.
     skipped_epochs: i32,
 }
 
@@ -84,12 +85,14 @@ impl Restore {
     fn newest<'a>(&'a self, stored: &'a PartitionState) -> &'a PartitionState {
         let remembered = self.heard.values().filter_map(|(_, heard)| heard.state.as_ref());
         let newest = remembered.max_by_key(|state| state.epochs());
-        // The stored state normally wins over an older state from a broker. The exception is when the
-        // KafkaPartitions object was restored from a backup that is newer than the snapshots of the brokers'
-        // volumes. The brokers' older state is then right, because it names the replicas that have the
-        // records. Because the volumes were restored, all those replicas have new log generations. The
-        // replica with the longest log is therefore elected, and the possible data loss is reported (safety
-        // rule 8).
+        // The stored state normally wins over an older state from a broker. The exception is when both the
+        // KafkaPartitions object and the brokers' volumes were restored, and the volume snapshots are the
+        // older of the two. The brokers' state is then right, because it names the replicas that have the
+        // records.
+        //
+        // All of those replicas count as having possibly lost records, because restoring a volume changes its
+        // log generation. The replica with the longest log is therefore elected, and the possible data loss
+        // is reported (safety rule 8).
         let is_of_volumes = |newest| self.is_copy && self.has_lost_logs(stored) && self.has_lost_logs(newest);
         newest.filter(|newest| !stored.is_successor_of(newest) || is_of_volumes(newest)).unwrap_or(stored)
     }
@@ -123,10 +126,11 @@ impl Restore {
 }
 
 impl Controller {
-    /// Puts partitions on hold whose stored state may be outdated, and recovers their latest states.
+    /// Stops partitions from being served (puts them on hold) if their stored state may be outdated, and
+    /// recovers their latest states from the brokers.
     ///
-    /// Returns the partitions that elections must skip, or `None` if all elections in the object must wait
-    /// for a broker's last known state.
+    /// Returns the partitions that leader elections must skip. Returns `None` if all elections in this
+    /// KafkaPartitions object must wait until a broker has reported the last state that it knows.
     pub(crate) fn hold_restored(
         &mut self,
         chunk: u32,
@@ -151,8 +155,9 @@ impl Controller {
         for name in object.not_settled(declared.as_deref()) {
             let Some((key, state)) = parse(object, name) else { continue };
             held.partitions.insert(key);
-            // Ask brokers for their last known state only after the restore is recorded in the
-            // KafkaPartitions object, because they respond only once they see that the partition is on hold.
+            // Ask brokers for their last known partition state only after the etcd restore is recorded in the
+            // KafkaPartitions object. A broker responds only once it sees there that the partition is on
+            // hold.
             let next = (is_noted || declared.is_none()).then(|| {
                 let known = before.remove(&key).filter(|restore| restore.stored == state.epochs());
                 let mut restore = known.unwrap_or_else(|| Restore::new(&state));
@@ -326,8 +331,9 @@ impl Controller {
         chunks.objects().values().all(done).then(|| declared.text.clone())
     }
 
-    /// Cancels the deletion of the topics in a KafkaPartitions object that was re-created from a backup.
-    /// Their KafkaTopics were seen being deleted, but are about to be restored from the same backup.
+    /// Cancels the pending deletion of every topic in `copy`, a KafkaPartitions object that was re-created
+    /// from a backup. The controller may have seen the topics' KafkaTopics being deleted, but the same backup
+    /// is about to restore them too.
     pub fn forget_deletions(&mut self, copy: &KafkaPartitionsSpec) {
         for key in copy.partitions.keys().filter_map(|key| key.parse::<PartitionKey>().ok()) {
             self.pending_deletions.remove(&key.topic_id);

@@ -25,24 +25,27 @@ pub use crate::deprecated::coordinators::*;
 pub enum Stage {
     /// Requests are proxied to the source.
     Following,
-    /// Requests are proxied, except those that may end a transaction.
+    /// First phase of a cutover. Requests that may end a transaction wait, and all others are proxied to the
+    /// source.
     Draining,
-    /// Requests wait. Responses to requests that were already proxied are still applied.
+    /// Second phase of a cutover. All new requests wait. The source's responses to requests that were already
+    /// proxied are still applied.
     Holding,
-    /// Requests wait, because the mirror's phase says that the source serves clients, but no partition
-    /// follows the source.
+    /// Requests wait, because it is unclear whether the cutover has happened: the mirror's phase says that it
+    /// has not, but no partition copies from the source anymore.
     Unsure,
     /// Requests are handled locally.
     Here,
-    /// A failback is in progress. Requests wait, except those that end a transaction.
+    /// A failback is in progress. Requests that end a transaction are handled, and all others wait.
     Returning,
 }
 
 impl Stage {
     /// Returns how group and transaction requests are handled in a mirror phase. `is_cut` is true if the
-    /// partitions look cut over: the mirror has partitions, and none of them copies from the source. Both
-    /// inputs are needed, because the phase and the partition states reach a broker separately, and either
-    /// may be stale.
+    /// partition states indicate a completed cutover: the mirror has partitions, and none of them copies from
+    /// the source.
+    ///
+    /// Both inputs are needed, because they reach a broker separately and either may be stale.
     pub fn of(phase: Phase, is_cut: bool) -> Stage {
         match phase {
             Phase::Here => Stage::Here,
@@ -81,9 +84,9 @@ pub enum ProducerAction {
     Keep,
     /// Use the source's producer id and epoch.
     Adopt,
-    /// Assign an unused producer id to the transactional id. That fences all of its current producers. Unlike
-    /// an epoch bump, it also ensures that no partition log has a higher epoch that would fence the next
-    /// producer.
+    /// Assign an unused producer id to the transactional id, which fences all of its current producers. An
+    /// epoch bump would not be enough: a partition log could have a higher epoch for the old producer id,
+    /// which would fence the next producer too.
     Release,
 }
 

@@ -127,8 +127,8 @@ impl FrameReader {
                 let length = usize::try_from(i32::from_be_bytes(*length)).unwrap_or(0);
                 (length + 4).saturating_sub(self.buffer.len()).max(1)
             }
-            // Keep the first read small, because the memory budget does not count it while the request waits
-            // for its reservation.
+            // The request's length is not known yet, and memory is short. Read only a little, because these
+            // bytes are not counted in the memory budget while the request waits for its reservation.
             None if limits.is_short_of_request_memory() => FIRST_READ,
             None => (self.last + LENGTH_BYTES).next_multiple_of(FIRST_READ).min(LARGEST_FIRST_READ),
         }
@@ -164,8 +164,8 @@ impl FrameReader {
         Err(io::Error::new(io::ErrorKind::TimedOut, message))
     }
 
-    /// Reads the available bytes, or returns `None` if there are none. After a short read, the socket is not
-    /// read again until more data arrives.
+    /// Reads the available bytes, or returns `None` if there are none. If a read returns fewer bytes than
+    /// requested, the socket is not read again until more data arrives.
     async fn fill(&mut self, connection: &mut Connection, wanted: usize) -> Option<io::Result<usize>> {
         let trusted = MAX_PREALLOCATION.saturating_sub(self.buffer.len());
         self.buffer.reserve(if trusted > 0 { wanted.min(trusted) } else { wanted });

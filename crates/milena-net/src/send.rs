@@ -47,7 +47,8 @@ fn send_file(stream: &TcpStream, range: &FileRange) -> io::Result<usize> {
     let sent = if is_resident(range, len) {
         send()?
     } else {
-        // This will wait for the disk, so let the runtime move other connections off this thread.
+        // The range is not in the page cache, so sending it blocks on the disk. Let the runtime move other
+        // connections off this thread.
         block_in_place(|| {
             read_ahead(range.file(), range.position(), len);
             send()

@@ -373,8 +373,8 @@ pub fn is_tls(bytes: &[u8]) -> bool {
 }
 
 impl End {
-    /// Returns the result of a read after the stream has ended: 0 bytes after a normal close, or else an
-    /// error.
+    /// Returns what a read yields once the stream has ended: `Ok(0)` after a normal close, and an error
+    /// otherwise.
     fn result(&self) -> io::Result<usize> {
         match self {
             End::Closed => Ok(0),

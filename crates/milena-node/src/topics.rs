@@ -53,8 +53,8 @@ pub fn check_new(node: &Node, asked: TopicRequest) -> Result<NewTopic, Refusal> 
         None => (asked.partitions.unwrap_or(config.num_partitions), asked.replicas),
     };
     check_partitions(partitions)?;
-    // If neither the request nor the config sets a replication factor, skip its check: the control plane then
-    // waits until enough brokers exist.
+    // Check the replication factor only if the request or the broker config sets it. Otherwise the control
+    // plane waits until there are enough brokers for the default.
     let is_set = config.values.all().contains_key("default.replication.factor");
     if let Some(replicas) = replicas.or(is_set.then_some(config.default_replication_factor)) {
         check_replicas(&view, replicas)?;
@@ -187,8 +187,8 @@ fn check_replicas(view: &View, replicas: i16) -> Result<(), Refusal> {
 pub async fn create(node: &Node, topic: NewTopic, wait: Duration) -> Result<Arc<Topic>, Refusal> {
     node.control.create_topic(topic.clone()).await?;
     let ready = |view: &View| {
-        // Find the new topic by name, not by id. A topic that adopts logs already on disk has the id of those
-        // logs instead of the id of its KafkaTopic.
+        // Find the new topic by name, because its id cannot be predicted. A topic that adopts logs already on
+        // disk gets the id of those logs instead of the id of its KafkaTopic.
         let is_it = |found: &&Arc<Topic>| topic.earlier.as_ref().is_none_or(|earlier| earlier.id == found.id);
         let topic = view.image.topic(&topic.name).filter(is_it)?;
         let has_leader = |index| topic.partition(index).is_some_and(|state| state.leader.is_some());
@@ -272,9 +272,9 @@ pub async fn ensure(node: &Node, name: &str) -> Result<Arc<Topic>, Refusal> {
     }
 }
 
-/// Caps the replication factor of an automatically created topic at the desired number of brokers, because no
-/// user can choose a lower factor. While the cluster is starting, the result may exceed the number of
-/// registered brokers, and the client retries.
+/// Caps the replication factor of an automatically created topic at the cluster's desired number of brokers.
+/// Creation would otherwise fail, and the client has no way to ask for a lower factor. While the cluster is
+/// starting, the result may still exceed the number of registered brokers, and the client retries.
 fn cap_replication_factor(view: &View, replicas: i16) -> i16 {
     let brokers = match view.image.settings.brokers {
         0 => i32::try_from(view.image.brokers.len()).unwrap_or(i32::MAX),

@@ -25,8 +25,8 @@ export const group = {
   load: ({ path }, signal) => get("group", { group: path[1] }, signal),
 
   render(told, { query }, session) {
-    // Show a partition's next unconsumed record if there is a known reason why it is waiting. If the group
-    // has no members, always show it, because that is the only time the user can skip it.
+    // Show a partition's next unconsumed record if it is known why the group has not consumed it. If the
+    // group has no members, always show the record, because the user can skip records only then.
     const held = told.progress.filter(({ waiting }) => waiting && (waiting.reason || !told.members.length));
     held.sort(({ waiting: one }, { waiting: other }) => other.standsStill - one.standsStill || other.behindMs - one.behindMs);
     return [

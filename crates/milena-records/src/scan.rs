@@ -160,7 +160,8 @@ impl BatchHeader {
     }
 }
 
-/// A reader that continues from one piece of decompressed data to the next.
+/// A reader of a batch's records. The decompressor yields the data in pieces, and a read continues across
+/// their boundaries.
 pub(crate) struct Input<'a> {
     pieces: Decompressor<'a>,
     /// Position in the current piece of decompressed data.

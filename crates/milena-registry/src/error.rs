@@ -35,8 +35,9 @@ impl Error {
     pub(crate) const VERSION_NOT_SOFT_DELETED: u32 = 40407;
     pub(crate) const NO_CONFIG: u32 = 40408;
     pub(crate) const NO_MODE: u32 = 40409;
-    /// The schema is incompatible with an earlier version. Recent Confluent releases use a five-digit code
-    /// here, which clients such as franz-go do not recognize.
+    /// The schema is incompatible with an earlier version. Recent Confluent releases return a five-digit code
+    /// for this error, but Milena returns 409 because clients such as franz-go do not recognize the longer
+    /// code.
     pub(crate) const INCOMPATIBLE: u32 = 409;
     pub(crate) const INVALID_SCHEMA: u32 = 42201;
     pub(crate) const INVALID_VERSION: u32 = 42202;

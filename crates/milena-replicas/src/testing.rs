@@ -43,7 +43,8 @@ pub fn one_record() -> bytes::Bytes {
     builder.build().unwrap()
 }
 
-/// Returns a leader in epoch 5 that is the only in-sync replica. Its log has one record from epoch 2.
+/// Returns a replica that leads in epoch 5 and is the only ISR member. Its log has one record from epoch 2.
+/// `led_before` is the leader epoch in which the broker led before it restarted.
 pub fn leads(led_before: i32) -> Partition {
     let dir = tempfile::tempdir().unwrap();
     let config = Arc::new(TopicConfig::resolve(&BrokerConfig::new(Values::default()), &Default::default()));

@@ -22,9 +22,11 @@ use super::{
 /// Delay before an offset lookup is retried. A new leader needs about this long to establish its high
 /// watermark.
 const OFFSET_RETRY_DELAY: Duration = Duration::from_millis(50);
-/// How long a share partition with an empty log stays loaded after its last session has ended. Its start
-/// offset is stored only once the log has a record, so unloading loses that offset. A group that starts at
-/// the latest offset would then miss the records that arrive while the partition moves between members.
+/// How long a share partition with an empty log stays loaded after its last session has ended.
+///
+/// The start offset is stored only once the log has a record, so unloading earlier loses it. A group that
+/// starts at the latest offset would then choose its start offset anew, and miss the records that arrived
+/// while the partition was moving between members.
 const EMPTY_LOG_LINGER: Duration = Duration::from_secs(300);
 
 /// Serves a share partition until no session is left, another broker leads, or the group's offsets are reset.

@@ -70,9 +70,9 @@ pub struct Log {
 
 impl Drop for Log {
     fn drop(&mut self) {
-        // Remove this log's entry from the witness, the shared-memory file of end offsets that reveals a
-        // rolled-back volume. This cannot wait until `shared` is dropped, because readers may keep `shared`
-        // alive after a new log has taken the same name.
+        // Remove this log's entry from the witness file, which keeps the logs' end offsets in shared memory
+        // to detect a volume that was rolled back. Do it now and not when `shared` is dropped, because
+        // readers may keep `shared` alive until after a new log has taken the same name.
         if let Some(dir) = self.shared.parent_dir() {
             dir.release_witness();
         }

@@ -101,7 +101,7 @@ pub fn sync_reports_write_errors(_: &File) -> bool {
     false
 }
 
-/// Returns 0, because a subvolume cannot be distinguished from its snapshots.
+/// Returns 0, because there is no portable way to tell a Btrfs subvolume or ZFS dataset from its snapshots.
 pub fn subvolume_id(_: &File) -> u64 {
     0
 }
@@ -238,7 +238,7 @@ impl Thread {
         Thread
     }
 
-    /// Returns `true`, because the state cannot be queried and the thread is assumed to be blocked.
+    /// Always reports the thread as blocked, because there is no portable way to query a thread's state.
     pub fn is_waiting(&self) -> bool {
         true
     }

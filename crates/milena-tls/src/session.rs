@@ -161,8 +161,9 @@ impl Session {
         self.send_message(held, Outgoing::CloseNotify, outgoing)
     }
 
-    /// Encrypts `what` into `outgoing`. `held` is the received input that is not consumed yet. Nothing new is
-    /// read from it, but rustls expects to find any partially received message there.
+    /// Encrypts `what` into `outgoing`. `held` is the received input that is not consumed yet. It must be
+    /// passed when sending too, because rustls expects to find any partially received message in it. Nothing
+    /// new is read from it.
     fn send_message(
         &mut self,
         held: &mut [u8],
@@ -234,7 +235,7 @@ fn handle<Data>(
         ConnectionState::BlockedHandshake => Ok(Next::Waiting(State::Handshake)),
         ConnectionState::PeerClosed => Ok(Next::PeerClosed),
         ConnectionState::Closed => Ok(Next::Waiting(State::Closed)),
-        // The remaining state is early data, which is never enabled.
+        // The only other state delivers TLS 1.3 early data (0-RTT), which is never enabled.
         _ => Err(Error::General("unexpected TLS connection state".to_owned())),
     });
     (discard, next)

@@ -29,12 +29,13 @@ pub const UPGRADED: &str = "Upgraded";
 /// Polling interval outside the maintenance windows.
 const WINDOW_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
-/// State that is kept between reconciles. After an operator restart, the timeout for the first broker starts
-/// over.
+/// Upgrade state that is kept in memory between reconciles. An operator restart loses it, which restarts the
+/// timeout for the first upgraded broker to get in sync.
 #[derive(Default)]
 pub struct UpgradeState {
     slot: Option<UpgradeSlot>,
-    /// Since when a broker with the new image has been out of sync.
+    /// When the operator started waiting for a broker with the new image to get in sync. `None` if it is not
+    /// waiting.
     waits_since: Option<Instant>,
 }
 
@@ -49,7 +50,8 @@ pub struct Outcome {
     pub next_check: Option<Duration>,
 }
 
-/// Chooses the broker image for the pod templates, and records it with the pods' config and templates.
+/// Advances the upgrade: chooses the broker image that the pod templates must use now, and stores it in
+/// `cluster.record`.
 pub async fn step(
     context: &Context,
     observed: &Observed,
@@ -109,8 +111,8 @@ fn count_brokers(cluster: &ResolvedCluster, pods: &[Pod], image: &str) -> Broker
         cluster.pools.wanted.iter().flat_map(|pool| pool.ids.clone().map(|id| names::pod(&pool.set, id)))
     {
         let pod = pods.iter().find(|pod| pod.name_any() == name);
-        // Count a missing pod as upgraded, because it will be created with the new image unless admission
-        // rejects it.
+        // Count a missing pod as upgraded, because it will be created with the new image unless an admission
+        // controller rejects the pod.
         let has_it =
             pod.is_none_or(|pod| pod.annotations().get(build::IMAGE).is_some_and(|has| has == image));
         brokers.wanted += 1;

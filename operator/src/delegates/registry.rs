@@ -18,7 +18,8 @@ pub struct KindCache<K> {
     pub originals: BTreeMap<ObjectName, Arc<K>>,
     /// The objects that represent the originals in the cluster's namespace, by name.
     pub delegates: BTreeMap<String, Arc<Delegate<K>>>,
-    /// The highest resourceVersion of a delegate that the watch has delivered.
+    /// The highest resourceVersion among the watch events for `delegates`. A write response that is not newer
+    /// is ignored.
     watched: u64,
 }
 
@@ -109,9 +110,9 @@ pub struct DelegateRegistry {
 }
 
 impl DelegateRegistry {
-    /// Updates the caches with a watch event for a KafkaTopic or KafkaUser. Returns None if the object is in
-    /// a different namespace than its cluster. Otherwise returns the event, which the caller must also apply
-    /// to the cluster's state.
+    /// Updates the caches with a watch event for a KafkaTopic or KafkaUser. If the object is in its cluster's
+    /// namespace, returns the event, because the caller must also apply it to the cluster's state. Returns
+    /// None for an object in another namespace.
     pub fn record_change<K: Kind>(&self, change: Change<K>) -> Option<Change<K>> {
         let (name, cluster) = match &change {
             Change::Applied(object) | Change::Found(object) | Change::Deleted(object) => {

@@ -1,9 +1,10 @@
 //! Maintains the membership object, which has the keys by which brokers and the operator authenticate each
 //! other; see [`Members`].
 //!
-//! Brokers register their own keys. Brokers of earlier releases do not, so the operator registers them. It
-//! trusts the process that listens at the address of the broker's pod, not what the broker's Lease claims.
-//! Registration runs in the background, and leader elections never wait for it.
+//! Brokers register their own keys. Brokers of earlier releases do not, so the operator registers their keys
+//! for them. It gets each key from the process that listens at the address of the broker's pod, and does not
+//! trust what the broker's Lease claims. Registration runs in the background, and leader elections never wait
+//! for it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -107,8 +108,8 @@ async fn verify(context: &Context, unverified: &UnverifiedBroker) -> Option<(i32
                 key.inspect_err(|error| tracing::debug!(broker, %error, "cannot verify a broker's key"));
             Some(Endpoint { port: at.port(), key: key.ok()? })
         }
-        // Brokers of Milena's first release have no internal port, so they are registered without a port and
-        // key.
+        // Brokers of Milena's first release do not listen on the internal port, so a refused connection is
+        // expected. Register them without a port and key.
         ProbeOutcome::Refused if port.is_none() => None,
         ProbeOutcome::Refused | ProbeOutcome::Unreachable => return None,
     };

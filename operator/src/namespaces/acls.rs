@@ -9,8 +9,10 @@ use milena_crds::{KafkaClusterSpec, KafkaUserSpec};
 /// Maximum number of dropped ACL rules listed in a message.
 const MAX_LISTED_RULES: usize = 5;
 /// Maximum size in bytes of the ACL rules of a delegate, the copy of a KafkaUser that the operator keeps in
-/// the cluster's namespace. A rule that matches many topics expands to one rule per topic, and a delegate
-/// that is too large to write would keep its old ACLs.
+/// the cluster's namespace.
+///
+/// The rules can grow large, because a rule that matches many topics expands to one rule per topic. Without a
+/// limit, the delegate could become too large to write, and its old ACLs would stay in effect.
 const MAX_BYTES: usize = 400_000;
 
 /// Restricts a user's ACLs to the namespace's own resources. `topics` has the Kafka names of its topics.
@@ -61,7 +63,7 @@ pub fn restrict(
             withheld.join(", ")
         ));
     }
-    // Drop the user's quotas if the KafkaCluster sets quotas, because they would override the cluster's.
+    // If the KafkaCluster sets quotas, drop the user's quotas, which would otherwise override them.
     if cluster.quotas.is_some() && (spec.quotas.is_some() || !spec.quotas_by_client.is_empty()) {
         spec.quotas = None;
         spec.quotas_by_client.clear();

@@ -316,7 +316,8 @@ async fn choose_password(
         }));
     }
     if found.is_none() && user.status.as_ref().is_some_and(|status| status.secret.is_some()) {
-        // Deleting the Secret requests a new password, unless it was deleted with its KafkaUser.
+        // The Secret existed and was deleted, which is how a user asks for a new password. First check that
+        // it was not deleted along with its KafkaUser.
         let users: Api<KafkaUser> = Api::namespaced(context.client.clone(), &namespace);
         let now = with_timeout(users.get_metadata(&own)).await?;
         if now.uid() != user.uid() || now.metadata.deletion_timestamp.is_some() {

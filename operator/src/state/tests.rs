@@ -93,7 +93,8 @@ fn write_uses_the_version_that_the_plan_saw() {
     clusters.topic(Change::Deleted(topic("sample", 2)));
     let handle = known(&clusters).unwrap();
     let (plan, versions) = handle.state().plan("2026-01-01T00:00:00Z".parse().unwrap());
-    // The watch delivers the leader's ISR change before the operator writes its planned partition changes.
+    // The operator has planned a write based on version 7. Before it writes, the watch delivers version 9, in
+    // which the partition leader changed the ISR.
     clusters.chunk(Change::Applied(chunk(9, "0.9f2c41d7-0")));
     assert_eq!(plan.chunks.len(), 1);
     assert_eq!(versions, [Some("7".to_owned())], "a write over version 9 would revert the change");
@@ -132,8 +133,8 @@ fn topic_deleted_with_its_cluster_keeps_data_for_restore() {
             clusters.cluster(Change::Deleted(cluster()));
             clusters.topic(Change::Deleted(topic("sample", 2)));
         } else {
-            // A namespace's objects are deleted in any order, and partitions are restored before their
-            // topics.
+            // Simulate deleting the namespace, which deletes its objects in any order, and then restoring it
+            // from a backup. The KafkaPartitions come back before their KafkaTopic.
             clusters.topic(Change::Deleted(topic("sample", 2)));
             clusters.cluster(Change::Deleted(cluster()));
             clusters.chunk(Change::Deleted(chunk(4)));
@@ -154,7 +155,9 @@ fn at<K: Resource + Clone>(object: &K, version: u32) -> K {
     later
 }
 
-/// Delivers a response at version 5 after various watch events for an object that started at version 1.
+/// Checks that the API server's late response to a write does not override newer watch events. The object
+/// starts at resourceVersion 1, various watch events follow, and then the response arrives with
+/// resourceVersion 5.
 fn assert_watch_wins_over_response<K: Resource + Clone>(
     mut first: K,
     show: fn(&Clusters, Change<K>),

@@ -85,7 +85,7 @@ class Member:
             self.error = "%s: %s" % (type(error).__name__, error)
 
     def run(self, task):
-        """Runs task(consumer) between two polls and returns its result; None closes the consumer."""
+        """Runs task(consumer) between two polls and returns its result. If `task` is None, closes the consumer."""
         done = queue.Queue()
         self._tasks.put((task, done))
         kind, value = done.get(timeout=PATIENCE)

@@ -50,7 +50,7 @@ def libs(release=RELEASE):
 
 
 def release_env(release):
-    """Returns the environment that selects a release. 1.1.0 is selected by a subcommand instead."""
+    """Returns the environment for running a Kafka release's tools. Kafka 1.1.0 is selected by a subcommand instead."""
     return {**os.environ, "KAFKA_RELEASE": USUAL if release == "1.1.0" else release}
 
 

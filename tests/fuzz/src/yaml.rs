@@ -1,4 +1,5 @@
-//! Fuzz target for the memory check that runs before any YAML is deserialized.
+//! Fuzz target for `milena_yaml::check`, which verifies before deserialization that a YAML file fits its
+//! memory budget.
 
 pub fn check(input: &[u8]) {
     drop(milena_yaml::check(&String::from_utf8_lossy(input)));

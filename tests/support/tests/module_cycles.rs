@@ -71,7 +71,8 @@ fn read_directory(directory: &Path, parents: &[String], graph: &mut Graph) {
     }
 }
 
-/// Adds the first segment of every path that starts at the crate root. `depth` is the number of `super` that lead there.
+/// Adds to `found` the first segment of every path that starts at the crate root. Such a path begins with
+/// `crate::`, or with `super::` repeated `depth` times.
 fn collect_references(tokens: TokenStream, depth: usize, found: &mut BTreeSet<String>) {
     let tokens: Vec<_> = tokens.into_iter().collect();
     let is_word = |at: usize, word: &str| matches!(&tokens[at], TokenTree::Ident(ident) if ident == word);

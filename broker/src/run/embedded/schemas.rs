@@ -8,8 +8,9 @@ use milena_net::{Listener, ListenerState};
 
 use crate::{cli::Cli, run::listen_schemas};
 
-/// Binds the address from the command line, else from the KafkaCluster, else the conventional port, and
-/// records it in `cli`. A busy default port is not an error, because a machine may run several brokers.
+/// Binds the schema registry's address and stores it in `cli`. The address comes from the command line, else
+/// from the KafkaCluster, else it is the default port on localhost. A busy default port is not an error,
+/// because a machine may run several brokers.
 pub async fn listen(cli: &mut Cli, embedded: &Embedded, first: i32) -> Result<Option<Listener>, String> {
     if let Some(asked) = embedded.cluster().spec.schema_registry {
         cli.schemas_listen = cli.schemas_listen.or(Some((cli.listen.ip(), asked.port).into()));

@@ -38,9 +38,9 @@ pub struct Status {
     /// Error message for one of the partitions whose manifest in the bucket is missing or outdated, if there
     /// are any.
     pub bad_manifest: Option<String>,
-    /// Name of a compacted topic, if there is any, that has disabled tiering with
-    /// `remote.log.delete.on.disable`. That config does not apply to compacted topics, so the topic's records
-    /// stay in the bucket.
+    /// Name of one compacted topic, if there is any, whose config disables tiering and sets
+    /// `remote.log.delete.on.disable`. That key is ignored for compacted topics, so the topic's records stay
+    /// in the bucket.
     pub kept_compacted: Option<String>,
 }
 

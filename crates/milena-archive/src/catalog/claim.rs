@@ -82,8 +82,9 @@ pub struct RestoredTopic {
     /// The topic ID in this cluster, once the restore is complete. A topic that is re-created under the same
     /// name starts empty.
     pub id: Option<Uuid>,
-    /// Sequence number of the consistent restore point that has the topic's records. If `None`, they come
-    /// from the origin cluster's manifests.
+    /// Sequence number of the consistent restore point (a snapshot of all partitions at the same instant)
+    /// from which the topic's records are restored. If `None`, they are restored from the partition manifests
+    /// in the original cluster's bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sequence: Option<u64>,
     /// The partitions that were never written to, in ascending order.
@@ -178,8 +179,8 @@ impl Claim {
 /// Deletes the objects that a disposable copy of a cluster (`--copy-of`) wrote below its prefix, and returns
 /// their number.
 ///
-/// `own` is the content of the copy's `cluster.json` as the calling broker remembers it. It is needed because
-/// another broker may already have deleted that object.
+/// `own` is the calling broker's cached content of `cluster.json`. It identifies the prefix's owner if
+/// another broker of the same cluster has already deleted `cluster.json` from the bucket.
 ///
 /// # Errors
 /// See [`BucketError`]. [`BucketError::Denied`] if the prefix does not belong to that copy.

@@ -1,5 +1,7 @@
-//! A replica's view of its partition's remote state, which records in the control plane whether the partition
-//! has records in the bucket, and the change that it has proposed as leader (safety rule 18). No I/O.
+//! Tracks a partition's [`RemoteState`], which is stored in the control plane and says whether the partition
+//! has records in the bucket (safety rule 18).
+//!
+//! Each replica keeps the stored state. The leader also keeps the change that it has proposed. Does no I/O.
 
 use milena_crds::partition::{RemoteData, RemoteState};
 use milena_storage::{LogConfig, TierConfig};
@@ -17,8 +19,8 @@ pub struct RemoteTracker {
     /// Whether an earlier Milena version may have uploaded the partition's records without recording that in
     /// the control plane.
     may_be_legacy: bool,
-    /// Whether there is no control plane to record that the partition has records in the bucket. Uploads then
-    /// start without waiting for that.
+    /// Whether the log runs without a control plane. Uploads then start at once, without waiting for a
+    /// [`RemoteState`] to be stored.
     lacks_control_plane: bool,
 }
 
@@ -28,11 +30,11 @@ impl RemoteTracker {
         RemoteTracker { may_be_legacy: true, lacks_control_plane: true, ..RemoteTracker::default() }
     }
 
-    /// Applies the control plane's record of whether the partition has records in the bucket. Returns whether
-    /// it changed.
+    /// Updates the tracker with `shown`, the control plane's current value for whether the partition has
+    /// records in the bucket. Returns whether the tracked value changed.
     pub fn observe(&mut self, shown: Option<RemoteState>) -> bool {
-        // Ignore an older state. A restored backup, or an operator of an earlier release, can revert the
-        // state in the control plane.
+        // Ignore a value that is older than the tracked value. The control plane can go back to an older
+        // value after a restore from a backup, or under an operator of an earlier release.
         let is_outdated = self.is_present() && version(shown) < version(self.recorded);
         if is_outdated || shown == self.recorded {
             return false;
@@ -48,7 +50,8 @@ impl RemoteTracker {
         self.may_be_legacy = true;
     }
 
-    /// Returns the control plane's record of whether the partition has records in the bucket.
+    /// Returns the state stored in the control plane, which says whether the partition has records in the
+    /// bucket.
     pub fn recorded(&self) -> Option<RemoteState> {
         self.recorded
     }
@@ -80,8 +83,9 @@ impl RemoteTracker {
     }
 
     /// Returns whether the leader in `leader_epoch` may upload segments and delete their local copies. The
-    /// control plane must have recorded that the partition has a manifest. The leader must also have no
-    /// pending request to change that record, because the change could take effect at any time.
+    /// state stored in the control plane must say that the partition has a manifest in the bucket. The leader
+    /// must also have no pending request to change that state, because the change could take effect at any
+    /// time.
     pub fn allows_tiering(&self, leader_epoch: i32) -> bool {
         self.lacks_control_plane || (self.is_present() && self.proposal(leader_epoch).is_none())
     }
@@ -97,8 +101,9 @@ impl RemoteTracker {
             && manifest.remote_version < version
     }
 
-    /// Proposes to record in the control plane whether the partition has records in the bucket. Does nothing
-    /// while an earlier proposal of the same leader epoch is pending.
+    /// Sets the leader's proposal that the control plane store `data`, which says whether the partition has
+    /// records in the bucket. [`Self::to_record`] then returns the state to write. Does nothing while an
+    /// earlier proposal of the same leader epoch is pending.
     pub fn propose(&mut self, leader_epoch: i32, data: RemoteData) {
         if self.proposal(leader_epoch).is_none() {
             let version = version(self.recorded).saturating_add(1);
@@ -106,9 +111,11 @@ impl RemoteTracker {
         }
     }
 
-    /// Updates the control plane's record of whether the partition has records in the bucket, by proposing
-    /// the changes that follow from the topic config and the local log alone. `is_held` says that the log is
-    /// empty and waits for the manifest, and `discards` is the result of [`discards_remote_data`].
+    /// Proposes the changes to the partition's [`RemoteState`] that can be decided without reading the
+    /// bucket: that its records in the bucket are discarded, or that it has none.
+    ///
+    /// `is_held` is true if the local log is empty and waits for the manifest to be read from the bucket.
+    /// `discards` is the result of [`discards_remote_data`].
     pub fn propose_from_config(
         &mut self,
         leader_epoch: i32,
@@ -122,14 +129,14 @@ impl RemoteTracker {
             }
         } else if self.recorded.is_none() && local_start > 0 {
             // Tell the control plane that the partition has no records in the bucket. Otherwise, after a
-            // restart, a log that starts above offset 0 would look as if an earlier Milena version had
-            // uploaded its first records.
+            // restart, the broker would see a log that starts above offset 0, and suspect that an earlier
+            // Milena version had moved the first records to the bucket.
             self.propose(leader_epoch, RemoteData::Absent);
         }
     }
 
-    /// Returns the [`RemoteState`] that the leader in `leader_epoch` must write to the control plane, or
-    /// `None` if `shown`, the control plane's current value, is up to date.
+    /// Returns the [`RemoteState`] that the leader in `leader_epoch` must write to the control plane. `shown`
+    /// is the value that the control plane has now. Returns `None` if that value is up to date.
     pub fn to_record(&self, leader_epoch: i32, shown: Option<RemoteState>) -> Option<RemoteState> {
         self.proposal(leader_epoch).or(self.recorded).filter(|state| state.version > version(shown))
     }
@@ -139,8 +146,9 @@ impl RemoteTracker {
     }
 }
 
-/// Returns whether a topic's config discards its records in the bucket. A compacted topic's config never
-/// does, because the bucket may hold the only copy of a key's current value.
+/// Returns whether a topic's config asks to delete the topic's records from the bucket: tiering is disabled,
+/// and `remote.log.delete.on.disable` is set. Always false for a compacted topic, because the bucket may hold
+/// the only copy of a key's current value.
 pub fn discards_remote_data(tier: &TierConfig, log: &LogConfig) -> bool {
     !tier.enabled && tier.delete_on_disable && !log.cleanup_compact
 }

@@ -34,9 +34,8 @@ const LIST_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Returns whether the operator is new enough to remove the renewal label when it marks a Lease as dead.
 /// Brokers then need not watch each other's renewals.
 pub fn operator_detects_failures(cluster: &KafkaCluster) -> bool {
-    // Only operators after 0.1.0 set the KafkaCluster's `Members` condition, and an older operator removes it
-    // with its first status update. The condition therefore proves that the running operator is newer than
-    // 0.1.0.
+    // The KafkaCluster's `Members` condition proves that the running operator is newer than 0.1.0. Only newer
+    // operators set the condition, and operator 0.1.0 removes it with its first status update.
     members::are_known(cluster)
 }
 
@@ -59,7 +58,8 @@ impl Leases {
         }
     }
 
-    /// Decides from the KafkaCluster whether renewals must be watched.
+    /// Decides, from a change of the KafkaCluster, whether this broker must also watch the other brokers'
+    /// routine Lease renewals. See [`operator_detects_failures`].
     pub fn note_cluster(&self, change: &ObjectChange<KafkaCluster>) {
         self.operator_detects_failures.send_if_modified(|before| {
             let now = match change {
@@ -103,14 +103,16 @@ impl Leases {
     ) -> Vec<watcher::Result<Event<Guarded<Lease>>>> {
         match event {
             Ok(Event::Init | Event::InitApply(_)) => Vec::new(),
-            // The filtered list omits Leases with the renewal label, so list all Leases instead. The watch
-            // continues from the earlier, filtered list, so no later change is missed.
+            // The watch's label selector excludes Leases whose last write was a routine renewal, so its
+            // initial list is incomplete. Replace that list with a list of all Leases. The watch still
+            // continues from its own, earlier list, so no later change is missed.
             Ok(Event::InitDone) => {
                 let all = self.list_all().await.into_iter().map(Event::InitApply);
                 [Event::Init].into_iter().chain(all).chain([Event::InitDone]).map(Ok).collect()
             }
-            // When a Lease gets the renewal label, it stops matching the selector and the watch reports it as
-            // deleted. Ignore that. If a live broker's Lease was really deleted, the broker re-creates it.
+            // A routine renewal adds a label that the watch's selector excludes, so the watch reports the
+            // Lease as deleted. Ignore that. If a live broker's Lease was really deleted, the broker
+            // re-creates it.
             Ok(Event::Delete(Guarded(Ok(lease)))) if !record::is_holder_gone(&lease) => Vec::new(),
             event => vec![event],
         }

@@ -30,7 +30,8 @@ fn enable_topic_listing(world: &mut World, id: i32) {
     world.set_broker(id, broker);
 }
 
-/// Returns a broker's listing of topic `a`, which has two partitions and the ISR `in_sync`.
+/// Returns what a broker reports about topic `a` on its disk. The topic has 2 partitions, the broker has logs
+/// for the partitions in `logs`, and `in_sync` is the last ISR that it knows.
 fn records(world: &World, logs: &[i32], in_sync: &[i32]) -> DiskTopic {
     let disk = |id: &i32| (*id, world.brokers[id].generation.disk);
     DiskTopic {
@@ -215,7 +216,8 @@ fn annotation_selects_among_topics_with_same_name() {
     assert_eq!((world.id("a"), world.states("a")[0].leader), (OTHER, Some(1)));
 }
 
-/// Broker 1 was down while the topic was deleted and re-created. The volumes then moved to this cluster.
+/// Broker 1 was down while the topic was deleted and re-created, so it still has the deleted topic's logs. A
+/// new cluster that starts on the same volumes must adopt the re-created topic's logs instead.
 #[test]
 fn leftover_logs_of_deleted_topic_are_not_adopted() {
     let mut world = moved(2, 2);
@@ -298,7 +300,8 @@ fn reapplied_manifest_reports_earlier_records_once() {
     lists(&mut world, 0, []);
     let id = world.id("a");
     assert!(!world.condition("a").message.contains(&id.to_string()));
-    // The KafkaTopic is exported with its annotation, deleted, and applied again.
+    // Simulate a user who exports the KafkaTopic with its topic id annotation, deletes it, and applies the
+    // exported manifest.
     world.create_with("a", World::spec(2), Some(id));
     world.restart_controller();
     world.settle();

@@ -66,14 +66,15 @@ pub struct Group<R> {
     state: State,
     /// The deadlines at which each member is removed.
     deadlines: BTreeMap<Arc<str>, Deadlines>,
-    /// In a rolling restart, a new member waits to take over the partitions of a member that leaves. These
-    /// are the times at which the waits expire, in ascending order. They are not tied to member ids: the
-    /// earliest is removed when any waiting member gets an assignment.
+    /// Deadlines of the new members that wait, during a rolling restart, to take over the partitions of a
+    /// leaving member. The deadlines are in ascending order and are not tied to member ids: the earliest is
+    /// removed when any waiting member gets an assignment.
     spares_until_ms: VecDeque<i64>,
     /// Members whose last response had a shortened heartbeat interval.
     shortened_interval: BTreeSet<Arc<str>>,
-    /// Members that may have missed their new assignment, because a shortened heartbeat interval also
-    /// shortens librdkafka's wait for the response. They are sent the assignment until they report owning it.
+    /// Members that may have missed the response with their new assignment. librdkafka waits only one
+    /// heartbeat interval for a response, so it can miss one after the coordinator has shortened that
+    /// interval. The assignment is repeated until the member reports owning it.
     unconfirmed: BTreeSet<Arc<str>>,
     /// Requests that wait for the target assignment, with their deadlines.
     waiting: Vec<(i64, PendingRequest<R>)>,
@@ -86,13 +87,14 @@ pub struct Group<R> {
     lookups: BTreeMap<Arc<str>, RegexLookup>,
     /// Time of the last non-empty assignment.
     assigned_at_ms: Option<i64>,
-    /// The topic metadata version that the group epoch is based on.
+    /// Version of the topic metadata at the last check for changes that require a new group epoch.
     seen_topics: Option<u64>,
     /// The time of the next tick, which is no later than the group's earliest deadline.
     wake_at_ms: i64,
     is_dead: bool,
-    /// Whether this coordinator took over the group from a mirror's source cluster in a cutover. The cutover
-    /// delayed heartbeats, so members may have timed out and retried them.
+    /// Whether this coordinator took over the group from a mirror's source cluster in a cutover. If so, it
+    /// accepts retried heartbeats more leniently, because the cutover delayed heartbeats and members may have
+    /// timed out.
     was_copy: bool,
 }
 

@@ -15,8 +15,9 @@ use crate::{DeletedTopic, LogRecord, Machine, Unavailable, Write, WriteId, group
 
 /// Maximum size of a group id. The record format uses a 16-bit length.
 const MAX_GROUP_ID_BYTES: usize = 32_767;
-/// Number of passes that rewrite old snapshots, one per `cold_snapshot_interval_ms`, after the last state
-/// change. A snapshot counts as old only in the second pass after it was written.
+/// Number of times that old snapshots are rewritten after the last state change, once per
+/// `cold_snapshot_interval_ms`. It takes 2, because a snapshot is rewritten only once it is a whole interval
+/// old.
 const COLD_ROUNDS: u8 = 2;
 
 /// The output of a share coordinator call.
@@ -43,8 +44,8 @@ pub enum Event {
     Prunable(i64),
 }
 
-/// The type of an uncommitted record. Once committed, snapshots and tombstones can make older records
-/// deletable.
+/// The type of a record in `__share_group_state` that is not committed yet. It is tracked because committing
+/// a snapshot or a tombstone can make older records deletable.
 #[derive(Debug)]
 enum RecordKind {
     Snapshot(SharePartitionKey),
@@ -70,10 +71,11 @@ pub struct Coordinator<T> {
     /// The log offset of each share partition's last committed snapshot.
     snapshot_offsets: BTreeMap<SharePartitionKey, i64>,
     committed_end: i64,
-    /// The committed log end offset at the last pass that rewrote old snapshots.
+    /// The committed log end offset when old snapshots were last rewritten. Snapshots below it are rewritten
+    /// next time.
     cold_before: i64,
-    /// Number of remaining passes that rewrite old snapshots. Only a state change refills the count, so the
-    /// passes stop and the log stops growing when the coordinator is idle.
+    /// How many more times old snapshots are rewritten. Each change of a share partition's state resets it to
+    /// [`COLD_ROUNDS`]. An idle coordinator therefore stops rewriting, and its log stops growing.
     cold_rounds_left: u8,
     uncommitted: VecDeque<RecordKind>,
     waiting: VecDeque<PendingResponse<T>>,
@@ -244,11 +246,11 @@ impl<T> Coordinator<T> {
         }
     }
 
-    /// Appends a new snapshot for each share partition whose last snapshot predates the previous call, so
-    /// that the start of the log can be deleted.
+    /// Appends a new snapshot for each share partition that has had none since this function last ran. The
+    /// older records can then be deleted from the start of the log.
     fn snapshot_cold_partitions(&mut self, now_ms: i64, effects: &mut Effects<T>) {
-        // Write no snapshots while many writes are uncommitted, because they would only pile up, or once the
-        // coordinator is idle.
+        // Write no snapshots if many writes are uncommitted, because the snapshots would only queue up behind
+        // them. Also write none once the coordinator is idle.
         if self.uncommitted.len() > self.partitions.len() || self.cold_rounds_left == 0 {
             return;
         }
@@ -292,7 +294,8 @@ fn validate_write(current: Summary, written: &State) -> Result<State, Error> {
     if new.leader_epoch < current.leader_epoch {
         return Err(Error::FencedLeaderEpoch);
     }
-    // Fence a higher state epoch too, because it dates from before the group was deleted and re-created.
+    // Reject a higher state epoch as well as a lower one. A higher epoch can only date from before the group
+    // was deleted and re-created.
     if new.state_epoch != current.state_epoch {
         return Err(Error::FencedStateEpoch);
     }
@@ -337,7 +340,8 @@ impl<T> Machine for Coordinator<T> {
         self.ahead_ms = ahead_ms;
     }
 
-    /// Ignores a suspected wall clock jump. It affects only expiry, and share state never expires.
+    /// Does nothing. A suspected jump of the wall clock matters only for expiry, and share state never
+    /// expires.
     fn set_doubted(&mut self, _: i64) {}
 
     fn next_deadline(&self) -> i64 {

@@ -12,7 +12,8 @@ use super::{
     transaction::{Anchor, NONE, Producer, State, Transaction},
 };
 
-/// The state of a transactional id at a mirror's source, when it has no open transaction.
+/// The state of a transactional id in a mirror's source cluster, which this coordinator is to take over. The
+/// id has no open transaction there.
 #[derive(Debug, Clone)]
 pub struct Adopt {
     /// The transactional id.
@@ -25,10 +26,11 @@ pub struct Adopt {
     pub timeout_ms: Option<i32>,
     /// Whether the last transaction committed, or `None` if there was none.
     pub is_committed: Option<bool>,
-    /// The local producer of the transactional id when the source cluster was queried, or `Some(None)` if
-    /// there was none. Adopting the source's state fails if the local producer has changed or opened a
-    /// transaction since. `None` skips this check, for requests that come from a producer connected to this
-    /// cluster.
+    /// The producer that the transactional id had in this cluster when the source cluster was queried.
+    ///
+    /// - `Some(producer)`: the request fails if the local producer has changed or opened a transaction since.
+    ///   The inner value is `None` if the id had no local producer.
+    /// - `None`: no check. This is for requests from a producer that is connected to this cluster.
     pub replaces: Option<Option<Producer>>,
 }
 
@@ -47,7 +49,8 @@ impl<R> Coordinator<R> {
         }
         let slot = self.slots.get(request.id.as_str());
         let last = match slot {
-            // The source may have committed the open transaction, so it must not be aborted below.
+            // Make the caller retry. The next arm would abort the open transaction, but the source cluster
+            // may have committed it.
             Some(slot) if slot.is_busy() || slot.now.waits_for_source() => {
                 return Err(Error::ConcurrentTransactions);
             }
@@ -79,8 +82,9 @@ impl<R> Coordinator<R> {
         Ok(Outcome::Change(next, Ok(request.producer)))
     }
 
-    /// Responds once the transactional id has no pending change. This avoids sending a mirror's source a
-    /// request whose result could not be applied here.
+    /// Responds once no state change of the transactional id is pending. The broker waits for this before it
+    /// proxies a request to a mirror's source cluster, because it could not apply the source's result here
+    /// while a change is pending.
     pub fn wait_until_idle(&mut self, id: &str, token: R, now_ms: i64, effects: &mut Effects<R>) {
         self.serve(
             Request::WaitUntilIdle(id.to_owned()),
@@ -116,7 +120,8 @@ impl<R> Coordinator<R> {
         self.apply_outcome(&request.id, outcome, token, now_ms, effects);
     }
 
-    /// Stores the anchor of the producer's open transaction, which stops its timeout.
+    /// Stores an [`Anchor`], which identifies the producer's open transaction in a mirror's source cluster.
+    /// The transaction then no longer times out here, because the source decides its outcome.
     pub fn set_anchor(
         &mut self,
         id: &str,
@@ -138,17 +143,19 @@ impl<R> Coordinator<R> {
         self.apply_outcome(id, outcome, token, now_ms, effects);
     }
 
-    /// Returns the open transactions that have an anchor.
+    /// Returns the open transactions that have an [`Anchor`], which means that a mirror's source cluster
+    /// decides their outcome.
     pub fn list_anchored(&self) -> impl Iterator<Item = (&Arc<str>, &Transaction)> {
         let all = self.anchored.iter().filter_map(|id| Some((id, self.describe(id)?)));
         all.filter(|(_, transaction)| transaction.anchor.is_some())
     }
 
-    /// Removes the anchors of the transactional ids that no source coordinates any longer, so that their
-    /// transactions time out again. Returns false if the caller must repeat the call, because a write is
+    /// Lets open transactions time out again once no mirror's source cluster coordinates their transactional
+    /// id, by removing their [`Anchor`]. Returns false if the caller must repeat the call, because a write is
     /// pending.
     ///
-    /// A transaction whose commit is in doubt never times out. It is committed, as InitProducerId would do.
+    /// If a transaction's commit was forwarded to the source and its outcome is unknown, the transaction is
+    /// committed instead, as InitProducerId would do.
     pub fn release_anchors(
         &mut self,
         is_mirrored: impl Fn(&str) -> bool,

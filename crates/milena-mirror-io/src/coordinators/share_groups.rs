@@ -159,8 +159,8 @@ impl CoordinatorLink {
         let (local, has_members) = self.local_start_offsets(id).await?;
         let places: Vec<TopicPartition> = source.keys().cloned().collect();
         let ends = log_ends(&self.relay.coordinators, places.iter()).await;
-        // A copied start offset is capped at the local log end offset, or at 0 if that is unknown. The share
-        // group may then receive records again, but skips none.
+        // Cap each start offset from the source at the local log end offset, or at 0 if the log end is
+        // unknown. The share group may then receive some records twice, but skips none.
         let log_end = |place: &TopicPartition| ends.get(place).copied().unwrap_or(0);
         let found = followed.offsets.compare((&local, &source), has_members, &log_end);
         followed.gaps = found.gaps;

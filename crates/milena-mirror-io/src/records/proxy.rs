@@ -40,8 +40,9 @@ use super::{
 };
 use crate::Mirrors;
 
-/// The range of Produce versions for the source: from the first with error messages to the last that does not
-/// implicitly add partitions to a transaction. Adding them is left to the coordinator.
+/// The lowest and highest Produce version that is sent to the source. Version 8 is the first with error
+/// messages. Versions after 11 implicitly add partitions to a transaction, which must be left to the
+/// coordinator.
 const PRODUCE_VERSIONS: (i16, i16) = (8, 11);
 /// The first version of Produce that supports zstd.
 const WITH_ZSTD: i16 = 7;
@@ -153,9 +154,9 @@ impl ProduceProxy {
             Ok(link) => link,
             Err(otherwise) => return otherwise,
         };
-        // The producer is unknown here but its sequence number is not 0, so this batch may have overtaken an
-        // earlier batch. The source would assume that the producer had expired and accept this batch, and
-        // would then reject the earlier batch forever.
+        // The local log has no batch of this producer, yet the sequence number is not 0, so this batch may
+        // have overtaken an earlier batch. If it were proxied, the source would assume that the producer's
+        // state had expired and accept it. The source would then reject the earlier batch forever.
         if replica.begins_later(header) {
             if !self.is_idle() {
                 return Admission::Wait(

@@ -29,7 +29,8 @@ impl Slot {
         };
         let complete_at = known.unwrap_or_else(|| self.estimate_complete_at(log_end));
         let is_late = monotonic_ms().saturating_sub(complete_at) > config.log.delete_retention_ms;
-        // An empty log has no value that a missed tombstone would have deleted.
+        // A missed tombstone matters only if the local log is not empty, because otherwise there is no value
+        // that it would have deleted.
         if is_late
             && log_end > ReplicaLog(&self.replica).start()
             && let Some(offset) = first_gap(records, log_end)

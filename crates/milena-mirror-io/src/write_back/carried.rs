@@ -1,10 +1,12 @@
-//! Ends the transactions that were open at the source at cutover, giving them the same outcome there as in
-//! this cluster.
+//! Ends the transactions that were still open in the source cluster at cutover. Each gets the same outcome
+//! (commit or abort) at the source as in this cluster.
 //!
-//! Ending such a transaction writes a marker at the source, which takes an offset. The local log reserves
-//! that offset with one placeholder batch per transaction, right after the source's last record, so later
-//! records keep equal offsets in both clusters. All state is read from the two logs, so a new leader can
-//! continue at any point.
+//! Ending such a transaction writes a marker at the source, and the marker takes an offset. The local log
+//! reserves these offsets with one placeholder batch per transaction, right after the last mirrored record.
+//! Later records therefore get the same offsets in both clusters.
+//!
+//! All state is read from the local log and the source's log, so a new partition leader can continue at any
+//! point.
 
 use std::{ops::Range, time::Duration};
 
@@ -40,8 +42,9 @@ const LIST_OFFSETS_VERSION: i16 = 6;
 const LATEST: i64 = -1;
 const READ_COMMITTED: i8 = 1;
 
-/// Consecutive offsets in the local log that placeholder batches reserve for the source's transaction
-/// markers.
+/// The offsets at which the source will write the markers of transactions that were open at cutover. The
+/// local log fills these consecutive offsets with placeholder batches, so that later records get the same
+/// offsets in both clusters.
 pub struct ReservedOffsets {
     offsets: Range<i64>,
     transactions: Vec<Carried>,
@@ -51,13 +54,14 @@ struct Carried {
     placeholder: Placeholder,
     /// Whether this cluster committed or aborted the transaction, or `None` until that is known.
     is_commit: Option<bool>,
-    /// Whether the transaction needs no more requests to the source.
+    /// Whether the source has ended the transaction or has been asked to, so that no further request is
+    /// needed.
     is_ended: bool,
 }
 
 impl ReservedOffsets {
-    /// Finds the offsets that are reserved for the source's transaction markers at, or right before, the
-    /// source's log end offset.
+    /// Finds the placeholder batches in the local log that lie at, or right before, `source_end`, the
+    /// source's log end offset. Returns `None` if there are none.
     pub async fn around(replica: &Partition, source_end: i64) -> Result<Option<ReservedOffsets>> {
         let (mut offsets, mut placeholders) = (source_end..source_end, Vec::new());
         while let Some(placeholder) = placeholder_at(replica, offsets.start - 1).await? {
@@ -166,7 +170,8 @@ async fn placeholder_at(replica: &Partition, offset: i64) -> Result<Option<Place
     Ok(found)
 }
 
-/// Returns the producer id and the outcome of each marker at these offsets, in order.
+/// Returns the producer id of each transaction marker at these offsets, and whether it is a commit marker, in
+/// log order.
 async fn markers_in(log: Log<'_>, offsets: Range<i64>) -> Result<Vec<(i64, bool)>> {
     let mut markers = Vec::new();
     let mut note = |bytes: &[u8]| {
@@ -178,9 +183,11 @@ async fn markers_in(log: Log<'_>, offsets: Range<i64>) -> Result<Vec<(i64, bool)
     Ok(markers)
 }
 
-/// Asks the source to commit or abort a transaction, and waits for its markers. Also succeeds if the source
-/// has already ended the transaction with the other outcome, or if the mirror's principal is not authorized
-/// to end a transaction that has records. Later checks of the source's log detect both cases.
+/// Asks the source to commit or abort a transaction, and waits until the source has written its markers.
+///
+/// Two failures also return `Ok`, because later checks of the source's log detect them:
+/// - The source has already ended the transaction with the other outcome.
+/// - The transaction has records, and the mirror's principal is not authorized to end it.
 async fn end_transaction(source: &Cluster, placeholder: &Placeholder, is_commit: bool) -> Result<()> {
     use ResponseError::{
         InvalidProducerEpoch, InvalidProducerIdMapping, InvalidTxnState, ProducerFenced,
@@ -213,8 +220,9 @@ async fn end_transaction(source: &Cluster, placeholder: &Placeholder, is_commit:
     end.await.or_else(|error| if error.kafka().is_some_and(is_final) { Ok(()) } else { Err(error) })
 }
 
-/// Returns the transactional id of a transaction that was open at cutover, or `None` if the source does not
-/// reveal it, as before Kafka 3.0.
+/// Returns the transactional id of a transaction that was open at cutover. If the placeholder batch lacks the
+/// id, asks the source with ListTransactions. Returns `None` if the source does not list it. Kafka before 3.0
+/// lacks that API.
 async fn transactional_id(source: &Cluster, placeholder: &Placeholder) -> Result<Option<String>> {
     if placeholder.id.is_some() {
         return Ok(placeholder.id.clone());

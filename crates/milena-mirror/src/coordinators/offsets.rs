@@ -28,9 +28,9 @@ pub type SourceOffsets = BTreeMap<TopicPartition, FetchedOffset>;
 /// Tracks committed offsets across periodic comparisons with the source.
 #[derive(Debug, Default)]
 pub struct OffsetFollower {
-    /// Committed offsets of this cluster that are lower or missing at the source: first those found by the
-    /// previous comparison with the source, then those found by the current one. Each is identified by its
-    /// group id and the offset of its commit record.
+    /// Local committed offsets for which the source has a lower offset or none. The first set is from the
+    /// previous comparison with the source, and the second from the current comparison. Each entry is a group
+    /// id and the log offset of the local commit record.
     rewound: [HashSet<(String, i64)>; 2],
 }
 

@@ -13,9 +13,9 @@ pub type StartOffsets = BTreeMap<TopicPartition, i64>;
 /// Tracks one share group across comparisons with the source.
 #[derive(Debug, Default)]
 pub struct ShareFollower {
-    /// For each partition, the latest local start offset that was not ahead of the source's. If the local
-    /// start offset has advanced since, local consumers processed the records in between, so none was
-    /// skipped.
+    /// For each partition, the latest local start offset that was at or below the source's, and so skipped no
+    /// record. If the local start offset has advanced from there, it has skipped no record either, because
+    /// local consumers processed the records in between.
     verified: StartOffsets,
 }
 
@@ -51,12 +51,13 @@ impl ShareFollower {
                     (ours < target && !has_members, false)
                 }
                 (Some(_), Some(verified)) if verified <= theirs => (false, false),
-                // The local group is ahead of the source's, possibly because it started at the end of the
-                // log. Report that it may skip records instead of rewinding it, which could replay weeks of
-                // records.
+                // The local start offset is ahead of the source's, possibly because the local group started
+                // at the end of the log. Only report that the group may skip records. Rewinding the offset
+                // could replay weeks of records.
                 (Some(_), None) => (false, true),
-                // The share group has no local start offset yet, or it was rewound at the source. Copy the
-                // source's offset, or report a gap if local members prevent that.
+                // Either the share group has no local start offset yet, or the source's start offset was
+                // rewound. Copy the source's offset. That is impossible while the local group has members, so
+                // in that case report that it may skip records.
                 (None, _) | (Some(_), Some(_)) => (!has_members, has_members),
             };
             found.copies.extend(is_copied.then(|| (place.clone(), target)));

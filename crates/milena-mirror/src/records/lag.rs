@@ -8,8 +8,8 @@ pub struct LagClock {
     position: i64,
     /// The source's high watermark, or `None` until the source has responded.
     source_end: Option<i64>,
-    /// The last time at which the source had no records beyond the local log's current end. While
-    /// `is_estimate` is set, it is derived from the timestamp of the newest record.
+    /// The time up to which the local log has all of the source's records. While `is_estimate` is set, it is
+    /// estimated from the timestamp of the newest local record.
     caught_up_at: i64,
     is_estimate: bool,
     /// An end offset that the source reported and the local log has yet to reach, and the time of that
@@ -25,9 +25,11 @@ impl LagClock {
         LagClock { position, source_end: None, caught_up_at: now, is_estimate: true, goal, moved_at: now }
     }
 
-    /// Records a fetch response. `position` is the local log end offset, and `source_end` is the source's.
-    /// `heard_before` is the time of the last response that left this partition unchanged. `record_age` is
-    /// the age of the newest record received.
+    /// Updates the lag after a fetch response from the source.
+    ///
+    /// - `position` is the local log end offset, and `source_end` is the source's high watermark.
+    /// - `record_age` is the age of the newest record received, in milliseconds.
+    /// - `heard_before` is the time of the last earlier response that had no change for this partition.
     pub fn on_response(
         &mut self,
         position: i64,
@@ -90,7 +92,8 @@ impl LagClock {
         Lag { records: self.records(), seconds: now.saturating_sub(self.caught_up_at(heard)).max(0) / 1000 }
     }
 
-    /// Returns whether the lag is measured, not estimated, and is less than `seconds`.
+    /// Returns whether the lag is less than `seconds`. Returns false while the lag is only estimated from
+    /// record timestamps.
     pub fn is_within(&self, seconds: i64, heard: i64, now: i64) -> bool {
         !self.is_estimate && self.lag(Some(heard), now).seconds < seconds
     }
@@ -116,8 +119,8 @@ mod tests {
         clock.on_response(10, 100, Some(3_600_000), 0, 1_000);
         assert_eq!(lag(&clock, Some(1_000), 1_000), (90, 3_600));
         assert!(!clock.is_within(i64::MAX, 1_000, 1_000));
-        // The log reaches offset 100, which the source reported at 1,000 ms. The lag is now measured from
-        // that time, and no longer estimated from record timestamps.
+        // The local log reaches offset 100, which was the source's end offset at time 1,000 ms. The lag now
+        // counts from that time, instead of being estimated from record timestamps.
         clock.on_response(100, 120, Some(3_600_000), 4_000, 5_000);
         assert_eq!(lag(&clock, Some(5_000), 5_000), (20, 4));
         assert!(clock.is_within(10, 5_000, 5_000));

@@ -31,21 +31,22 @@ impl Fingerprint {
     }
 }
 
-/// The progress of the search for writes to a source partition after cutover.
+/// The state of the check for clients that still write to a partition in the source cluster after the
+/// cutover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SourceWriteCheck {
-    /// It is not known yet whether a client wrote to the source, because this broker started after the
-    /// cutover. The batch at this offset is compared next.
+    /// This broker started after the cutover, so it does not know yet whether a client wrote to the source.
+    /// The source's batch at this offset is compared with the local log next.
     Unknown(i64),
-    /// Below this offset, the source has no record that is missing locally.
+    /// Below this offset, every record of the source is also in the local log.
     SameBelow(i64),
     /// A client wrote to the source, starting at this offset.
     Written(i64),
 }
 
 impl SourceWriteCheck {
-    /// Starts the search for writes after cutover in a source partition that ends at `source_end`. `cut_at`
-    /// is the log end offset at cutover, if it is known.
+    /// Returns the initial state of the check. `source_end` is the source partition's end offset, and
+    /// `cut_at` is the log end offset at cutover, if it is known.
     pub fn first(cut_at: Option<i64>, source_end: i64) -> SourceWriteCheck {
         match cut_at {
             Some(end) => SourceWriteCheck::SameBelow(end),
@@ -90,17 +91,17 @@ impl SourceWriteCheck {
 /// The end offsets of a mirrored partition while writes are blocked for a cutover.
 #[derive(Clone, Copy, Debug)]
 pub struct EndOffsets {
-    /// The source's end offset, requested after it responded to the last proxied request.
+    /// The source's end offset, as queried after the source had responded to all proxied Produce requests.
     pub asked: i64,
     /// The source's end offset in the last fetch response.
     pub fetched: i64,
     /// The local log end offset.
     pub log: i64,
-    /// The offset below which all local records are committed, and all open transactions can stay open across
-    /// the cutover.
+    /// The lower of the local high watermark and the offset up to which open transactions were verified to be
+    /// able to stay open across the cutover. -1 until that has been verified.
     pub stable: i64,
-    /// The end offset of the last batch that this broker did not proxy, and the time since it was stored, in
-    /// milliseconds.
+    /// The end offset of the last mirrored batch that this broker did not proxy, and the milliseconds since
+    /// it arrived. Such a batch may come from a client that writes directly to the source.
     pub of_others: Option<(i64, i64)>,
 }
 

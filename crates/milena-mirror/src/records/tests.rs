@@ -98,7 +98,8 @@ impl Log {
         None
     }
 
-    /// Fetches with a new cursor until it makes no more progress. Returns whether the log follows the source.
+    /// Fetches with a new cursor until it makes no more progress. Returns whether this log is then known to
+    /// be a prefix of the source's.
     fn catch_up(&mut self, source: &Log, before: Option<&Fault>) -> Result<bool, Fault> {
         let mut cursor = Cursor::new(self, before);
         loop {
@@ -120,8 +121,8 @@ impl Random {
     }
 }
 
-/// Runs one simulation. Like Kafka 1.1, the source does not fence fetches, so only its batches reveal an
-/// election.
+/// Runs one simulation. Like Kafka 1.1, the simulated source does not check a fetch's leader epoch, so the
+/// mirror can detect a leader election only from the fetched batches.
 fn simulate(seed: u64) -> bool {
     let (mut random, mut source, mut here) = (Random(seed), Log::default(), Log::default());
     let (mut epoch, mut value, mut has_lost, mut stopped) = (0, 0, false, None);

@@ -40,7 +40,8 @@ pub struct CoordinatorKind {
     pub topic: &'static str,
     /// Name of the stored state in messages, such as "groups".
     pub subject: &'static str,
-    /// Loads and unloads the coordinators of this kind as leadership changes, until shutdown.
+    /// Builds the task that loads and unloads the coordinators of this kind as this broker gains and loses
+    /// leadership of `topic`'s partitions. The task runs until shutdown.
     pub follow: fn(Arc<Coordinators>, watch::Receiver<bool>) -> BoxFuture<'static, ()>,
     unreadable: fn(&Coordinators) -> BTreeSet<PartitionKey>,
 }

@@ -69,7 +69,8 @@ impl HostedMachine for ShareCoordinator {
     }
 
     fn run_background(coordinators: Arc<Coordinators>, shard: Arc<Shard<Self>>) -> BoxFuture<'static, ()> {
-        // Remove topics that were deleted while no coordinator was loaded.
+        // Delete the share state of topics that were deleted while no coordinator was loaded for this
+        // partition.
         let image = coordinators.node.view().image.clone();
         let _ = shard.act(|coordinator, now_ms, effects| {
             coordinator.delete_topics(&|id| image.deleted.contains(&id), now_ms, effects);

@@ -42,7 +42,7 @@ pub(super) fn config() -> Arc<Config> {
     Arc::new(Config { min_session_timeout_ms: 1, initial_rebalance_delay_ms: 0, ..Config::default() })
 }
 
-/// Returns an active shard whose task is running.
+/// Loads the group coordinator of `partition`, starts its task, and returns the [`Shard`] that hosts it.
 pub async fn start(partition: &Arc<Partition>) -> Arc<Shard<GroupCoordinator>> {
     let shard = Shard::new(partition.clone(), partition.state().leader_epoch);
     begin(&shard).await;

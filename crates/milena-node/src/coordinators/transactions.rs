@@ -18,7 +18,7 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// Lowest producer id that Milena assigns. Kafka and compatible systems count their ids up from 0 and never
 /// get this high, so their ids cannot collide with Milena's.
 const FIRST_PRODUCER_ID: i64 = 1 << 48;
-/// Delay before anchors are released again, if a write was pending.
+/// Delay before [`release_anchors`] retries after a pending write kept it from finishing.
 const RELEASE_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Returns an unused producer id. Ids are random, so brokers need no coordination, even with a mirrored
@@ -73,13 +73,15 @@ impl HostedMachine for TransactionCoordinator {
     }
 }
 
-/// Lets transactions time out again after their mirror is cut over, is deleted or stops selecting their id.
-/// The mirror's own task cannot do this, because it may no longer exist.
+/// Lets open transactions time out again once no mirror's source cluster coordinates them. That happens when
+/// the mirror is cut over, is deleted, or no longer selects their transactional id. The mirror's own task
+/// cannot do this, because it may no longer exist.
 async fn release_anchors(coordinators: &Coordinators, shard: &Shard<TransactionCoordinator>) {
     let mut views = coordinators.node.view_changes();
     loop {
         let image = coordinators.node.view().image.clone();
-        // A cached metadata image may lack the mirrors.
+        // A metadata image from the on-disk cache may lack the mirrors, so treat every id as mirrored until a
+        // current image arrives.
         let is_mirrored = |id: &str| {
             image.from_memory
                 || image.mirrors.values().any(|plan| {

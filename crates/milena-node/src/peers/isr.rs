@@ -65,7 +65,8 @@ pub async fn maintain(
                     led_partitions(&view, |partition| has_dead(partition, &health))
                 } else if health.requires_isr_removals() {
                     // This broker may have become the leader of partitions whose ISR still contains a dead
-                    // broker. Collect them all, so that one batch of ISR changes covers this metadata update.
+                    // broker. Collect all such partitions now, so that their ISR changes are written in one
+                    // batch.
                     led_in_changed_topics(&view, &before, |partition| has_dead(partition, &health))
                 } else {
                     continue;

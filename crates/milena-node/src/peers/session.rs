@@ -33,8 +33,8 @@ use crate::write::write_frame;
 
 /// Interval between heartbeats on an idle session.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
-/// Maximum delay for batching high watermark updates with records and each other. It is short because
-/// consumers also read from followers.
+/// Maximum time that a high watermark update waits to share a frame with records or other updates. It is
+/// short because consumers also read from followers.
 const WATERMARK_DELAY: Duration = Duration::from_millis(5);
 /// Time for which a stopping broker keeps serving its followers.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(300);
@@ -210,9 +210,8 @@ impl Session {
         let mut held = HeldBack::default();
         let mut share = FairShare::default();
         let mut soon = pin!(sleep(Duration::ZERO));
-        // High watermark updates are delayed by the timer `soon`. `waits` is true while that timer runs.
-        // `gone` is true if a frame was sent since the timer started, because every frame includes the
-        // pending updates.
+        // The timer `soon` delays high watermark updates, and `waits` is true while it runs. `gone` is true
+        // if a frame was sent since the timer started. That frame has already carried the delayed updates.
         let (mut waits, mut gone) = (false, false);
         loop {
             let mut alive = false;

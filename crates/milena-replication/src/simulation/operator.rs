@@ -229,7 +229,8 @@ impl World {
         }
     }
 
-    /// Probes the brokers directly if too many Leases have expired at once.
+    /// Probes the brokers directly if most of their Leases expired at once, to check that they are really
+    /// dead.
     fn probe_brokers(&mut self, at: usize) {
         let now = self.operators[at].now(self.now);
         if let Verdict::Suspicious(brokers) = self.operators[at].leases.judge(now) {
@@ -294,8 +295,9 @@ impl World {
         self.net.send(put, now, &mut self.rng);
     }
 
-    /// Returns the log generations that running brokers confirm. The operator needs a confirmation before it
-    /// removes other brokers from an ISR (safety rule 7).
+    /// Asks the running brokers for their log generation, which changes whenever a broker may have lost
+    /// records. The operator needs such a confirmation from a broker before it removes the other brokers from
+    /// an ISR (safety rule 7).
     fn confirm_live_brokers(&mut self, at: usize) -> BTreeMap<i32, Generation> {
         let id = |broker: usize| i32::try_from(broker).unwrap();
         if self.broken == Some(Broken::LeaderShrinks) {
@@ -318,8 +320,8 @@ impl World {
         }
     }
 
-    /// If [`Broken::LeaderEndsMoves`] is set, returns a write in which the operator completes a reassignment
-    /// that it would normally leave to the partition's leader.
+    /// Injects the bug [`Broken::LeaderEndsMoves`], if this run tests it. Returns a write in which the
+    /// operator completes a reassignment that only the partition's leader should complete.
     fn illegal_write(&self, decided_on: usize) -> Option<ChunkWrite> {
         let version = self.store.version(decided_on);
         let may_end = |state: &PartitionState| {
@@ -329,7 +331,8 @@ impl World {
         meddles.then(|| ChunkWrite { chunk: CHUNK, create: false, spec: version.spec.clone() })
     }
 
-    /// Rewrites the controller's decision to violate the disabled rule, if any.
+    /// If this run deliberately breaks a safety rule (`self.broken`), rewrites the controller's decision so
+    /// that it violates the rule.
     fn break_rule(&mut self, decided_on: usize, spec: &mut KafkaPartitionsSpec, brokers: &Brokers) {
         let alive = |id: i32| brokers.get(&id).filter(|broker| broker.liveness == Liveness::Alive);
         let min = self.min_in_sync;

@@ -17,7 +17,8 @@ pub const TOPIC: Uuid = Uuid::from_u128(0x70_71c0);
 pub struct Version {
     pub spec: KafkaPartitionsSpec,
     pub states: Vec<PartitionState>,
-    /// The KafkaCluster annotation that declares an etcd restore.
+    /// Value of the KafkaCluster annotation with which an administrator announces that etcd was restored from
+    /// a backup.
     pub declared: Option<String>,
     /// Whether this version undeletes the topic.
     pub is_back: bool,
@@ -32,7 +33,7 @@ pub struct Lease {
     pub draining: bool,
     /// Whether a clean shutdown released the Lease.
     pub released: bool,
-    /// Partitions whose stored state is older than the broker's last known state.
+    /// Partitions for which the API server has an older state than the last state that this broker knows.
     pub older: BTreeSet<usize>,
     /// Whether an operator has marked the broker as dead. A renewal clears the mark.
     pub believed_dead: bool,
@@ -48,8 +49,8 @@ pub struct Store {
     /// The oldest version of the KafkaPartitions object that a list can return. An etcd restore restarts the
     /// API server, which clears its caches.
     pub floor: usize,
-    /// By partition: the latest state that any broker knows, between an etcd restore and the recovery of that
-    /// state.
+    /// By partition: the latest state that any broker knows. It is set only from an etcd restore until the
+    /// operator has recovered that state.
     pub truth: Vec<Option<PartitionState>>,
     /// Number of etcd restores so far.
     restores: u32,
@@ -166,7 +167,8 @@ impl Store {
         self.leases[broker].last().unwrap()
     }
 
-    /// Updates a Lease on behalf of a process other than its holder. This does not count as a renewal.
+    /// Updates a broker's Lease as another process, such as the operator, would. This does not count as a
+    /// renewal.
     pub fn note_on_lease(&mut self, broker: usize, note: impl FnOnce(&mut Lease)) {
         let mut lease = self.lease(broker).clone();
         note(&mut lease);

@@ -57,7 +57,8 @@ pub(super) struct Filter<'a> {
     /// End offset of the new segment, which is the base offset of the next one.
     pub(super) upper_bound: i64,
     pub(super) now_ms: i64,
-    /// Lower bound of the current time, because the system clock may be ahead.
+    /// The current time, minus any suspected forward jump of the system clock. Tombstones and markers expire
+    /// by this time, so that a wrong clock does not remove them early.
     pub(super) trusted_now_ms: i64,
     /// `delete.retention.ms`. `None` retains all tombstones and markers, because they may apply to records in
     /// object storage.

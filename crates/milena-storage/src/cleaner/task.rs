@@ -146,11 +146,12 @@ impl CleanTask {
         Ok(())
     }
 
-    /// Finds more batches that compaction must keep for producer state, and adds them to `last_batches`.
+    /// Adds to `last_batches` the batches in the already compacted part of the log that must be kept to
+    /// rebuild producer state.
     ///
-    /// This concerns producers whose newest batch lies after the segments being compacted, and that have no
-    /// batch in the dirty part of those segments. Truncation or a power loss can remove that newest batch.
-    /// The producer's state must then be rebuilt from its last batch in the already compacted part.
+    /// A producer's newest batch may lie after the segments being compacted, where truncation or a power loss
+    /// can remove it. Its state is then rebuilt from its last batch within those segments. If the producer
+    /// has no batch in their dirty part, this function finds that batch in their compacted part.
     fn add_clean_last_batches(&self, last_batches: &mut HashMap<i64, i64>) -> Result<(), StorageError> {
         let behind = |last: &LastRecord| last.last_data_offset.is_some_and(|at| at >= self.sources_end);
         let mut others: HashMap<i64, i64> = self
@@ -359,9 +360,11 @@ impl CleanTask {
     }
 }
 
-/// Returns the transaction index entries of `sources` whose abort markers are at the offsets in `markers`.
-/// These transactions had data in the old segments, which consumers may still be reading, so their entries
-/// must stay. The other aborted transactions have no data left.
+/// Returns the transaction index entries that the new segment needs: the entries of `sources` whose abort
+/// markers are at the offsets in `markers`.
+///
+/// These transactions had data in the old segments, which consumers may still be reading. The other aborted
+/// transactions have no data left.
 fn aborted_at_markers(
     sources: &[Arc<Segment>],
     markers: &[i64],

@@ -46,8 +46,9 @@ impl Checkpoints {
         ends.into_iter().filter(|(_, offset)| *offset > 0).collect()
     }
 
-    /// Writes the checkpoint entries of a log that moved here from another directory, without waiting for the
-    /// next full rewrite of the files. Drops the high watermark of any older log with the same name.
+    /// Writes the recovery point and log start offset of a log that moved here from another log directory,
+    /// without waiting for the next full rewrite of the checkpoint files. Also removes any high watermark
+    /// entry that an older log with the same name left behind.
     pub(super) fn note(
         &self,
         tp: &TopicPartition,
@@ -106,7 +107,8 @@ struct Content {
     /// Whether the file may be out of date, for example because the last write failed.
     may_be_stale: bool,
     /// Offsets to which logs were truncated since the file was last rewritten in full. The next full rewrite
-    /// caps its offsets at these values, because its caller may have collected them before the truncation.
+    /// stores no higher offsets for these logs, because its input may have been collected before the
+    /// truncation.
     lowered: BTreeMap<TopicPartition, i64>,
 }
 
@@ -228,9 +230,9 @@ impl LogDir {
 
     /// Durably replaces the first dirty offsets of all compacted logs, if they have changed.
     ///
-    /// If a log is truncated during this call, the file may hold too high an offset for it until the next
-    /// write. After a restart in that window, records appended below that offset count as already compacted,
-    /// and are compacted only when their keys appear again.
+    /// If a log is truncated during this call, the file may have too high an offset for that log until the
+    /// next write. If the broker restarts before then, new records below that offset wrongly count as
+    /// compacted. They are compacted only when their keys appear again.
     ///
     /// # Errors
     /// The file cannot be written. The old file is kept.

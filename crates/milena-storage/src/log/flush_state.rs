@@ -33,7 +33,7 @@ impl Default for FlushState {
 }
 
 impl FlushState {
-    /// Marks the log as queued. Returns whether it already was.
+    /// Marks the log as queued for the flush thread's next sync. Returns whether it already was.
     pub(crate) fn mark_queued(&self) -> bool {
         self.queued.swap(true, Ordering::AcqRel)
     }
@@ -49,7 +49,7 @@ impl FlushState {
         self.sealed.swap(true, Ordering::AcqRel)
     }
 
-    /// Clears the queued flag of the sealed segments.
+    /// Marks the log's sealed segments as no longer queued for a sync.
     pub(crate) fn clear_sealed_queued(&self) {
         self.sealed.swap(false, Ordering::AcqRel);
     }
@@ -72,7 +72,7 @@ impl FlushState {
         let _ = self.listener.set(listener);
     }
 
-    /// Notifies the listener that a group commit round has ended.
+    /// Notifies the listener that the flush thread has tried to sync this log, successfully or not.
     pub(crate) fn notify_round_ended(&self) {
         if let Some(listener) = self.listener.get() {
             listener();

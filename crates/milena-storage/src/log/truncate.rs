@@ -44,7 +44,8 @@ impl Log {
         shared.poison_on_any_error(self.truncate_segments(offset, cut, above, now_ms))
     }
 
-    /// Keeps the first `kept` segments, and truncates the last of them at `position`, which is offset `end`.
+    /// Keeps the first `kept` segments, and truncates the last of them at byte `position`. `end` is the new
+    /// log end offset.
     fn truncate_segments(
         &mut self,
         offset: i64,
@@ -57,7 +58,8 @@ impl Log {
         let Some(active) = kept.last().cloned() else { return Ok(self.log_end_offset()) };
         let log_start = self.log_start_offset();
         if end < log_start {
-            // The removed batch spans the log start offset, so no readable record is left.
+            // Truncation removes the whole batch that contains `offset`. That batch begins below the log
+            // start offset, so no readable record is left.
             self.restart_at(log_start, now_ms)?;
             return Ok(log_start);
         }
@@ -97,8 +99,8 @@ impl Log {
     fn restart_at(&mut self, offset: i64, now_ms: i64) -> Result<(), StorageError> {
         let gone = self.shared.segments();
         self.shared.count_truncation();
-        // Segments are removed oldest first. A crash in between then leaves the newest segments, so the log
-        // keeps its end offset and deleted records do not reappear.
+        // Remove the segments oldest first. A crash partway through then leaves only the newest segments, so
+        // the log keeps its end offset and deleted records do not reappear.
         gone.iter().for_each(|segment| segment.mark_removed());
         // Take the segments from the directory, not from memory, to include any whose deletion failed
         // earlier. If one remained, recovery would see an offset gap after it and truncate the new records.
@@ -144,8 +146,8 @@ impl Log {
     }
 }
 
-/// Returns the position of the batch that contains or first follows `offset`, and the log end offset without
-/// that batch.
+/// Returns the byte position at which to truncate the segment, and the resulting log end offset. The position
+/// is the start of the batch that contains `offset`, or else of the next batch.
 fn truncation_point(segment: &Segment, offset: i64) -> Result<(u64, i64), StorageError> {
     let mut scan = segment.scan(segment.position_before(offset)?, segment.size())?;
     while let Some(batch) = scan.next_header()? {

@@ -48,8 +48,8 @@ pub struct FileSlice {
     /// The log's truncation counter, incremented before and after each truncation. Only truncation can change
     /// the bytes of this range, because retention and compaction never modify an open file.
     pub changes: Arc<AtomicU64>,
-    /// Value of the truncation counter (`changes`) before this range was looked up. If the counter differs
-    /// now, the bytes in the range may have been replaced.
+    /// Value that the log's truncation counter had before this range was looked up. If the counter differs
+    /// now, the log was truncated and the bytes in the range may have been replaced.
     pub seen: u64,
 }
 

@@ -151,8 +151,8 @@ fn max_timestamp_from(segment: &Segment, from: i64) -> Result<i64, StorageError>
     if find_in(segment, segment.position_before_time(newest, from)?, newest, from)?.is_some() {
         return Ok(newest);
     }
-    // The segment's largest timestamp belongs to a record below `from`, so scan the records from `from`
-    // onward.
+    // The record with the segment's largest timestamp lies before offset `from`, so it does not count. Scan
+    // the records at or after that offset instead.
     let mut newest = -1;
     let mut scan = segment.scan(segment.position_before(from)?, segment.size())?;
     while let Some(batch) = scan.next_corrected_header()? {

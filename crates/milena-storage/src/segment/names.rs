@@ -28,7 +28,7 @@ pub(crate) enum SegmentFile {
 
 /// Classifies a file by its name.
 pub(crate) fn parse_file_name(name: &str) -> SegmentFile {
-    // The broker never writes a segment under this name, so the file belongs to a user.
+    // The broker never creates a `.log.tmp` file, so it must be a user's and must not be deleted as garbage.
     let is_user_file = name.ends_with(".log.tmp");
     if [".deleted", ".cleaned", ".tmp"].iter().any(|suffix| name.ends_with(suffix)) && !is_user_file {
         return SegmentFile::Garbage;

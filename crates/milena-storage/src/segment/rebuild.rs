@@ -64,8 +64,8 @@ pub(crate) fn rebuild_index(segment: &Segment) -> Result<SegmentIndex, StorageEr
     rebuild_index_around_damage(segment, &[])
 }
 
-/// Like [`rebuild_index`], but resumes after a corrupt batch at the next entry of the previous offset index
-/// (`old`) that points to a matching batch. The data in between becomes unreachable, and the rest stays
+/// Like [`rebuild_index`], but continues after a corrupt batch. It uses `old`, the previous offset index, to
+/// find a later valid batch and resumes there. The data in between becomes unreachable, and the rest stays
 /// readable.
 pub(super) fn rebuild_index_around_damage(
     segment: &Segment,

@@ -9,7 +9,8 @@ pub(super) struct Model {
     pub(super) batches: Vec<SentBatch>,
     /// Later batches that were sent but not acknowledged. Any prefix of them may exist after a restart.
     pub(super) unacknowledged: Vec<SentBatch>,
-    /// Log start offset after the last full truncation.
+    /// Offset at which the log restarted when it was last emptied. It is the log end offset while `batches`
+    /// is empty.
     pub(super) origin: i64,
     /// Offset below which records must survive a process crash. It is the log end offset, or lower after a
     /// truncation whose outcome is unknown.
@@ -23,8 +24,8 @@ pub(super) struct Model {
     pub(super) seen_start: i64,
     /// Checkpointed log start offset.
     pub(super) kept_start: i64,
-    /// Whether a power loss has dropped a transaction marker. Compaction may already have treated that
-    /// transaction as ended. The transaction coordinator writes the marker again.
+    /// Whether a power loss has dropped a transaction marker. The transaction is then open again until its
+    /// coordinator rewrites the marker, although compaction may already have treated it as ended.
     pub(super) lost_marker: bool,
     /// Whether truncating the whole log failed midway. Nothing is then guaranteed about the log's content.
     pub(super) given_up: bool,

@@ -107,7 +107,8 @@ fn an_interrupted_write_is_not_kept() {
     }
 }
 
-/// A clean shutdown interrupts no write, so even a partial batch is corruption.
+/// After a clean shutdown, a partial batch cannot come from an interrupted write. It therefore counts as
+/// corruption, and is saved in a `.cut` file.
 #[test]
 fn partial_batch_is_saved_after_a_clean_shutdown() {
     let folder = scratch();

@@ -67,18 +67,20 @@ struct Quorum {
     voters: Vec<i32>,
 }
 
-/// Returns the KRaft quorum to report. Milena has no quorum, so the brokers are reported as voters. In a
-/// container without a running broker, an open controller port is enough, and the voters come from the
-/// environment. This avoids a deadlock when broker containers wait for the controller container's health
-/// check.
+/// Returns the KRaft quorum to report. Milena has no quorum, so the brokers are reported as voters.
+///
+/// If no broker runs in this container, this only waits for the controller port to open, and takes the voters
+/// from the environment. Waiting for a broker would deadlock if the broker containers wait for the controller
+/// container's health check.
 async fn find_quorum(flags: &Flags) -> CliResult<Quorum> {
     if let Some(controllers) = flags.value("bootstrap-controller")
         && control::send("address").await.is_err()
     {
         wait_for_controller(controllers, DEFAULT_TIMEOUT).await?;
         let mut settings = container_settings();
-        // The controller port opens before this container's broker is ready. This tool cannot authenticate to
-        // that broker, so it only waits for the broker's listener port to open.
+        // If this container is also a broker, wait for the broker too, because the controller port opens
+        // before it is ready. Only wait for its listener port to open, because this tool cannot authenticate
+        // to it.
         if settings.get("process.roles").is_some_and(|roles| list(roles).any(|role| role == "broker")) {
             let (mut listeners, _) = listeners::take_from(&mut settings, &Role::Host)?;
             sasl::select_mechanisms(&mut settings, &mut listeners, &mut Vec::new())?;

@@ -153,7 +153,8 @@ fn container(cluster: &ResolvedCluster, pool: &Pool, revision: u8) -> Container 
         image_pull_policy: Some(cluster.defaults.pull_policy.name().to_owned()),
         env: Some(environment(cluster, pool)),
         ports: Some(ports(cluster)),
-        // Recovering a large log can take minutes. The process responds to /livez in the meantime.
+        // The startup probe need not allow for log recovery, which can take minutes, because the process
+        // responds to /livez in the meantime.
         startup_probe: Some(probe("/livez", 1, 120)),
         liveness_probe: Some(probe("/livez", 10, 6)),
         readiness_probe: Some(probe("/readyz", 1, 3)),
@@ -198,8 +199,8 @@ fn environment(cluster: &ResolvedCluster, pool: &Pool) -> Vec<EnvVar> {
         field("MILENA_POD_NAME", "metadata.name"),
         field("MILENA_POD_IP", "status.podIP"),
         field("MILENA_NODE_NAME", "spec.nodeName"),
-        // Kubernetes 1.35 and later copy the node's zone to the pod's labels. On older versions the value is
-        // empty, and the operator writes the zone into the Lease.
+        // Kubernetes 1.35 and later copy the node's zone to the pod's labels. On older versions this variable
+        // is empty, and the operator writes the zone into the broker's Lease instead.
         field("MILENA_RACK", "metadata.labels['topology.kubernetes.io/zone']"),
         fixed("MILENA_DATA_DIR", volumes(pool).map(|volume| volume.path).collect::<Vec<_>>().join(",")),
         fixed("MILENA_LISTEN", format!("0.0.0.0:{}", names::KAFKA_PORT)),

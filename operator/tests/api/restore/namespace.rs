@@ -43,7 +43,8 @@ pub struct Identity {
     pub password: String,
     /// The certificate of the KafkaUser `carol`.
     pub certificate: String,
-    /// The SCRAM credentials of the test user `dave`, which a broker stored as it does for `kafka-configs`.
+    /// The SCRAM credentials of the user `dave`, who has no KafkaUser. They are in the cluster's credentials
+    /// Secret, where a broker stores credentials set with `kafka-configs`.
     pub dave: Option<String>,
 }
 
@@ -153,7 +154,9 @@ impl TestNamespace {
         until(&what, async || self.get(kind, name).await.is_none().then_some(())).await;
     }
 
-    /// Waits until the objects are owned by exactly the current KafkaCluster and backup Secret.
+    /// Waits until each object has exactly two owners: the current KafkaCluster and the Secret `demo-copies`,
+    /// in which the operator backs up the cluster's resources. KafkaPartitions must be owned by the
+    /// KafkaCluster alone.
     pub async fn wait_until_owned(&self, parts: &[(&str, &str)]) {
         let both = [self.uid("KafkaCluster", "demo").await, self.uid("Secret", "demo-copies").await];
         for (kind, name) in parts {

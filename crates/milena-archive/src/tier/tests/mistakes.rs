@@ -33,7 +33,8 @@ const STEP: Duration = Duration::from_secs(60);
 
 /// An administrator's mistake with the bucket or its URL that has not been undone yet.
 enum Mistake {
-    /// The URL names an empty prefix or an unmounted volume. Holds the objects of the real prefix.
+    /// The bucket URL points to an empty prefix or an unmounted volume. The test simulates this by emptying
+    /// the bucket. The value has the removed objects, for undoing the mistake.
     WrongPrefix(Vec<(String, Bytes)>),
     /// Only the manifest was deleted from the bucket. The value is its content, for undoing the mistake.
     MissingManifest(Bytes),
@@ -218,8 +219,8 @@ impl World {
     /// Erases the partition's [`RemoteState`] from the control plane and restarts all brokers, as after an
     /// upgrade from a release that did not store this state.
     fn drop_state(&mut self) {
-        // Do nothing if the state says that the tiered records were discarded. That cannot precede an
-        // upgrade, because earlier releases could not discard records while the bucket was unavailable.
+        // Skip the simulated upgrade if the tiered records were discarded. No real upgrade starts from that
+        // state, because earlier releases could not discard records while the bucket was unavailable.
         if self.leader().remote().is_discarded() {
             return;
         }
@@ -287,15 +288,17 @@ impl World {
         self.clone = Some(clone);
     }
 
-    /// Lets the clone accept a record of its own, and checks that it does not mistake the original's objects
-    /// for copies of its log.
+    /// Appends a record only on the replica with the cloned data directory, and runs its tiering task. The
+    /// clone must keep its local records, because the segments that the original replica uploaded are not
+    /// copies of them.
     async fn run_clone(&mut self) {
         let Some(clone) = &self.clone else { return };
         clone.append(&batch(self.policy.now_ms, b"clone", Some(b"own"), None));
         clone.roll();
         clone.commit();
         let start = clone.reader().log_start_offset();
-        // The clone's new tiering task reads a manifest that lists the original's uploads since the cloning.
+        // Start a new tiering task on the clone. The manifest that it reads also lists the segments that the
+        // original replica uploaded after the directory was cloned.
         let _ = clone.lead(clone.epoch.load(SeqCst)).run_round(&self.policy).await;
         assert_eq!(clone.reader().log_start_offset(), start, "the clone deleted its local records");
         self.reached.insert("a clone ran");

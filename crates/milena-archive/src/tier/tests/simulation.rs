@@ -286,8 +286,8 @@ impl World {
     /// Checks that the leader serves every record, or the newest of each key if the topic is compacted.
     async fn check_records(&mut self) {
         let leader = self.leader();
-        // Skip the check while the leader's last manifest write is unconfirmed. The leader then serves the
-        // previous manifest, whose objects may be gone once the deletion delay has passed.
+        // Skip the check while the leader has not learned that its last manifest write succeeded. It then
+        // still reads by the previous manifest, whose objects may be gone once the deletion delay has passed.
         if leader.manifest().is_none_or(|shown| shown.sequence != self.seen.sequence) {
             return;
         }
@@ -297,8 +297,9 @@ impl World {
             self.written.range(..leader.stable_end()).map(|(_, one)| one.clone()).collect();
         due.retain(|(offset, ..)| *offset >= leader.start());
         if !self.policy.log.cleanup_compact {
-            // Require an exact match only for offsets that no DeleteRecords request covers. An unacknowledged
-            // DeleteRecords request may have removed records from the disks but not from the bucket.
+            // Require an exact match only from the highest offset of any DeleteRecords request onward. Below
+            // that offset, an unacknowledged request may have removed records from the disks but not from the
+            // bucket.
             let is_sure = |(offset, ..): &&Record| *offset >= self.deleted.0;
             assert!(read.iter().all(|record| due.contains(record)), "{read:?} are not all among {due:?}");
             assert_eq!(

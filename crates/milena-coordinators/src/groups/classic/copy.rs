@@ -5,8 +5,8 @@ use bytes::Bytes;
 use super::{Context, Group, JoinRequest, JoinResponse};
 use crate::groups::log::{GroupValue, MemberValue};
 
-/// The sentinel state timestamp that marks a group record as the local copy of a group that a mirror's source
-/// coordinates.
+/// Special value for `current_state_timestamp_ms` in a `__consumer_offsets` group record. It means that a
+/// mirror's source cluster coordinates the group, and the record is only a local copy.
 const COPIED: i64 = -2;
 
 /// The newest generation of a classic group in a mirror's source cluster, built from the responses that this
@@ -51,8 +51,8 @@ impl CopiedGeneration {
         let group = &mut self.0;
         if group.generation != response.generation_id {
             group.generation = response.generation_id;
-            // A new generation began. Keep the members that connect through this cluster, because their
-            // JoinGroup responses for this generation are about to arrive too.
+            // A new generation began. Keep the members that connect through this cluster, because this
+            // cluster is about to proxy their JoinGroup responses for the new generation too.
             group.members.retain(is_local);
             group.members.iter_mut().for_each(|member| member.assignment.clear());
         }
@@ -111,16 +111,17 @@ impl CopiedGeneration {
         }
     }
 
-    /// Returns whether every member reaches the mirror's source cluster through this cluster and has an
-    /// assignment. Returns false if the group leader connects to the source directly, because only the
+    /// Returns whether all members connect to the mirror's source cluster through this cluster, and have an
+    /// assignment. This can be known only if the group leader connects through this cluster, because only the
     /// leader's JoinGroup response lists all members.
     fn is_fully_local(&self) -> bool {
         self.members().any(|member| self.0.leader.as_ref() == Some(&member.member_id))
             && self.0.members.iter().all(|member| !member.assignment.is_empty())
     }
 
-    /// Returns the `__consumer_offsets` record for the local copy of a group in a mirror's source cluster. If
-    /// no member reaches the source through this cluster, the record describes an ordinary empty group.
+    /// Returns the `__consumer_offsets` record that stores this copy of the group. If no member connects to
+    /// the mirror's source cluster through this cluster, the record describes an ordinary empty group
+    /// instead.
     pub(crate) fn record(&self, wall_clock_ms: i64) -> GroupValue {
         let group = self.0.clone();
         if self.members().next().is_some() {
@@ -137,8 +138,8 @@ impl CopiedGeneration {
         Group::load(group_id, value)
     }
 
-    /// Builds the group that this coordinator serves in place of the mirror's source. The group rebalances
-    /// unless the members that connect through this cluster hold all assignments.
+    /// Builds the group that this coordinator takes over from the mirror's source cluster at cutover. The
+    /// group rebalances unless all of its members connect through this cluster and have an assignment.
     pub(crate) fn resume<R>(&self, group_id: std::sync::Arc<str>, cx: &mut Context<'_, R>) -> Group<R> {
         let mut group = self.group(group_id, cx.wall_clock_ms());
         group.renew_all_sessions(cx.now_ms);

@@ -205,9 +205,9 @@ impl<R> Group<R> {
         Ok(())
     }
 
-    /// Returns whether a target assignment is newer than the member's epoch, or the next JoinGroup would
-    /// compute one. An assignment that is still delayed by the assignment interval does not count, because
-    /// the member would rejoin in a loop until the interval ends.
+    /// Returns whether the member would get a newer target assignment by rejoining: either one exists, or its
+    /// JoinGroup would trigger the computation. A computation that must wait for the assignment interval does
+    /// not count, because the member would rejoin in a loop until the interval ends.
     fn has_newer_target(&self, member: &Member, cx: &Context<'_, R>) -> bool {
         let may_assign = self.assigning.is_none() && self.assignment_due_ms(cx) <= cx.now_ms;
         let epoch = if may_assign { self.state.epoch() } else { self.state.target_epoch() };

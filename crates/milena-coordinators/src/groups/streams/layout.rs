@@ -242,8 +242,9 @@ fn copartition(
         repartitioned.insert(topic.name.clone(), count(&topic.name));
         fixed.extend((topic.partitions != 0).then(|| (topic.name.clone(), count(&topic.name))));
     }
-    // The common partition count is that of the source topics. Without source topics it is the count
-    // configured for a repartition topic, or else the largest count.
+    // All joined topics need the same partition count. Take it from the source topics. If there are none,
+    // take it from a repartition topic with a configured count. Failing that, use the largest count among the
+    // repartition topics.
     let (binding, shown) = if sources.is_empty() { (&fixed, &repartitioned) } else { (&sources, &sources) };
     let Some(wanted) = binding.values().next().or(repartitioned.values().max()).copied() else {
         return Ok(());

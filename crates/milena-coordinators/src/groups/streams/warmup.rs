@@ -32,8 +32,9 @@ fn known(offsets: &TaskOffsets, task: &Task) -> Option<i64> {
     offsets.get(task).copied().filter(|offset| (0..i64::MAX).contains(offset))
 }
 
-/// Returns whether a warm-up task has restored enough state. A task with an unknown lag counts as warm once
-/// its lag report is overdue, because Kafka Streams never learns the end offset of an empty changelog.
+/// Returns whether a warm-up task has restored enough state. If the lag is unknown, the task counts as warm
+/// once the member has had enough time to report it (`is_overdue`). The report may never come, because Kafka
+/// Streams never learns the end offset of an empty changelog.
 pub(super) fn is_warm(
     task: &Task,
     progress: Option<&Progress>,
@@ -112,7 +113,8 @@ fn cold_moves(
         for (_, task) in target.iter().filter(|(role, _)| *role == Role::Active) {
             let Some((from, runner)) = runners.get(task).copied() else { continue };
             let has_state = tasks.binary_search(&(task.clone(), true)).is_ok();
-            // If the previous target assignment already gave the task to this member, do not move it back.
+            // If the previous target assignment already made the task active on the new member, do not hold
+            // back the move now.
             let is_decided = member.target.contains(&(Role::Active, task.clone()));
             if !has_state || is_decided || runner.process_id == member.process_id {
                 continue;
@@ -138,8 +140,8 @@ fn cold_moves(
 fn expected_lag(task: &Task, progress: &Progress, ends: &TaskOffsets, processed: &TaskOffsets) -> i64 {
     let end = known(ends, task).unwrap_or(0);
     progress.lag(task).unwrap_or_else(|| match known(&progress.offsets, task) {
-        // The member has restored part of the changelog. Ignore `processed`, which counts input records and
-        // cannot be compared with changelog offsets.
+        // The member has restored part of the changelog. Ignore `processed`, the number of input records that
+        // the task has processed, because it cannot be compared with changelog offsets.
         Some(reached) if reached > 0 => end.saturating_sub(reached),
         _ => end.max(known(processed, task).unwrap_or(0)),
     })

@@ -22,7 +22,8 @@ pub struct Subtopology {
     pub id: Arc<str>,
     /// The topics that the subtopology reads, other than repartition topics.
     pub source_topics: Vec<String>,
-    /// Regular expressions for source topics, which Kafka 4.4 rejects.
+    /// Regular expressions for source topics. As in Kafka 4.4, a heartbeat whose topology has any is
+    /// rejected.
     pub source_patterns: Vec<String>,
     /// The changelog topics of its state stores.
     pub changelogs: Vec<InternalTopic>,

@@ -64,17 +64,17 @@ pub fn mirror_reports(broker: &Broker) -> Vec<MirrorReport> {
     reports
 }
 
-/// Reports log end offsets to the operator for a recovery election. `asked` maps each partition to a leader
-/// epoch.
+/// Reports log end offsets to the operator for a recovery election. `asked` maps each partition to the leader
+/// epoch that the election is for.
 ///
-/// A partition is reported only if its log is open here and its latest state has no leader, at the requested
-/// epoch or later. Afterward, the replica rejects all leader epochs up to the requested epoch.
+/// A partition is reported only if its log is open on this broker, and its latest state has no leader and at
+/// least that leader epoch. Afterward, the replica rejects all leader epochs up to the requested epoch.
 pub fn log_ends(node: &Node, asked: &BTreeMap<PartitionKey, i32>) -> BTreeMap<PartitionKey, Report> {
     let view = node.view();
     if view.image.unkept {
-        // Report nothing while the latest metadata is not saved on disk. By reporting its log end offset, a
-        // replica promises to reject older leader epochs, and the broker would forget that promise if it
-        // restarted now.
+        // Report nothing while the latest metadata is not saved on disk. A replica that reports its log end
+        // offset promises to reject older leader epochs. The broker relies on the saved metadata to keep that
+        // promise after a restart.
         return BTreeMap::new();
     }
     let report = |(key, epoch): (&PartitionKey, &i32)| {
@@ -131,9 +131,9 @@ fn disk_topics(node: &Node, after: Option<Uuid>) -> Option<BTreeMap<Uuid, DiskTo
 /// Returns the latest states that this broker knows of these partitions, which the operator needs after an
 /// etcd restore.
 ///
-/// The operator may also ask the broker to fence a partition. The broker does so only once its own metadata
-/// shows the partition as on hold for that recovery. Otherwise a delayed request could stop a leader that was
-/// elected in the meantime.
+/// The operator may also ask the broker to fence a partition, so that it rejects its earlier leader epochs.
+/// The broker does so only once its own metadata shows that the partition is waiting for its state to be
+/// recovered. Otherwise a delayed request could stop a leader that was elected in the meantime.
 fn known_states(
     node: &Node,
     asked: &BTreeMap<PartitionKey, PartitionRequest>,

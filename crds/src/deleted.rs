@@ -1,5 +1,5 @@
-//! Soft-deleted topics. In KafkaPartitions, one serialized record replaces the partition states of such a
-//! topic.
+//! Soft-deleted topics, which can still be restored. In a KafkaPartitions object, the partition states of
+//! such a topic are replaced by one serialized [`DeletedTopic`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,12 +50,12 @@ pub struct DeletedTopic {
     /// object that stores this record.
     #[serde(default)]
     pub partitions: BTreeMap<i32, String>,
-    /// Partitions that must not get a leader yet, because their newest state is unknown, as after an etcd
-    /// restore (rule 13).
+    /// Partitions that must not get a leader when the topic is restored, until their latest state has been
+    /// recovered from the brokers. This is needed after an etcd restore, for example (safety rule 13).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub held: BTreeSet<i32>,
-    /// Whether the newest state of the `held` partitions is unknown because their KafkaPartitions object was
-    /// re-created from a backup.
+    /// Why the `held` partitions must be recovered: true if their KafkaPartitions object was re-created from
+    /// a backup.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub copied: bool,
 }
@@ -99,11 +99,12 @@ impl DeletedTopic {
 pub struct PermanentDeletions(pub BTreeMap<Uuid, Uuid>);
 
 impl PermanentDeletions {
-    /// Maximum number of permanent deletions in a broker's Lease. It is limited because every renewal
-    /// rewrites the Lease.
+    /// Maximum number of topics that a broker lists in its Lease for permanent deletion. The list must stay
+    /// small, because every renewal rewrites the whole Lease.
     pub const MOST: usize = 300;
 
-    /// Returns whether the permanent deletion of this topic is requested for the KafkaTopic with this `uid`.
+    /// Returns whether the topic id `topic` is listed for permanent deletion, together with the KafkaTopic
+    /// UID `uid`.
     #[must_use]
     pub fn contains(&self, topic: Uuid, uid: Uuid) -> bool {
         self.0.get(&topic) == Some(&uid)
@@ -123,7 +124,8 @@ impl std::fmt::Display for PermanentDeletions {
 impl std::str::FromStr for PermanentDeletions {
     type Err = std::convert::Infallible;
 
-    /// Parses the list of permanent deletions. Skips invalid entries, so their topics stay soft-deleted.
+    /// Parses comma-separated `<topic id>=<uid>` entries. Invalid entries are skipped, so those topics are
+    /// only soft-deleted.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let read = |text: &str| {
             let (topic, uid) = text.split_once('=')?;

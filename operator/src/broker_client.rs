@@ -33,14 +33,15 @@ use crate::state::{Handle, State};
 const REQUEST_RETRY_DELAY: Duration = Duration::from_millis(300);
 /// Timeout of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum time that an election after a broker's death waits for each surviving broker to confirm that it is
-/// running. If the confirmation is late, the new partition leader removes the dead broker from the ISR
-/// itself, slightly later.
+/// After a broker dies, the maximum time that the election waits for the surviving brokers to confirm that
+/// they are running. If a new partition leader has not confirmed in time, the operator leaves the dead broker
+/// in the ISR, and that leader removes it slightly later.
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Timeout of a mirror report. It is short because clients may be blocked during a cutover or failback.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeout of a schema registry request. A broker may forward a write, and the first write creates a topic.
+/// Timeout of a schema registry request. It is long because a broker may have to forward a write to another
+/// broker, and the first write creates the `_schemas` topic.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Sends requests to brokers, with at most one background task per broker.
@@ -87,7 +88,8 @@ impl BrokerClient {
         Self { identity, in_flight: Arc::default() }
     }
 
-    /// Starts the requests that the controller needs, for each broker that has none in flight.
+    /// Asks each broker, in a background task, for the information that the partition controller currently
+    /// needs from it. Skips brokers whose previous task is still running.
     pub fn send(&self, handle: &Arc<Handle>) {
         let (processes, wanted) = {
             let state = handle.state();
@@ -115,9 +117,9 @@ impl BrokerClient {
         self.in_flight.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// If a broker has died since `before`, asks the live brokers to confirm that they are running. Returns
-    /// the log generation of each broker that responds. A Lease is not enough: it may be a second old, and
-    /// the broker may have restarted since.
+    /// Asks the live brokers to confirm that they are running, if any broker is dead in `now` but was not in
+    /// `before`. Returns the log generation of each broker that responds. Their Leases are not enough
+    /// evidence, because the last renewal may be a second old and the broker may have restarted since.
     pub async fn confirm_live_brokers(
         &self,
         processes: BTreeMap<i32, Process>,
@@ -190,9 +192,9 @@ impl Broker {
             });
         }
         if wanted.disk_topics {
-            // Ask the broker for the topics on its disks before asking for the partition states that it
-            // remembers. The controller needs both responses, and in this order it can act as soon as the
-            // last partition state arrives.
+            // Request the topics on the broker's disks first, and its last known partition states afterward.
+            // The controller needs both, and in this order it can act as soon as the last partition state
+            // arrives.
             let response = self.disk_topics().await;
             self.apply_response(handle, response, |state, response| {
                 let disk_topics::Response { epoch, generation, topics, .. } = response;

@@ -43,8 +43,9 @@ pub struct Brokers {
     /// Whether the operator and all brokers have registered in the membership object, which lists their
     /// public keys and addresses. From then on, keys and addresses in Leases are not trusted.
     are_members_known: bool,
-    /// Number of times the KafkaCluster's `Members` condition disappeared. This reveals a competing operator
-    /// of version 0.1.0, which removes the condition with every status write.
+    /// Number of times the KafkaCluster's `Members` condition disappeared. Used to detect that a second
+    /// operator of version 0.1.0 is running, because that version removes the condition with every status
+    /// write.
     pub members_condition_removals: u32,
     /// Brokers with an open, authenticated connection.
     connected: ConnectedBrokers,
@@ -116,7 +117,8 @@ pub struct UnverifiedBroker {
 /// members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MembershipChanges {
-    /// Whether this operator's public key must be written to the membership object.
+    /// Whether this operator's public key is missing from the membership object, the KafkaPartitions object
+    /// `<cluster>-members`.
     pub operator: bool,
     /// Brokers whose public keys must be verified before they are registered in the membership object.
     pub unverified: Vec<UnverifiedBroker>,
@@ -162,8 +164,8 @@ impl MislabeledPod {
     }
 }
 
-/// The brokers to which the operator has an open, authenticated connection. These brokers are running,
-/// whatever their Leases say. Clones share the same state.
+/// The brokers to which the operator has an open, authenticated connection. Such a broker is known to be
+/// running even if its Lease was released or deleted. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct ConnectedBrokers(Arc<Mutex<BTreeMap<i32, u32>>>);
 
@@ -192,8 +194,8 @@ pub struct ConnectionGuard(ConnectedBrokers, i32);
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         let mut counts = self.0.counts();
-        // Decrement the count instead of removing the broker, because it may have restarted and have a second
-        // connection open.
+        // Remove the broker only when its last connection closes. If it has restarted, a connection to the
+        // new process may already be open.
         if let Some(count) = counts.get_mut(&self.1) {
             *count = count.saturating_sub(1);
         }
@@ -219,7 +221,8 @@ impl Brokers {
             record.renewed = Some((now, parsed.published.broker.clone()));
         }
         if !is_held {
-            // The broker released the Lease during a clean shutdown.
+            // A Lease without a holder means that the broker released it during a clean shutdown, so the
+            // process is gone.
             self.leases.gone(id, epoch);
         }
         let published = parsed.published.clone();
@@ -349,12 +352,11 @@ impl Brokers {
         all
     }
 
-    /// Returns the brokers that are evidently running, whatever their Leases say now: they are connected to
-    /// the operator and renewed their Leases recently.
+    /// Returns the brokers that are connected to the operator and renewed their Leases recently. They count
+    /// as running even if their Leases have since been released or deleted.
     ///
-    /// A stopping broker disconnects before it releases its Lease. If the Lease of a connected broker is
-    /// released or deleted, another writer must have done that. The broker repairs its Lease within a second,
-    /// and until then the operator ignores the Lease.
+    /// A broker that shuts down disconnects before it releases its Lease. So if a connected broker's Lease is
+    /// released or deleted, someone else did that. The broker restores its Lease within a second.
     fn evidently_running(&self, now: Instant) -> impl Iterator<Item = (i32, Instant, &Broker)> {
         self.records.iter().filter_map(move |(id, record)| {
             let (renewed, broker) = record.renewed.as_ref()?;
@@ -399,8 +401,8 @@ impl Brokers {
         matches!(self.leases.judge(now), Verdict::Suspicious(_))
     }
 
-    /// Returns brokers that are considered dead but whose Leases do not have the `believed-dead` annotation
-    /// yet.
+    /// Returns the dead brokers whose Leases still need the `believed-dead` annotation, which tells partition
+    /// leaders to remove a broker from their ISRs.
     pub fn unmarked(&self, now: Instant) -> Vec<UnmarkedDeadBroker> {
         let Verdict::Brokers(verdicts) = self.leases.judge(now) else { return Vec::new() };
         let unmarked = |(id, parsed): (i32, &ParsedLease)| {
@@ -433,8 +435,9 @@ impl Brokers {
     pub fn processes(&self) -> BTreeMap<i32, Process> {
         let process =
             |id: i32, PublishedState { epoch, pod_ip, internal, serves_schemas, .. }: &PublishedState| {
-                // Compare the registered address with that of the broker's current pod. If the membership
-                // object was restored from a backup, it has the addresses of the original cluster's pods.
+                // Use a broker's registration only if it has the broker's current epoch or the address of its
+                // current pod. If the membership object was restored from a backup, it has the addresses of
+                // the original cluster's pods.
                 let address = self.records.get(&id).and_then(|record| record.address);
                 let is_current =
                     |known: &&Registration| i64::from(known.epoch) == *epoch || known.address == address;
@@ -460,20 +463,23 @@ impl Brokers {
     }
 
     /// Records whether the KafkaCluster's status says that the operator and all brokers have registered their
-    /// public keys in the membership object. From then on, keys in Leases are not trusted.
+    /// public keys in the membership object (`<cluster>-members`). While that is true, the operator ignores
+    /// the keys in Leases.
     pub fn set_members_known(&mut self, are_known: bool) {
         let were_known = std::mem::replace(&mut self.are_members_known, are_known);
         self.members_condition_removals =
             self.members_condition_removals.saturating_add(u32::from(were_known && !are_known));
     }
 
-    /// Returns whether a broker is registered in the membership object with this address and key.
+    /// Returns whether the membership object (`<cluster>-members`) already lists the broker with the address,
+    /// port and public key in `at`.
     pub fn is_known(&self, broker: i32, at: &Registration) -> bool {
         let known = self.members.brokers.get(&broker);
         known.is_some_and(|known| (known.address, known.endpoint) == (at.address, at.endpoint))
     }
 
-    /// Returns whether an operator and all running brokers are registered in the membership object.
+    /// Returns whether the membership object (`<cluster>-members`) has the public keys of an operator and of
+    /// all running brokers.
     pub fn has_all_members(&self) -> bool {
         self.members.operator.is_some() && self.unverified().next().is_none()
     }
@@ -494,8 +500,9 @@ impl Brokers {
         }
     }
 
-    /// Returns running brokers whose pod address or Lease key differs from their entry in the membership
-    /// object.
+    /// Returns the running brokers that must be verified and registered in the membership object. Such a
+    /// broker has no entry there, or its entry differs from its pod's address or from the public key in its
+    /// Lease.
     fn unverified(&self) -> impl Iterator<Item = UnverifiedBroker> {
         self.records.iter().filter_map(|(id, record)| {
             let published = &record.parsed.as_ref().filter(|parsed| parsed.published.is_held)?.published;
@@ -566,7 +573,8 @@ impl Brokers {
         self.parsed_leases().filter_map(zone_updates).collect()
     }
 
-    /// Returns the pods whose `reachable` label is wrong.
+    /// Returns the pods whose `reachable` label, which makes Services route to a pod, must be added or
+    /// removed.
     pub fn mislabeled_pods(&self) -> Vec<(i32, MislabeledPod)> {
         let all = self.records.iter();
         all.filter_map(|(id, record)| Some((*id, record.mislabeled.clone()?))).collect()
@@ -582,8 +590,9 @@ impl Brokers {
     }
 }
 
-/// Returns a pod's IP address, or None if the pod does not run as the brokers' ServiceAccount. Such a pod can
-/// be trusted to be a broker, because anyone who can create it already has all of the brokers' permissions.
+/// Returns a pod's IP address if the pod runs as the brokers' ServiceAccount, and None otherwise. A pod with
+/// that ServiceAccount can be trusted to be a broker, because anyone who can create it already has all of the
+/// brokers' permissions.
 fn trusted_pod_address(cluster: &str, pod: &Pod) -> Option<IpAddr> {
     let account = pod.spec.as_ref()?.service_account_name.as_ref()?;
     (*account == account_name(cluster)).then(|| pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok())?

@@ -30,7 +30,8 @@ const TEXT: &str = "text/plain; charset=utf-8";
 /// The state that the endpoints report.
 #[derive(Clone)]
 pub struct Endpoints {
-    /// Whether the initial lists of the core watches are complete.
+    /// Whether the operator's required watches, such as those of KafkaClusters, KafkaTopics, Leases and pods,
+    /// have finished their initial lists.
     pub synced: watch::Receiver<bool>,
     /// The metrics served at `/metrics`.
     pub metrics: Metrics,

@@ -46,8 +46,8 @@ pub struct EventLabels {
 /// Labels of a leader change.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct ElectionLabels {
-    /// A reason such as `LeadersElected`, `LeadersRestarted` or `PartitionsOffline`. `PossibleLoss` and
-    /// `UncleanElection` may lose records.
+    /// The reason for the leader change, such as `LeadersElected`, `LeadersRestarted` or `PartitionsOffline`.
+    /// The reasons `PossibleLoss` and `UncleanElection` mean that records may have been lost.
     pub reason: &'static str,
 }
 
@@ -56,8 +56,8 @@ pub struct ElectionLabels {
 pub struct ClusterLabels {
     /// Namespace of the KafkaCluster.
     pub namespace: String,
-    /// Name of the KafkaCluster, under the label that earlier releases used. It duplicates `kafka_cluster`,
-    /// because many monitoring setups use `cluster` for the Kubernetes cluster.
+    /// Name of the KafkaCluster, kept for compatibility with earlier releases. Prefer `kafka_cluster`,
+    /// because many monitoring setups use the label `cluster` for the Kubernetes cluster.
     pub cluster: String,
     /// Name of the KafkaCluster.
     pub kafka_cluster: String,
@@ -153,7 +153,8 @@ impl Metrics {
         self.partitions.held.get_or_create(&labels).set(i64::from(held));
     }
 
-    /// Sets the number of moving partitions, queued replicas, and bytes left to copy.
+    /// Sets the reassignment gauges. `counts` holds the number of partitions being reassigned, the number of
+    /// replicas queued for reassignment, and the bytes that new replicas still have to copy.
     pub fn set_reassignment_counts(&self, namespace: &str, cluster: &str, counts: [i64; 3]) {
         let labels = ClusterLabels::named(namespace, cluster);
         let Partitions { moving, to_move, bytes_to_move, .. } = &self.partitions;

@@ -36,8 +36,8 @@ const RECONCILE_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(20))
     .with_max_delay(Duration::from_secs(2))
     .without_max_times();
-/// Polling interval while waiting for the partition controller's first run. Mirrors must wait for that run,
-/// because the operator knows no brokers before it.
+/// Interval between checks whether the partition controller has reconciled the cluster at least once. Mirrors
+/// are not reconciled before that, because the operator does not know the cluster's brokers yet.
 const FIRST_PLAN_WAIT: Duration = Duration::from_millis(50);
 
 /// Reconciles the mirrors of one cluster until the cluster is gone or the operator stops.
@@ -125,8 +125,8 @@ impl Task<'_> {
                 .await?;
                 Err(Error::Refused(why))
             }
-            // The API server denied access to a Secret. Do not report it or retry, because the cluster has no
-            // mirrors.
+            // The API server denied access to a Secret, but the cluster has no mirrors, so there is nothing
+            // to report or retry.
             Err(Error::Refused(_)) => Ok(Duration::MAX),
             done => done,
         }
@@ -143,8 +143,8 @@ impl Task<'_> {
         let is_calm =
             records.values().all(|record| matches!(record.plan.phase, Phase::Following | Phase::Here));
         let wanted = self.sources.resolve(self.context, &cluster.namespace, objects, is_calm).await?;
-        // Do not wait for the brokers' reports during a cutover that can no longer be aborted, because it
-        // completes without them.
+        // Skip the brokers' progress reports if a cutover can no longer be aborted. It completes without
+        // them, so waiting for them would only delay it.
         if !records.values().any(|record| record.decided && record.plan.phase == Phase::Holding) {
             self.collect_reports().await;
         }

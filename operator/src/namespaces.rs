@@ -119,8 +119,8 @@ struct Task {
     labels: Arc<LabelWatch>,
     user_secrets: UserSecrets,
     writer: Writer,
-    /// The version of the credentials Secret, and the users in it whose passwords were set with Kafka's
-    /// tools.
+    /// The cached names of the users whose passwords were set with Kafka's tools, with the resourceVersion of
+    /// the credentials Secret that they were read from.
     passwords: Option<(Option<String>, HashSet<String>)>,
 }
 
@@ -169,8 +169,8 @@ impl Task {
         let topics = self.delegate_cache.of_kind::<KafkaTopic>();
         self.writer.expire_delays();
 
-        // Handle users first. A topic name may only pass to another namespace after the previous namespace's
-        // users have lost their ACLs.
+        // Reconcile users before topics. Another namespace may take over a topic name only after the users of
+        // the previous namespace have lost their ACLs for that topic.
         let mut outcome = Outcome::Done;
         if knows_users {
             outcome = self.reconcile_users(&inputs, handle.as_deref(), &topics).await;
@@ -222,8 +222,8 @@ impl Task {
         self.writer.execute(&executor, &self.user_secrets, jobs).await
     }
 
-    /// Reads the users whose passwords were set with Kafka's tools. They have no KafkaUser, but their names
-    /// are taken.
+    /// Reads the names of the users whose passwords were set with Kafka's tools. These users have no
+    /// KafkaUser, but a KafkaUser in another namespace must not take their names.
     async fn read_passwords(&mut self, versions: &BTreeMap<String, String>) -> Result<(), Error> {
         let (namespace, cluster) = &self.delegate_cache.cluster;
         let name = names::credentials_secret(cluster);

@@ -101,8 +101,8 @@ pub fn start(
     clusters
 }
 
-/// Starts the watches that were added after the first release, such as that of KafkaUsers. The operator keeps
-/// working if the installed RBAC roles or CRDs are too old for these watches.
+/// Starts the watches that Milena's first release did not have, such as the KafkaUser watch. They are
+/// optional: the operator keeps working if they fail because the installed RBAC roles or CRDs are too old.
 fn start_optional_watches(
     context: &Context,
     clusters: &Arc<Clusters>,
@@ -125,8 +125,9 @@ fn start_optional_watches(
     starter.lists.done();
 }
 
-/// Starts the KafkaMirror watch. It has its own sync flag, so that KafkaUsers are reconciled even if the
-/// newer KafkaMirror CRD is missing.
+/// Starts the KafkaMirror watch, and sets `synced` when its initial list is complete. This flag is separate
+/// from that of the other optional watches, so that KafkaUsers are reconciled even if the newer KafkaMirror
+/// CRD is not installed.
 fn start_mirrors(context: &Context, clusters: &Arc<Clusters>, synced: Sender<bool>, ended: &Sender<bool>) {
     let starter = Starter { context, lists: Arc::new(PendingLists::new(synced)), is_optional: true, ended };
     let (apis, into) = (context.scope.apis(&context.client), Arc::clone(clusters));

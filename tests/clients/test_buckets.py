@@ -202,7 +202,7 @@ def test_every_record_survives_transient_faults(proxy, tiered, admin_of):
     turns = itertools.cycle(TRANSIENT_FAULTS.items())
 
     def now_and_then(request, forward):
-        """Injects each request-specific fault once, and the other faults into every third request."""
+        """Injects the 3 faults below once each, when a request fits, and the others into every third request."""
         for kind in ("conflict", "error in 200", "upload gone"):
             if kind not in met and (answer := TRANSIENT_FAULTS[kind](request, lambda _: None)):
                 met.add(kind)

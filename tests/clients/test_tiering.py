@@ -427,7 +427,8 @@ def test_a_compacted_topic_keeps_its_keys_and_tombstones_when_tiering_is_switche
         except FileNotFoundError:
             return False
 
-    # Compact several times, because the first compaction always keeps a tombstone.
+    # Trigger several compactions, because a tombstone always survives the first compaction and only a later
+    # one removes it.
     for value in (b"first", b"second", b"third"):
         two.admin.produce(two.topic, [Record(value, b"other")])
         wait.until(lambda value=value: is_cleaned(value), "both replicas to be compacted")

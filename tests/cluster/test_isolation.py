@@ -30,7 +30,7 @@ def members(demo):
 
 
 def members_after_a_false_lease(demo):
-    """Forges the brokers' Lease annotations and checks that replication still works.
+    """Writes a forged public key into each broker's Lease, and checks that replication still works.
 
     Returns the annotations in which the operator publishes its own and the brokers' public keys.
     """

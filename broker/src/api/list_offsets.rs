@@ -78,8 +78,8 @@ struct LookupParams {
     reach: Reach,
     /// Whether a follower may respond.
     any_replica: bool,
-    /// Whether the client is an old librdkafka, which sends ListOffsets to the follower that it reads from.
-    /// An in-sync follower then returns its own earliest and latest offsets.
+    /// Whether an in-sync follower answers with its own earliest and latest offsets. True for old versions of
+    /// librdkafka, which send ListOffsets to the follower that they fetch from instead of to the leader.
     reads_here: bool,
     /// Arrival time of the request.
     began: Instant,
@@ -226,7 +226,8 @@ fn duplicate_partition_error(index: i32) -> PartitionError {
     )
 }
 
-/// Implements version 0, which returns the base offsets of the segments before a timestamp.
+/// Looks up offsets for ListOffsets v0, which returns the base offsets of the log segments that are older
+/// than the requested timestamp.
 fn before(
     replica: &Partition,
     reach: Reach,

@@ -15,11 +15,12 @@ pub const ENTRY_BYTES: usize = 256;
 const BYTES_PER_ENCODED_BYTE: usize = 16;
 
 impl Call {
-    /// Reserves memory for the group description that was last added to a response. Returns whether the
-    /// reservation succeeded, so that another group may be added.
+    /// Reserves memory for the last entry of `groups`, the group descriptions that a response has so far.
+    /// Call this before adding each group. Returns false if the memory is not available, and no further group
+    /// may be added.
     ///
-    /// No memory is reserved for the final group of a response. A request for a single group therefore
-    /// succeeds even if the estimate is far too high.
+    /// The final group of a response is thus never counted, so a request for a single group succeeds even if
+    /// the size estimate is far too high.
     pub(super) fn reserve_previous<T>(
         &self,
         groups: &[T],

@@ -198,7 +198,8 @@ apis! {
     DescribeTopicPartitions 0..=0 DescribeTopicPartitionsRequest => describe_topic_partitions::handle(),
         needs [Describe Topic];
 
-    // These always fail. They are advertised because tools infer the Kafka version from the list of APIs.
+    // The APIs in this group always return an error. They are advertised because tools infer the Kafka
+    // version from the list of APIs.
     CreateDelegationToken 1..=3 CreateDelegationTokenRequest => delegation_tokens::create();
     RenewDelegationToken 1..=2 RenewDelegationTokenRequest => delegation_tokens::renew();
     ExpireDelegationToken 1..=2 ExpireDelegationTokenRequest => delegation_tokens::expire();
@@ -273,8 +274,8 @@ fn decode<R: ApiRequest>(call: &Call, mut body: Bytes) -> Result<R, CallError> {
     decode_request_within(call.head.api_version, &mut body, reserve)
 }
 
-/// Encodes a response. If the handler exceeded the memory budget or the response is too large, rejects the
-/// request instead, which needs the request's `body`.
+/// Encodes a response. If the handler exceeded the request's memory budget or the response is too large,
+/// rejects the request instead. `body` is the encoded request, which is needed to build that rejection.
 fn encode<R: ApiRequest>(call: &Call, body: Bytes, response: R::Response) -> Answer {
     let encoded = match call.memory.error() {
         Some(error) => Err(error),

@@ -123,7 +123,7 @@ async fn exchange(
     }
 }
 
-/// Serves the HTTP token endpoint for librdkafka on this connection.
+/// Serves this connection as HTTP, for a librdkafka client that requests an OAuth token from the broker.
 async fn serve_token_endpoint(
     connection: Connection,
     reader: &mut FrameReader,

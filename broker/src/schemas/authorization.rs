@@ -8,8 +8,9 @@ use milena_registry::{Access, Method, Outcome, Request, Rights, topic_of};
 
 use super::lock_for_parsing;
 
-/// Maximum number of times that a request is evaluated. Each evaluation may reveal more permissions to look
-/// up at the API server.
+/// Maximum number of times that a registry request is evaluated. An evaluation may need permissions that must
+/// first be looked up at the Kubernetes API server. The request is then evaluated again, and may need further
+/// permissions.
 const MAX_ROUNDS: usize = 5;
 
 type Need = (AclOperation, AclResourceType, String);

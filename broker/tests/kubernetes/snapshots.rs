@@ -90,7 +90,8 @@ impl Broker {
         self.epoch = lease.spec.unwrap().lease_transitions.unwrap();
     }
 
-    /// Elects the broker, produces a record, and waits until the `log-mark` counter in its Lease advances.
+    /// Makes the broker the leader and produces a record. Then waits until the broker raises the counter in
+    /// its Lease's `log-mark` annotation, which it uses to detect a restored snapshot.
     async fn leads(&mut self, scene: &Scene) {
         self.generations.insert(self.generation.clone());
         scene.lead_by(1, &self.generation, self.topic, 1, self.epoch).await;
@@ -152,8 +153,8 @@ async fn restored_snapshot_gets_a_new_generation() {
     broker.process.kill_and_restart();
     broker.assert_rollback_detected(&scene, "started while the API server was down").await;
 
-    // Restore the snapshot and also delete the Lease, the only record of the log generations that the broker
-    // used after the snapshot. The broker must still not reuse one of them.
+    // Restore the snapshot and also delete the Lease. Only the Lease showed which log generations the broker
+    // used after the snapshot was taken. Even so, the broker must not reuse any of those generations.
     assert!(broker.process.terminate());
     scene.api::<Lease>().delete("demo-1", &DeleteParams::default()).await.unwrap();
     broker.process.kill_change_restart(|data| {
@@ -167,7 +168,8 @@ async fn restored_snapshot_gets_a_new_generation() {
     assert!(latest(&broker.process).is_err() && broker.process.metric(METRIC) == 1);
 }
 
-/// Removes the witness file, which records the log ends in shared memory. A new pod does not have it.
+/// Removes the witness file, a copy of the log end offsets that the broker keeps in `/dev/shm`. This
+/// simulates a new pod, which starts without that file.
 fn remove_witness(data: &Path) {
     let meta = fs::read_to_string(data.join("meta.properties")).unwrap();
     let id = meta.lines().find_map(|line| line.strip_prefix("directory.id=")).unwrap();
@@ -183,8 +185,9 @@ async fn a_rollback_that_the_lease_cannot_show_gets_a_new_generation() {
     let before = snapshot(&broker.process);
     produce(&mut broker.process.connect(), broker.topic, 0, batch(10));
     broker.process.kill_change_restart(|data| {
-        // Give the snapshot the current `log-mark` counter, as if it was taken after the counter's last
-        // increment. The counter alone then cannot reveal the rollback.
+        // The broker detects a rollback by comparing the counter in its `log-mark` file with the counter in
+        // its Lease. Copy the current file into the snapshot, so that this comparison cannot reveal the
+        // rollback.
         fs::copy(data.join("log-mark"), before.path().join("log-mark")).unwrap();
         mirror(before.path(), data);
     });

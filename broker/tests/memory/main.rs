@@ -157,8 +157,8 @@ fn unread_fetch_responses_stay_on_disk() {
     assert!(read_answer(&mut held[49]).unwrap() > 50_000_000);
 }
 
-/// Over budget, large responses wait while small ones proceed, and a client that does not read is soon
-/// disconnected.
+/// While queued responses exceed their memory budget, large responses wait and small responses are still
+/// sent. A client that does not read its response is soon disconnected.
 #[test]
 fn queued_responses_have_a_memory_budget() {
     const BUDGET: u64 = 1_048_576;

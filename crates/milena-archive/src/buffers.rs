@@ -1,6 +1,7 @@
-//! A pool of reusable buffers for the chunks of data that are read from the bucket. Under a memory limit, the
-//! allocator would map new memory for every chunk-sized buffer, and the resulting page faults would cost more
-//! than all other processing of the chunk.
+//! A pool of reusable buffers for the chunks of data that are read from the bucket.
+//!
+//! If the broker has a memory limit, its allocator serves large allocations with a new `mmap` each. Without
+//! this pool, the resulting page faults would cost more than all other processing of a chunk.
 
 use bytes::Bytes;
 use parking_lot::Mutex;

@@ -1,8 +1,9 @@
-//! Restore points: the topics, configuration, users, group offsets and records from which a new cluster can begin.
+//! Restore points: backups of a cluster's topics, configuration, users, group offsets and records, from which
+//! a new cluster can be created.
 //!
-//! Below a cluster's prefix, `cluster.json` identifies the cluster ([`Claim`]). Each `catalog/<time>.json` is
-//! one restore point, with a summary on the first line and the full [`Catalog`] on the second. A partition's
-//! [`History`] lists the objects that hold its records.
+//! Under a cluster's prefix in the bucket, `cluster.json` identifies the cluster ([`Claim`]). Each
+//! `catalog/<time>.json` is one restore point, with a summary on the first line and the full [`Catalog`] on
+//! the second. A partition's [`History`] lists the objects that hold its records.
 
 mod claim;
 mod cut;
@@ -74,7 +75,8 @@ pub struct CatalogTopic {
     pub config: Config,
     /// Whether the topic had tiered storage enabled.
     pub tiered: bool,
-    /// The end offset of each partition, if the topic is tiered and the restore point is a consistent cut.
+    /// The end offset of each partition. Empty unless the topic is tiered and the restore point captured all
+    /// partitions and group offsets together, as one consistent state.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ends: Vec<i64>,
     /// Whether the topic's end offsets may not match the restore point's other topics and group offsets,

@@ -1,8 +1,8 @@
-//! Writes ISR changes and remote states to KafkaPartitions objects. A remote state says whether a partition
-//! has records in the bucket.
+//! Writes two things to KafkaPartitions objects: ISR changes, and whether a partition has tiered records in
+//! the bucket (its *remote state*).
 //!
-//! ISR changes take one JSON Patch per object. It tests and replaces the state strings of the changed
-//! partitions and leaves the other partitions alone (safety rule 1).
+//! The ISR changes for one object are sent as one JSON Patch. For each changed partition, the patch has a
+//! `test` and a `replace` operation on its state string. Other partitions are not touched (safety rule 1).
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -111,11 +111,12 @@ impl Isr {
         }
     }
 
-    /// Records whether partitions have records in the bucket (safety rule 18). The caller repeats the changes
-    /// that the metadata image does not show afterward.
+    /// Stores in the KafkaPartitions objects whether partitions have tiered records in the bucket (safety
+    /// rule 18). `Ok` does not mean that every change was stored, so the caller retries a change until the
+    /// metadata image shows it.
     ///
     /// # Errors
-    /// The last failure, after all objects were tried.
+    /// Tries all objects even if one fails, and returns the last failure.
     pub async fn change_remote(&self, changes: &[RemoteChange]) -> Result<(), Failure> {
         let mut by_object: BTreeMap<Arc<str>, Vec<RemoteChange>> = BTreeMap::new();
         for change in changes {
@@ -141,7 +142,8 @@ impl Isr {
         if changes.iter().filter(|change| object.spec.change_remote(change)).count() == 0 {
             return Ok(());
         }
-        // The resourceVersion makes this a compare-and-swap on the leader epochs that were just checked.
+        // `change_remote` has just checked that each change comes from the partition's current leader epoch.
+        // With the resourceVersion, the patch fails if the object has changed since that check.
         let patch = json!({
             "metadata": { "resourceVersion": object.resource_version() },
             "spec": { "remote": object.spec.remote },

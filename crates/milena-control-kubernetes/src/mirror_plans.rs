@@ -1,8 +1,9 @@
-//! Mirror plans: the operator's instructions to the brokers for each KafkaMirror, published in the
+//! Mirror plans: the operator's instructions to the brokers for each KafkaMirror, published in the cluster's
 //! credentials Secret.
 //!
-//! The broker writes a plan to disk before it acts on it, so it blocks the same writes after a restart while
-//! the API server is down (safety rule 15).
+//! During a cutover or failback, a plan makes the broker block some client writes. The broker saves each plan
+//! to disk before it acts on it, so that it keeps blocking those writes if it restarts while the API server
+//! is down (safety rule 15).
 
 use std::{
     fs, io,
@@ -23,8 +24,9 @@ const FILE: &str = "last-known-mirrors";
 /// is lower.
 const MAX_BYTES: u64 = 2 * 1024 * 1024;
 
-/// Returns the brokers' instructions for each KafkaMirror from the credentials Secret. Returns `None` if they
-/// are invalid, or if the operator has not yet written them to a re-created Secret.
+/// Reads the mirror plans (the operator's instructions for each KafkaMirror) from the credentials Secret.
+/// Returns `None` if the plans are invalid, or if the Secret was re-created and the operator has not written
+/// them again yet.
 pub fn read(secret: &Secret) -> Option<MirrorPlans> {
     let text = secret.data.as_ref()?.get(MIRRORS_KEY)?;
     let records = serde_json::from_slice::<MirrorRecords>(&text.0);
@@ -63,8 +65,9 @@ impl MirrorPlanCache {
         self.is_behind
     }
 
-    /// Saves the metadata image's KafkaMirror instructions to disk, and returns the image with only those
-    /// instructions that the broker may act on yet. Blocks on disk I/O if they changed.
+    /// Saves the mirror plans in a metadata image to disk, and returns the image with the plans that the
+    /// broker may act on. If a new plan must not be applied yet, the previous plan takes its place. Blocks on
+    /// disk I/O if the plans changed.
     pub fn admit(&mut self, image: Arc<ClusterImage>) -> Arc<ClusterImage> {
         if !image.from_memory && (self.is_behind || image.mirrors != self.shown) {
             let admit = |(name, plan): (&String, &MirrorPlan)| {
@@ -83,9 +86,9 @@ impl MirrorPlanCache {
         Arc::new(ClusterImage { mirrors: self.shown.clone(), ..image.as_ref().clone() })
     }
 
-    /// Writes the KafkaMirror instructions to disk and applies them. If the write fails, instructions that
-    /// start a cutover or failback are not applied, because after a restart the broker could accept writes
-    /// that it had reported as blocked.
+    /// Writes the mirror plans to disk and applies them. If the write fails and any plan is in a cutover or
+    /// failback, the previous plans stay in effect. Otherwise the broker could report that it blocks client
+    /// writes, restart without the plan, and accept those writes.
     fn remember(&mut self, plans: MirrorPlans) {
         let written = write_file(&self.file, &plans);
         if let (Err(error), false) = (&written, self.is_behind) {
@@ -102,9 +105,10 @@ impl MirrorPlanCache {
     }
 }
 
-/// Returns whether a mirror plan ends a failback before this broker has seen `mirror=` in the partition
-/// states. Mirror plans and partition states arrive on separate watches. If the broker applied the plan
-/// first, it would accept records that never reach the source cluster.
+/// Returns whether `plan` ends a failback while this broker's partition states do not yet show all of the
+/// mirror's partitions as mirrored again (`mirror=`). This can happen because plans and partition states
+/// arrive on separate watches. If the broker applied the plan now, it would accept records that never reach
+/// the source cluster.
 fn ends_failback_too_early(plan: &MirrorPlan, before: &MirrorPlan, image: &ClusterImage) -> bool {
     let topics = image.topics.values().filter(|topic| topic.mirror.as_deref() == Some(plan.name.as_str()));
     before.phase == Phase::Returning

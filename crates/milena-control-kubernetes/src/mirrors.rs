@@ -27,7 +27,8 @@ use super::{
 /// The KafkaMirrors of one cluster.
 pub struct Mirrors {
     client: Client,
-    /// Builds untyped requests, because a typed client for one more kind would enlarge the binary.
+    /// Builder for raw requests to the KafkaMirror API. A typed `Api<KafkaMirror>` would make the binary
+    /// larger.
     path: Request,
     cluster: Arc<str>,
 }
@@ -54,8 +55,9 @@ impl Mirrors {
             self.client.request_text(self.path.list(&ours).map_err(kube::Error::BuildRequest)?).await
         };
         let text = match with_retries(Retry::Always, list).await {
-            // 403 and 404 both mean that there are no KafkaMirrors: brokers may list them only once the
-            // cluster has one, and the CRDs of older releases lack this kind.
+            // Both errors mean that the cluster has no KafkaMirrors. Brokers get 403 because they are only
+            // permitted to list KafkaMirrors once the cluster has one. They get 404 if the installed CRDs are
+            // from a release without KafkaMirror.
             Err(Failure::Refused(status)) if matches!(status.code, 403 | 404) => return Ok(Vec::new()),
             answer => answer?,
         };

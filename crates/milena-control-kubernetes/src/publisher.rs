@@ -52,7 +52,7 @@ pub struct ImagePublisher {
     pub memory: MetadataCache,
     /// The on-disk cache of users.
     pub known_users: Option<UserCache>,
-    /// The operator's instructions for each KafkaMirror that this broker currently follows.
+    /// The mirror plans that this broker acts on: the operator's instructions for each KafkaMirror.
     pub plans: MirrorPlanCache,
     /// The channel on which images are published.
     pub images: watch::Sender<Arc<ClusterImage>>,
@@ -60,12 +60,13 @@ pub struct ImagePublisher {
     pub versions: watch::Sender<Versions>,
     /// Reports partitions whose state in the API server is older than the cached state.
     pub reporter: Reporter,
-    /// What startup found on the volumes, if the check for a restored volume snapshot is still pending. That
-    /// check needs the Lease, so it waits while the API server is down.
+    /// Input for the startup check whether the volumes were restored from a snapshot, or `None` if no check
+    /// is pending. The check reads the broker's Lease, so it stays pending while the API server is down.
     pub unchecked: Option<StartupEvidence>,
     /// Whether the broker must acquire its Lease before it serves replicated partitions. Set if startup found
-    /// no witness file (a copy of the log end offsets, kept outside the volume). Without that file, only the
-    /// Lease can tell the next start that this process may have acknowledged records (safety rule 3).
+    /// no witness file, a copy of the log end offsets that is kept outside the volume. Without that file,
+    /// only the Lease can show at the next startup that this process ran and may have acknowledged records
+    /// (safety rule 3).
     pub needs_lease: bool,
     /// Whether the broker needs KafkaUsers and their credentials, because the KafkaCluster sets
     /// `spec.listeners` or `spec.authorization`. The KafkaCluster watch keeps this up to date.
@@ -75,8 +76,8 @@ pub struct ImagePublisher {
 }
 
 impl ImagePublisher {
-    /// Publishes metadata images forever. `client` is for watches, and `writer` registers this broker as a
-    /// cluster member.
+    /// Publishes metadata images forever. The Kubernetes client `client` runs the watches, and `writer` makes
+    /// the writes that register this broker as a member of the cluster.
     pub async fn run(
         mut self,
         client: Client,
@@ -102,8 +103,8 @@ impl ImagePublisher {
                     let Some(chunk) = chunk else { return };
                     let gone_back = registered.borrow().restores;
                     if gone_back != restores {
-                        // etcd was restored. Mark the image as incomplete before any object of the new lists
-                        // is applied.
+                        // etcd was restored from a backup, so the watches list all objects again. Mark the
+                        // metadata image as incomplete before applying any of those objects.
                         (restores, seen) = (gone_back, None);
                         self.builder.start_relist();
                     }
@@ -131,13 +132,15 @@ impl ImagePublisher {
             if !self.builder.is_complete() {
                 continue;
             }
-            // Check for a restored volume snapshot before acting on newer partition states. Those states may
-            // list this broker as in sync although the snapshot lacks the latest records (safety rule 3).
+            // Check whether the volume was restored from a snapshot before acting on partition states from
+            // the API server. Those states may list this broker as in sync although a restored volume lacks
+            // the latest records (safety rule 3).
             if let Some(found) = self.unchecked {
                 let Some(left) = read_previous_lease(&client, &place).await else { continue };
                 if found.judge(left.as_ref(), Timestamp::now()).is_some() {
-                    // The volume may have been restored from a snapshot, so publish no metadata image. The
-                    // thread that renews the Lease also detects the restored volume, and stops the broker.
+                    // The volume may have been restored from a snapshot, so publish no metadata image. There
+                    // is no need to stop the broker here: the thread that renews the Lease detects the
+                    // restore too, and stops it.
                     self.reporter.compared(self.memory.older(), restores);
                     continue;
                 }
@@ -167,8 +170,9 @@ impl ImagePublisher {
         }
     }
 
-    /// Returns whether the broker must hold its Lease before it acts on the image. This applies only if it
-    /// hosts a replicated partition, because a single replica has no other copy to protect.
+    /// Returns whether the broker must acquire its Lease before it acts on the metadata image (see
+    /// `needs_lease`). A broker that hosts only single-replica partitions does not wait, because the Lease
+    /// only serves to protect other replicas from this broker's data loss.
     fn waits_for_lease(&self, image: &ClusterImage, broker: i32) -> bool {
         let mut states = image.topics.values().flat_map(|topic| topic.partitions.iter().flatten());
         self.needs_lease && states.any(|state| state.replicas.len() > 1 && state.replicas.contains(&broker))

@@ -130,14 +130,14 @@ pub fn changes(
     stream::select_all(streams)
 }
 
-/// Watches one kind. The first list bypasses the API server's cache, as is kube's default, because a broker
-/// must not start from outdated partition state (safety rules 3 and 13).
+/// Watches the objects of one kind. The first list bypasses the API server's cache, as is kube's default,
+/// because a broker must not start from outdated partition state (safety rules 3 and 13).
 ///
 /// An object that cannot be deserialized is skipped without affecting the others. An object that is removed
 /// together with its CRD keeps its last state, because nobody deleted it deliberately.
 ///
-/// `needed` is `Some` for kinds that the brokers' Role grants only if the cluster uses them. It holds
-/// whether the cluster does. If not, a 403 is expected.
+/// The brokers' RBAC Role covers some kinds only while the cluster uses them. For such a kind, `needed` holds
+/// whether the cluster uses it, and a 403 is expected while it is false. For other kinds, `needed` is `None`.
 pub fn watch_objects<K>(
     client: &Client,
     namespace: &str,
@@ -247,7 +247,8 @@ struct Objects<K> {
     /// the CRD was not deleted too.
     pending_deletions: HashSet<String>,
     crd_check_at: Option<Instant>,
-    /// Whether the CRD was deleted. Objects missing from the next list then do not count as deleted.
+    /// Whether the CRD of the watched kind was deleted. If so, objects that are missing from the next list
+    /// keep their last state instead of being reported as deleted.
     undefined: bool,
     outage: Outage,
     forbidden: Forbidden,
@@ -344,8 +345,9 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
         self.known.remove(&name).then_some(ObjectChange::Gone(name))
     }
 
-    /// Returns the pending deletions as changes if the objects' CRD still exists. If the CRD was deleted too,
-    /// returns nothing, so that the objects keep their last state.
+    /// Resolves the pending deletions once the CRD check has a result (`is_defined`). If the CRD still
+    /// exists, returns the deletions. If the CRD was deleted too, discards them, so that the objects keep
+    /// their last state. If the check failed (`None`), schedules another check.
     fn settle(&mut self, is_defined: Option<bool>) -> Vec<ObjectChange<K>> {
         self.crd_check_at = is_defined.is_none().then(|| Instant::now() + CRD_CHECK_DELAY);
         let Some(is_defined) = is_defined else { return Vec::new() };

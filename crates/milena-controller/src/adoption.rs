@@ -106,8 +106,8 @@ impl Controller {
         wanted.map(|(id, _)| *id).collect()
     }
 
-    /// Applies a broker's list of topics that have logs on its disks but no KafkaTopic, for the given broker
-    /// epoch and log generation.
+    /// Stores a broker's list of the topics that have logs on its disks but no KafkaTopic. `epoch` and
+    /// `generation` are the broker's epoch and log generation when it made the list.
     pub fn apply_disk_topics(
         &mut self,
         broker: i32,
@@ -120,16 +120,18 @@ impl Controller {
         self.dirty_chunks.extend(self.restores.keys());
     }
 
-    /// Makes new topics wait for brokers that have not listed the topics on their disks. The wait is limited,
-    /// because a running broker may be unreachable from the operator. A restarted broker is asked again but
-    /// not waited for, because its disks have most likely not changed.
+    /// Delays the creation of new topics until all running brokers have listed the topics on their disks,
+    /// because a new topic may have to adopt existing logs. The delay is limited, because the operator may be
+    /// unable to reach a running broker. If a broker restarts after it has sent its list, it is asked again,
+    /// but topic creation does not wait because its disks have most likely not changed.
     pub(crate) fn wait_for_disk_topics(&mut self, now: Timestamp) {
         let mut unheard = self.wanted_disk_topics();
         unheard.retain(|id| !self.disks.listings.contains_key(id));
         let last = now.saturating_add(FIRST_BROKERS_TIMEOUT).unwrap_or(Timestamp::MAX);
         self.disks.unheard.retain(|broker, _| unheard.contains(broker));
         for broker in unheard {
-            // Cap the deadline, so that topic creation does not wait longer if the clock jumps backward.
+            // If the clock jumps backward, move the deadline back too, so that topic creation never waits
+            // longer than the timeout.
             let until = self.disks.unheard.entry(broker).or_insert(last);
             *until = last.min(*until);
         }
@@ -195,11 +197,12 @@ impl Controller {
         }
     }
 
-    /// Returns the ids of the topics on the brokers' disks that have this name and that no resource refers
-    /// to.
+    /// Returns the ids of the topics with this name that a new KafkaTopic could adopt: topics that the
+    /// brokers found on their disks and that no custom resource refers to.
     ///
-    /// `some_unheard` is true if a broker has not listed the topics on its disks. Topics without any known
-    /// log are then included too, because their logs may be on that broker.
+    /// `some_unheard` is true if a broker has not listed the topics on its disks. The result then also
+    /// includes topics that brokers remember but have no log of, because the logs may be on the broker that
+    /// has not responded.
     fn adoptable_ids(&self, name: &str, some_unheard: bool, writes: &Writes<'_>) -> Vec<Uuid> {
         let may_be_there = |topic: &DiskTopic| some_unheard || !topic.logs.is_empty();
         let is_nobodys = |id: &Uuid| {

@@ -1,9 +1,10 @@
 //! Soft deletion of topics (safety rule 12).
 //!
-//! When a KafkaTopic's deletion is observed, its partition states move into a soft-deletion record in
-//! KafkaPartitions that elections, reassignments and counts ignore, and brokers stop serving them. A
-//! KafkaTopic with the topic's id restores the states, with higher epochs. The topic is permanently deleted
-//! when its retention period ends, or earlier if a broker or an administrator requests it.
+//! When the controller sees that a KafkaTopic was deleted, it moves the topic's partition states into a
+//! *soft-deletion record* in the KafkaPartitions objects. Brokers stop serving those partitions, and
+//! elections, reassignments and partition counts ignore them. Creating a KafkaTopic with the same topic id
+//! restores the states, with higher epochs. The topic is permanently deleted when its retention period ends,
+//! or earlier if a broker or an administrator requests it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -59,8 +60,9 @@ impl SoftDeletedTopics {
                 .topics
                 .entry(id)
                 .or_insert(SoftDeletedTopic { topic: topic.clone(), chunks: BTreeMap::new() });
-            // The topic's KafkaPartitions objects can disagree on its deletion time, because an etcd restore
-            // resets that time in one object after another. Use the latest time.
+            // A topic can span several KafkaPartitions objects, and each stores the deletion time. After an
+            // etcd restore, that time is reset in one object at a time, so the objects can disagree. Use the
+            // latest time.
             if topic.deleted.0 > away.topic.deleted.0 {
                 away.topic = topic;
             }
@@ -140,8 +142,7 @@ impl Controller {
         let deleted_objects = self.deleted_objects.get(&id).filter(|topic| self.can_soft_delete(id, topic));
         if let Some(topic) = deleted_objects {
             if self.ids.contains_key(&id) {
-                // Another KafkaTopic already claims the deleted KafkaTopic's topic id, so the topic continues
-                // to exist.
+                // A different KafkaTopic now has this topic id, so keep the topic.
                 self.forget_deletion(id);
                 return;
             }
@@ -154,8 +155,8 @@ impl Controller {
         self.disks.forget(id);
     }
 
-    /// Returns whether a topic can be soft-deleted. Every broker must support it, because older releases
-    /// would mistake the log for that of a new topic with the same name.
+    /// Returns whether a topic can be soft-deleted. Every broker must support soft deletion, because a broker
+    /// of an older release would mistake the retained log for the log of a new topic with the same name.
     pub(crate) fn can_soft_delete(&self, id: Uuid, topic: &KafkaTopic) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.deleted_kept.is_positive())
             && !self.brokers.is_empty()
@@ -169,8 +170,9 @@ impl Controller {
         self.brokers.values().any(|broker| broker.deleted_for_good.contains(id, uid))
     }
 
-    /// Returns whether a broker requests the permanent deletion of a topic whose KafkaTopic was deleted while
-    /// no operator was watching.
+    /// Returns whether a broker has asked for topic `id` to be deleted permanently. Unlike
+    /// `is_permanent_deletion`, this does not compare the KafkaTopic's UID, so it also works if the
+    /// KafkaTopic was deleted while no operator was watching.
     pub(crate) fn was_deleted_permanently(&self, id: Uuid) -> bool {
         self.brokers.values().any(|broker| broker.deleted_for_good.0.contains_key(&id))
     }
@@ -229,7 +231,8 @@ impl Controller {
 
 /// The result of restoring a soft-deleted topic.
 pub(crate) enum Undelete {
-    /// The topic is restored by the writes of the current call to [`Controller::plan`].
+    /// The topic is being restored: the current call to [`Controller::plan`] returns the writes that restore
+    /// it.
     Now,
     /// The KafkaTopic is paused.
     Paused,
@@ -275,9 +278,9 @@ impl Writes<'_> {
             && chunks.into_iter().all(|chunk| soft_delete(self.object(chunk), id, record.clone()))
     }
 
-    /// Restores a soft-deleted topic's partition states, without leaders. Unless `is_mirrored`, the
-    /// partitions stop following their mirror, because a mirror only deletes a topic that its source no
-    /// longer has.
+    /// Restores a soft-deleted topic's partition states, without leaders. `is_mirrored` is whether the
+    /// restoring KafkaTopic names a mirror. If not, the partitions are no longer mirrored: a mirror deletes a
+    /// topic only after the source cluster has lost it, so there is nothing left to copy.
     fn undelete_states(&mut self, id: Uuid, is_mirrored: bool) {
         let chunks: Vec<u32> = self.deleted(id).iter().flat_map(|away| away.chunks.keys().copied()).collect();
         for chunk in chunks {
@@ -314,9 +317,9 @@ fn undelete_states(object: &mut KafkaPartitionsSpec, id: Uuid, is_mirrored: bool
         let key = PartitionKey { topic_id: id, partition }.to_string();
         if record.held.contains(&partition) {
             object.held.insert(key.clone(), if record.copied { COPIED } else { ADOPTED }.to_owned());
-            // The partition is waiting for its latest state to be recovered from the brokers, so its stored
-            // state may be outdated. Keep its epochs, because higher epochs would make the stored state look
-            // newer than the brokers' state.
+            // After an etcd restore, this partition is waiting for the brokers to report its latest state, so
+            // the stored state may be outdated. Do not raise its epochs, or the stored state would look newer
+            // than the brokers' state.
             object.partitions.insert(key, text);
             continue;
         }

@@ -17,8 +17,9 @@ pub struct Leases {
 
 #[derive(Clone, Debug)]
 struct LeaseState {
-    /// The broker epoch. `stamp` is a value that changes with each renewal.
+    /// The broker epoch in the Lease.
     epoch: i64,
+    /// The Lease's `renewTime` or `resourceVersion`, which changes with each renewal.
     stamp: String,
     duration: Duration,
     /// Time of the last sign of life: a renewal or a probe response.
@@ -28,7 +29,8 @@ struct LeaseState {
     renewed_late: Option<Instant>,
     /// When the operator first probed the broker after its last Lease renewal or probe response.
     asked: Option<Instant>,
-    /// Whether the Lease has changed since the watch last failed, which proves that it is being renewed.
+    /// Whether a renewal of the Lease has been observed since the watch started or last failed. Until then,
+    /// the broker's liveness is unknown.
     changed: bool,
     /// `Some` if the broker's process is known to be gone before its Lease has expired, for example because
     /// its container terminated. The number counts Lease changes since then; see [`CHANGES_TO_OVERRULE`].
@@ -38,8 +40,8 @@ struct LeaseState {
 /// Number of Lease changes after which a broker that was reported gone counts as alive again. One change is
 /// not enough, because that renewal may have been in flight when the process died.
 const CHANGES_TO_OVERRULE: u32 = 2;
-/// Time since a broker's last Lease renewal or probe response after which the operator probes it. The broker
-/// can respond until its Lease expires.
+/// Time without a Lease renewal or probe response after which the operator probes a broker. The broker then
+/// has until its Lease expires to respond.
 const OVERDUE: Duration = Duration::from_millis(1500);
 /// Minimum time that a broker gets to respond to a probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -68,9 +70,9 @@ pub struct LeaseSnapshot<'a> {
 pub enum Verdict {
     /// The liveness of each broker.
     Brokers(BTreeMap<i32, Liveness>),
-    /// Most Leases expired at once, so an API server problem is more likely than broker failures. Before
-    /// any election, probe these brokers and report the results with [`Leases::gone`] or
-    /// [`Leases::answered`].
+    /// Most Leases expired at once, so an API server problem is more likely than broker failures. Holds the
+    /// ids of the brokers whose Leases expired. Before any election, the caller must probe those brokers and
+    /// report the results with [`Leases::gone`] or [`Leases::answered`].
     Suspicious(Vec<i32>),
 }
 
@@ -166,10 +168,11 @@ impl Leases {
         })
     }
 
-    /// Records that the process of this broker epoch has confirmed that it is running.
+    /// Records that the broker process with this epoch has responded to a probe and so is running.
     ///
-    /// The confirmation stands in for a Lease renewal while the API server is slow. It is ignored if only
-    /// this broker is cut off from the API server, because the broker would then miss leader changes.
+    /// The response counts like a Lease renewal, which keeps brokers alive while the API server is slow. It
+    /// is ignored if this broker has long failed to renew while most others renew on time. Such a broker is
+    /// cut off from the API server and would miss leader changes.
     pub fn runs(&mut self, broker: i32, epoch: i64, now: Instant) {
         let others = || self.seen.iter().filter(|(id, seen)| **id != broker && seen.counts(now));
         let are_most = |are: &dyn Fn(&LeaseState) -> bool| {
@@ -182,9 +185,10 @@ impl Leases {
             return;
         }
         (seen.since, seen.asked) = (now, None);
-        // A broker delays its first Lease renewal until it has compared the partition states in the API
-        // server with its cached states (safety rule 13), and must not be elected before that. So a probe
-        // response counts as that first renewal only if the other brokers cannot renew their Leases either.
+        // Setting `changed` makes the broker electable. Normally that takes a real Lease renewal, because a
+        // broker delays its first renewal until it has compared the partition states in the API server with
+        // its cached states (safety rule 13). Accept a probe response instead only if the other brokers
+        // cannot renew their Leases either.
         seen.changed |= others_are_stuck && seen.is_stuck(now);
     }
 
@@ -196,7 +200,8 @@ impl Leases {
         self.seen.get(&broker).is_some_and(is_held_up)
     }
 
-    /// Returns whether a signal other than Lease expiry shows that a broker is gone.
+    /// Returns whether the broker's process is known to have exited, without relying on the expiry of its
+    /// Lease. See [`Leases::gone`].
     #[must_use]
     pub fn is_gone(&self, broker: i32) -> bool {
         self.seen.get(&broker).is_some_and(|seen| seen.gone.is_some())

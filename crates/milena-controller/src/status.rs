@@ -27,8 +27,8 @@ pub(crate) struct TopicReadiness {
     ready: bool,
     reason: &'static str,
     message: String,
-    /// The topic id that replaces the one in the KafkaTopic, because the topic adopts an earlier topic's
-    /// records or must not keep an id that came from another KafkaTopic.
+    /// A new topic id to write to the KafkaTopic's status. Set if the topic adopts the records of an earlier
+    /// topic, or if its current id came from another KafkaTopic and must not be kept.
     pub(crate) new_id: Option<Uuid>,
     /// A message that lists the changes that are deferred while the topic is paused.
     held_back: Option<String>,
@@ -39,7 +39,8 @@ impl TopicReadiness {
         Self { ready: false, reason, message, new_id: None, held_back: None }
     }
 
-    /// Adds to the message that the topic has adopted the records of an earlier KafkaTopic with the same id.
+    /// If the topic is ready, appends to its status message that it has adopted the records of an earlier
+    /// KafkaTopic with the same topic id.
     pub(crate) fn with_earlier_records(mut self, object: &KafkaTopic) -> Self {
         if self.ready {
             self.message = format!("{}; {}", self.message, earlier_records(object));
@@ -47,7 +48,8 @@ impl TopicReadiness {
         self
     }
 
-    /// Adds to the message that a soft-deleted topic has the same name.
+    /// If the topic is ready, appends `earlier` to its status message. `earlier` says that a soft-deleted
+    /// topic has the same name.
     pub(crate) fn with_earlier_topic(mut self, earlier: Option<&str>) -> Self {
         if let Some(earlier) = earlier.filter(|_| self.ready) {
             self.message = format!("{}; {earlier}", self.message);
@@ -60,7 +62,7 @@ impl TopicReadiness {
         Self { held_back, ..self }
     }
 
-    /// Sets [`Self::new_id`], the topic id that replaces the one in the KafkaTopic.
+    /// Sets a new topic id for the KafkaTopic's status; see [`Self::new_id`].
     pub(crate) fn with_id(self, id: Uuid) -> Self {
         Self { new_id: Some(id), ..self }
     }
@@ -149,8 +151,9 @@ pub(crate) fn of_topic(
     });
     let states = || found.iter().filter_map(|found| found.state.as_ref());
     let count = |wanted: fn(&PartitionState) -> bool| size(states().filter(|state| wanted(state)).count());
-    // If a partition's state was lost, keep the previous `status.partitions`. A lower count would make the
-    // partition look new, and it would be re-created with reset epochs.
+    // If a partition's state was lost, do not lower `status.partitions`. With a lower count, the lost
+    // partition would look as if it had never existed, and the controller would create it again with its
+    // initial epochs.
     let lost = standing.reason == "StateLost";
     let known = there.filter(|_| lost).map_or(0, |status| status.partitions);
     KafkaTopicStatus {

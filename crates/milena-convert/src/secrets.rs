@@ -77,9 +77,9 @@ impl<'a> Secrets<'a> {
         Some(copy)
     }
 
-    /// Copies a Secret that the user manages from the input to the output, with the same name and data. A
-    /// standalone broker has no Kubernetes cluster to read it from. Returns whether the Secret is in the
-    /// input.
+    /// Copies a user-managed Secret from the input to the output, with the same name and data. The output
+    /// must include the Secret because in standalone mode there is no Kubernetes API to read it from. Returns
+    /// false if the Secret is not in the input.
     pub fn keep(&mut self, from: Option<&str>, name: &str, to: Option<&'a str>) -> bool {
         let Some(given) = self.take(from, name, &[]) else { return false };
         let (data, kind) = (given.data.clone(), given.field.get("type").peek());

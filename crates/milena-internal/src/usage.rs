@@ -81,8 +81,9 @@ impl Origin {
     }
 }
 
-/// Selects the entries of `origins` to report: the [`HEAVIEST`] partitions that would save the most
-/// cross-zone traffic if their leader moved to the producers' zone, plus those that `partitions` lists.
+/// Selects the partitions whose producer zone is included in a usage response. These are the [`HEAVIEST`]
+/// partitions that would save the most cross-zone traffic if their leader moved to the producers' zone, plus
+/// every partition in `partitions`.
 #[must_use]
 pub fn notable(mut origins: Vec<Origin>, partitions: &[PartitionUsage]) -> Vec<Origin> {
     origins.sort_unstable_by_key(|one| Reverse(one.saving()));

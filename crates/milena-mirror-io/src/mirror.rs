@@ -26,12 +26,13 @@ pub struct Mirror {
     /// The source client, with the properties that it was created from.
     source: Mutex<Option<(ClientProperties, Cluster)>>,
     parts: Mutex<BTreeMap<&'static str, TaskReport>>,
-    /// Read-locked by each topic change that is being proxied. A cutover takes the write lock to wait for
-    /// them.
+    /// Lets a cutover wait for topic changes that are being proxied to the source cluster. Each such request
+    /// holds a read lock, and the cutover takes the write lock.
     pub(super) proxied_topic_changes: Arc<tokio::sync::RwLock<()>>,
 }
 
-/// A task's report, with the mirror phase and the cutover or failback attempt that the task acted on.
+/// The status report of one of the mirror's tasks. `step` is the mirror phase that the task last acted on,
+/// with the number of the cutover or failback attempt.
 #[derive(Default)]
 struct TaskReport {
     step: Option<(Phase, i64)>,
@@ -85,8 +86,9 @@ impl Mirror {
         Ok(cluster)
     }
 
-    /// Registers a task, so that the broker does not report a mirror phase as reached until that task has
-    /// acted on the phase. Call this before the task starts.
+    /// Registers one of the mirror's tasks under the name `part`. The broker reports that it has reached a
+    /// phase of a cutover or failback only after every registered task has acted on that phase. Call this
+    /// before the task starts.
     pub fn expect_part(&self, part: &'static str) {
         self.parts.lock().entry(part).or_default();
     }

@@ -65,7 +65,8 @@ impl SourceTopic {
         let mut partitions: Vec<_> = topic.partitions.iter().collect();
         partitions.sort_by_key(|partition| partition.partition_index);
         let is_whole = (0..).zip(&partitions).all(|(index, partition)| partition.partition_index == index);
-        // A partition has extra replicas during a reassignment.
+        // Use the smallest replica count as the replication factor, because a partition has extra replicas
+        // during a reassignment.
         let replicas = partitions.iter().map(|partition| partition.replica_nodes.len()).min()?;
         (topic.error_code == 0 && is_whole).then(|| SourceTopic {
             id: Some(topic.topic_id).filter(|id| !id.is_nil()),
@@ -108,7 +109,8 @@ impl Listing {
         (origin.cluster == self.cluster && is_same).then_some(there)
     }
 
-    /// Returns the mirror annotations for an existing local topic that starts to follow a listed topic.
+    /// Returns the values that mark an existing local topic as this mirror's copy of the source topic
+    /// `there`.
     #[must_use]
     pub fn mirrored(&self, plan: &MirrorPlan, there: &SourceTopic) -> Mirrored {
         let origin =
@@ -131,13 +133,13 @@ pub enum Difference<'a> {
     Unclaimed(&'a Topic, &'a SourceTopic),
     /// The local topic belongs to another mirror.
     Taken(&'a Topic),
-    /// The topic was cut over and stays local.
+    /// The topic was mirrored until a cutover. This cluster now serves it, so it is not mirrored again.
     CutOver(&'a Topic),
-    /// The source does not list the topic, or lists a different topic with the same name. This alone does not
-    /// delete it.
+    /// The source does not list the topic, or lists a different topic with the same name. That alone is no
+    /// reason to delete the local topic.
     Unlisted(&'a Topic),
-    /// The topic is still being created in either cluster, or the mirror is still turning an existing local
-    /// topic into a copy of the source's.
+    /// The topics cannot be compared yet. The topic is still being created in one of the clusters, or the
+    /// mirror has not finished taking over an existing local topic.
     Unsettled(&'a str),
 }
 
@@ -158,11 +160,11 @@ pub fn belongs_to(plan: &MirrorPlan, topic: &Topic) -> bool {
         && topic.origin.as_ref().is_some_and(|origin| *origin.mirror_uid == *plan.uid)
 }
 
-/// Returns whether a topic was cut over and no user asked this mirror to mirror it again.
+/// Returns whether a topic must not be mirrored because this cluster serves it after a cutover.
 ///
-/// Users ask with the annotation [`names::RECLAIM_TOPICS`]. It is ignored for topics that this mirror itself
-/// cut over, because a leftover annotation would undo the next cutover. Only a failback returns those topics
-/// to the source.
+/// If another mirror cut the topic over, a user can have it mirrored again with the annotation
+/// [`names::RECLAIM_TOPICS`]. The annotation is ignored for topics that this mirror cut over, because a
+/// forgotten annotation would undo the next cutover. Only a failback returns those topics to the source.
 #[must_use]
 pub fn stays_local(plan: &MirrorPlan, topic: &Topic) -> bool {
     topic.is_cut_over() && (topic.mirror.as_deref() == Some(&plan.name) || !plan.reclaim.matches(&topic.name))
@@ -181,9 +183,10 @@ pub fn skipped_after_cutover(differences: &[Difference<'_>]) -> Option<MirrorIss
     Some(warning_trouble("TopicsCutOver", message))
 }
 
-/// Returns a "waiting" status report if the mirror has topics, but none of their partitions is known to copy
-/// from the source. The mirror's phase may then have been restored from a backup that predates the cutover,
-/// so the mirror must not create or change anything.
+/// Detects a mirror plan that may be outdated: the mirror has topics, but none of their partitions is known
+/// to be copying from the source. That happens if the plan was restored from a backup taken before the
+/// cutover. Returns a status report that says that the mirror is waiting, and the caller must then create and
+/// change nothing.
 #[must_use]
 pub fn outdated_plan(plan: &MirrorPlan, image: &ClusterImage) -> Option<MirrorFindings> {
     let own = || image.topics.values().filter(|topic| topic.mirror.as_deref() == Some(&plan.name));
@@ -303,8 +306,8 @@ impl Difference<'_> {
     }
 }
 
-/// Returns the source's topic id for a new local topic, unless local logs with that id exist or are being
-/// deleted.
+/// Returns the source's topic id, for reuse as the id of the new local topic. Returns `None` if the source
+/// has no topic id, or if local logs with that id exist or are being deleted.
 #[must_use]
 pub fn free_id(image: &ClusterImage, there: &SourceTopic) -> Option<Uuid> {
     there.id.filter(|id| !image.known.contains(id) && !image.deleted.contains(id))
@@ -318,8 +321,8 @@ pub fn replicas_here(image: &ClusterImage, there: &SourceTopic) -> Option<usize>
     Some(there.replicas.min(wanted.unwrap_or(image.brokers.len()))).filter(|replicas| *replicas > 0)
 }
 
-/// Returns an issue for the mirror's status that prevents a cutover, because the cutover would lose or
-/// corrupt data.
+/// Returns an issue for the mirror's status that blocks a cutover. Use it for problems that would make a
+/// cutover lose or corrupt data.
 #[must_use]
 pub fn blocking_trouble(reason: &str, message: String) -> MirrorIssue {
     MirrorIssue { reason: reason.to_owned(), message, stops_cut: true }

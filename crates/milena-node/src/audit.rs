@@ -135,8 +135,8 @@ pub fn broker_object_name(id: Option<i32>) -> String {
     id.map_or_else(|| format!("cluster/{CLUSTER_NAME}"), |id| format!("broker/{id}"))
 }
 
-/// Formats config changes for the audit log. Values need no redaction, because DescribeConfigs also returns
-/// all of them.
+/// Formats config changes for the audit log. Values are not redacted, because none is secret: DescribeConfigs
+/// returns them too.
 pub fn shown(changes: &ConfigChanges) -> String {
     let change = |(name, value): (&String, &Option<String>)| match value {
         Some(value) => format!("{name}={value}"),

@@ -186,8 +186,8 @@ impl Replication {
         }
     }
 
-    /// Returns a channel that is true while this broker asks to give up leadership of all its partitions
-    /// because no follower is reachable.
+    /// Returns a watch receiver whose value is true while this broker cannot reach any follower and therefore
+    /// asks for its partitions to get other leaders.
     pub fn relief(&self) -> watch::Receiver<bool> {
         self.relief.subscribe()
     }
@@ -203,8 +203,9 @@ impl Replication {
         self.health.lock().is_listed(broker, Instant::now())
     }
 
-    /// Returns a snapshot of the other brokers' health. If the operator has not removed a dead broker from
-    /// the ISRs within its grace period, this broker becomes responsible for the removal.
+    /// Returns a snapshot of the other brokers' health. The operator gets a grace period to remove a dead
+    /// broker from the ISRs. This call also ends expired grace periods, after which this broker removes the
+    /// dead broker from the ISRs of the partitions that it leads.
     fn current_health(&self) -> Health {
         let mut health = self.health.lock();
         health.expire_operator_grace(Instant::now());
@@ -219,7 +220,8 @@ impl Replication {
         health.clone()
     }
 
-    /// Sets whether unresponsive followers stay in the ISR for now, so that one of them can be elected.
+    /// Sets whether unresponsive followers stay in the ISR for now. They do if this leader may be the
+    /// isolated broker, so that one of them can be elected in its place.
     fn keep_silent_followers_in_isr(&self, keep: bool) {
         self.health.lock().keeps_silent_followers_in_isr = keep;
     }

@@ -12,8 +12,8 @@ pub trait ApiRequest: Request {
     /// Oldest supported version. Equals `VERSIONS.min` if there is no legacy codec.
     const FIRST_VERSION: i16 = Self::VERSIONS.min;
 
-    /// Number of supported versions after the schema's last version. They either have the same format as that
-    /// version or a codec in this crate.
+    /// Number of supported API versions that are newer than the `kafka-protocol` crate's schema for this
+    /// request. Each either has the same format as the schema's last version, or has a codec in this crate.
     const LATER_VERSIONS: i16 = 0;
 
     /// Decodes a request with a version in `FIRST_VERSION..VERSIONS.min`.
@@ -24,7 +24,7 @@ pub trait ApiRequest: Request {
         Err(WireError::NoSuchVersion)
     }
 
-    /// Decodes a request with a version newer than the schema's last version.
+    /// Decodes a request whose API version is newer than the `kafka-protocol` crate's schema.
     ///
     /// # Errors
     /// Fails if the body is malformed.
@@ -32,7 +32,7 @@ pub trait ApiRequest: Request {
         body.schema(last_version::<Self>())
     }
 
-    /// Encodes a response body with a version newer than the schema's last version.
+    /// Encodes a response body for an API version that is newer than the `kafka-protocol` crate's schema.
     ///
     /// # Errors
     /// Fails if the response cannot be represented in that version.

@@ -84,8 +84,8 @@ pub struct Partition {
     pub(super) isr_queued: AtomicBool,
     /// Whether the file exists that marks this replica as being rebuilt from an empty log.
     pub(super) has_rebuild_marker: AtomicBool,
-    /// Batches of unknown producers that were rejected because they may have overtaken the producer's first
-    /// batch.
+    /// Batches that were rejected because their producer is unknown and their sequence number is not 0. Such
+    /// a batch may have overtaken the producer's first batch, so it is accepted only when it is retried.
     pub(super) early: EarlyBatches,
     /// The mirror state, which restricts appends.
     pub(super) mirroring: Mirroring,
@@ -227,9 +227,10 @@ impl Partition {
             return Err(self.error(ResponseError::OffsetOutOfRange, message));
         }
         if self.may_have_remote_records() {
-            // A tiered partition's records are deleted from the manifest first and from the disks afterward,
-            // so that no gap opens between the manifest and the local log (safety rule 18). The request
-            // therefore fails on a broker that has no bucket configured.
+            // Delete a tiered partition's records from the manifest in the bucket first, and from the local
+            // disks later. The reverse order would leave a gap between the manifest and the local log (safety
+            // rule 18). A broker without a configured bucket cannot do the first step, so it fails the
+            // request.
             let message = "the partition has records in a bucket, and this broker has no bucket";
             let start = self.delete_in_bucket(offset);
             self.watchers.mark();
@@ -333,11 +334,12 @@ impl Partition {
         Ok(Some(old))
     }
 
-    /// Reports the log's end for a recovery election in leader epoch `stored` (safety rule 8). Returns `None`
-    /// if this replica has not seen that epoch or the partition has a leader.
+    /// Reports the log end offset for a recovery election (safety rule 8). `stored` is the leader epoch that
+    /// the election is for. Returns `None` if this replica has not seen that epoch yet, or if the partition
+    /// has a leader.
     pub fn report(&self, stored: i32) -> Option<Report> {
-        // Take the log and replica locks, so that no append is in progress. The reported log end cannot
-        // change afterward, because it is reported only while the partition has no leader.
+        // Take the log and replica locks to wait for any append in progress. No append can follow the report,
+        // because the log end offset is reported only while the partition has no leader.
         let log = self.log.lock();
         log.as_ref()?;
         self.replica.lock().report(stored, &DiskLogView(&self.reader()))

@@ -81,12 +81,13 @@ pub(super) fn deliver(
     Ok(Some(Delivery { batches, acquired }))
 }
 
-/// Reads the batches that cover `offsets`. The log is read by bytes but consumers ask for records, so the
-/// size is estimated from the batches read so far.
+/// Reads the batches that cover `offsets`. A log read takes a size in bytes, so the size of each read is
+/// estimated from the batches read so far.
 ///
-/// Control batches, batches that compaction has emptied and gaps between batches are marked like aborted batches, so
-/// that no consumer acquires them. librdkafka acknowledges nothing if a response has no record, and the partition would
-/// stall until the offsets reach the delivery limit.
+/// Offsets without a deliverable record are marked like aborted batches, so that no consumer acquires them.
+/// They belong to control batches, to batches that compaction has emptied, or to gaps between batches.
+/// librdkafka would never acknowledge a response with only such offsets, and the partition would stall until
+/// they reach the delivery count limit.
 fn read_offsets(
     replica: &Partition,
     offsets: &Range<i64>,

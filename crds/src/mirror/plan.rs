@@ -27,18 +27,19 @@ pub struct MirrorPlan {
     pub groups: Patterns,
     /// Mirrored transactional ids.
     pub transactional_ids: Patterns,
-    /// Topics that the mirror may take over although another mirror cut them over.
+    /// Topics that another mirror has cut over to this cluster, and that the user allows this mirror to
+    /// mirror again.
     pub reclaim: Patterns,
     /// Existing local topics that the mirror is about to take over and keep in sync with the source cluster.
     pub claims: Claims,
-    /// Partitions with records that the source cluster no longer has. They are listed here so that the
-    /// divergence is not forgotten when the leader changes.
+    /// Partitions whose local log has records that the source cluster has lost. They are listed here so that
+    /// a new leader of the partition also knows that the logs have diverged.
     pub diverged: PartitionSet,
     /// The value of the annotation `milena.dev/confirm-deletions`, with which the user confirmed the deletion
     /// of topics that vanished at the source.
     pub confirmed_deletions: String,
-    /// The value of the annotation `milena.dev/resolve-commits`. With it, the user commits or aborts a
-    /// transaction if the source cluster no longer shows whether that transaction was committed.
+    /// The value of the annotation `milena.dev/resolve-commits`. If the source cluster no longer shows how a
+    /// transaction ended, the user sets this annotation to choose between commit and abort.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub resolved_commits: String,
     /// Progress of the cutover or failback.
@@ -66,8 +67,9 @@ impl fmt::Debug for ClientProperties {
     }
 }
 
-/// The phase of a mirror's cutover or failback, which decides how brokers handle requests that concern the
-/// mirror. Whether a partition accepts writes depends only on the partition's own state.
+/// The phase of a mirror's cutover or failback. It decides whether brokers proxy, delay or serve requests
+/// that concern the mirror. Whether a partition accepts local writes depends on the partition's state
+/// instead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Phase {
     /// The source cluster serves the topics, and brokers proxy requests to it.

@@ -92,7 +92,7 @@ fn derived(topic: &str, hashed: &str) -> String {
             '.' if name.ends_with(|c: char| c.is_ascii_alphanumeric()) => '.',
             _ => '-',
         };
-        // A label must not begin with a hyphen, nor end with one before a dot.
+        // Skip a hyphen at the start of a DNS label, where it is invalid, and collapse consecutive hyphens.
         if legal == '-' && (name.is_empty() || name.ends_with(['.', '-'])) {
             continue;
         }

@@ -23,7 +23,8 @@ pub async fn check_all(client: &Client) {
     assert_eq!(checked.len() + 1, rules::definitions().len(), "only KafkaPartitions has no status");
     assert_eq!(checked[3], json!({ "observedGeneration": -1 }), "a new mirror shows no lag");
 
-    // A restore from a backup writes a status without `observedGeneration`, which must then default to -1.
+    // `observedGeneration` must also default to -1 if a status is written without it, as happens when a
+    // resource is restored from a backup.
     let topics: Api<KafkaTopic> = Api::default_namespaced(client.clone());
     for (written, read) in [(Some(1), 1), (None, -1)] {
         let patch = Patch::Merge(json!({ "status": { "observedGeneration": written } }));

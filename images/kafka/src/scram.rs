@@ -62,9 +62,10 @@ pub fn save(added: Vec<InitialCredential>) -> Result<(), String> {
     state::write(STATE_FILE, &all.iter().map(|one| format!("{one}\n")).collect::<String>()).map(drop)
 }
 
-/// Moves a user's password from `configured` to the saved SCRAM credentials, if the user already has a saved
-/// credential. Only mechanisms without a credential get the password. The move is needed because passwords in
-/// `configured` are set at every start, which would overwrite a changed password.
+/// Handles users that have both a password in `configured` and a saved SCRAM credential. Removes each such
+/// user from `configured`, and saves its password for the SCRAM mechanisms that have no credential yet.
+/// Passwords in `configured` are set again at every start, so they would otherwise overwrite a password that
+/// was changed later.
 pub fn merge_configured(
     saved: &mut Vec<InitialCredential>,
     configured: &mut BTreeMap<String, String>,
@@ -77,7 +78,8 @@ pub fn merge_configured(
         for mechanism in ScramMechanism::ALL {
             match saved.iter().find(|one| one.is_for(mechanism, user)) {
                 None => saved.extend(InitialCredential::new(mechanism, user, password)),
-                // The broker checks PLAIN passwords against the SCRAM-SHA-256 credential.
+                // This credential also overrides the configured password for PLAIN, because the broker checks
+                // PLAIN passwords against the SCRAM-SHA-256 credential. Tell the user.
                 Some(one) if mechanism == ScramMechanism::Sha256 && one.password != *password => {
                     notes.push(format!(
                         "user {user} has two different passwords; using the one from --add-scram for SCRAM-SHA-256 and PLAIN"

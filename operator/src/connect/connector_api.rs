@@ -119,8 +119,8 @@ impl Worker<'_> {
 pub async fn has_secrets(worker: SocketAddr, class: &str, found: &[&SecretValue]) -> Option<bool> {
     const SETTING: &str = "tasks.max";
     let markers: String = found.iter().map(|found| placeholder(&found.marker())).collect();
-    // Send only the class and `tasks.max`. If the worker validated the connector's full config, it would
-    // connect to the external system.
+    // Send only the connector class and `tasks.max`. Given the full config, the worker would validate it by
+    // connecting to the system that the connector reads from or writes to.
     let body = json!({ "connector.class": class, SETTING: format!("{markers}1") });
     let simple_name = class.rsplit(|one: char| !one.is_ascii_alphanumeric()).next()?;
     let path = format!("/connector-plugins/{simple_name}/config/validate");

@@ -127,7 +127,8 @@ impl Request {
     }
 }
 
-/// Returns the first pending request, and a message for each ignored annotation.
+/// Reads the one-time requests in a KafkaConnector's annotations, such as a restart or an offset reset.
+/// Returns the first request that is still pending, and a message for each annotation that is ignored.
 pub fn request(connector: &KafkaConnector) -> (Option<Request>, Vec<String>) {
     let open = connector.clone().with_open_requests();
     let (mut first, mut ignored) = (None, Vec::new());
@@ -203,8 +204,8 @@ pub struct StepInputs<'a> {
     pub request: Option<&'a Request>,
     /// The connector's current config on the Connect workers. None if the connector does not exist there.
     pub running: Option<&'a Settings>,
-    /// The connector's desired config. None while its Secret references cannot be resolved, or if the workers
-    /// rejected it recently.
+    /// The connector's desired config. None if it cannot be submitted now, because its Secret references
+    /// cannot be resolved or the Connect workers rejected it recently.
     pub wanted: Option<&'a Settings>,
     /// The connector's status. None until a worker has started the connector.
     pub seen: Option<&'a ConnectorStatus>,

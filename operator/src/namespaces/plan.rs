@@ -48,19 +48,20 @@ pub struct PlanInputs<'a> {
     pub namespaces: &'a Namespaces,
     /// The current time, for conditions.
     pub now: Time,
-    /// Returns the KafkaTopics in the cluster's namespace that claim a topic name.
+    /// Looks up the KafkaTopics in the cluster's own namespace that specify a given Kafka topic name.
     pub claims: &'a (dyn Fn(&str) -> Vec<String> + Sync),
 }
 
 /// One write to the API server.
 #[derive(Debug)]
 pub enum Write {
-    /// Creates a delegate, and then annotates it so that it is deleted with the KafkaTopic or KafkaUser that
-    /// it represents.
+    /// Creates a delegate, the copy of an application's KafkaTopic or KafkaUser in the cluster's namespace.
+    /// Then annotates the delegate so that it is deleted when the original is deleted.
     Create(Value, Box<DelegateRecord>),
     /// Applies a merge patch to the named delegate.
     PatchDelegate(String, Value),
-    /// Deletes the named delegate if it has this UID and resourceVersion.
+    /// Deletes a delegate (an object's copy in the cluster's namespace) by name, provided that it has this
+    /// UID and resourceVersion.
     Delete(String, Option<String>, Option<String>),
     /// Deletes a topic's delegate if the API server confirms that the KafkaTopic that it represents was
     /// deleted.
@@ -75,7 +76,7 @@ pub enum Write {
     UserSecret(Box<SecretRequest>),
 }
 
-/// Writes that run in order until one fails.
+/// A sequence of writes to the API server. They run in order, and the first failure skips the rest.
 #[derive(Debug)]
 pub struct Job<K> {
     /// The object in the application's namespace that the writes are for, if any.
@@ -87,9 +88,11 @@ pub struct Job<K> {
 /// A KafkaTopic or KafkaUser of another namespace, with its delegate if it has one.
 pub type Pair<'a, K> = (&'a Arc<K>, Option<&'a Arc<Delegate<K>>>);
 
-/// Pairs each KafkaTopic or KafkaUser of another namespace with its delegate, and also returns the delegates
-/// that are left over. The pairs are sorted by their priority for a free topic or user name: previous holders
-/// of the name first, then by age.
+/// Pairs each KafkaTopic or KafkaUser of another namespace with its delegate, which is its copy in the
+/// cluster's namespace. Also returns the delegates that are left over.
+///
+/// If several objects want the same topic or user name, the first pair gets it. Objects that held the name
+/// before come first, and then older objects.
 pub fn pair<K: Kind>(
     cache: &KindCache<K>,
     had_it: fn(&K) -> bool,
@@ -167,8 +170,9 @@ impl PlanInputs<'_> {
     }
 }
 
-/// Returns the write that restores a delegate's `milena.dev/delegate-of` annotation, which names the object
-/// that it represents. `milena topics restore` re-creates a delegate without that annotation.
+/// Returns the write that sets the `milena.dev/delegate-of` annotation, which links a delegate to the
+/// original object in the application's namespace. The annotation is missing after `milena topics restore`
+/// has re-created the delegate.
 pub fn adopt(delegate: String, (namespace, name): &ObjectName) -> Write {
     let annotations = json!({ DELEGATE_OF: format!("{namespace}/{name}") });
     Write::PatchDelegate(delegate, json!({ "metadata": { "annotations": annotations } }))

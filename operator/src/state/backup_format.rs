@@ -1,5 +1,5 @@
-//! Serializes resources for the backup Secrets: everything that the user specified, plus the identity of the
-//! topic or user.
+//! Serializes custom resources for the Secrets in which the operator backs them up. A backup has everything
+//! that the user specified, plus what identifies the topic or user in Kafka, such as the topic id.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 
 use crate::hash::fnv1a;
 
-/// Annotations with one-time requests. They are omitted, so that a re-created resource does not repeat them.
+/// Annotations that request a one-time action, such as a leader election. The backup omits them, so that the
+/// action is not repeated when a resource is re-created from the backup.
 const REQUESTS: [&str; 5] =
     [names::ELECT_LEADERS, names::REASSIGN, names::ASSIGN, names::RESTORED, names::REPLACE_BROKERS];
 /// Maximum length of a Secret key.
@@ -28,8 +29,8 @@ pub fn of_cluster(cluster: &KafkaCluster) -> String {
     text(cluster, &cluster.spec, &BTreeMap::new(), cluster.carried_out())
 }
 
-/// Serializes a KafkaTopic with its topic id. Spec changes that could not be applied are replaced by the
-/// actual values.
+/// Serializes a KafkaTopic with its topic id. If the spec asks for an impossible change, such as fewer
+/// partitions or a new topic name, the backup has the topic's actual value instead.
 pub fn of_topic(topic: &KafkaTopic) -> String {
     let mut spec = topic.spec.clone();
     topic.cluster_name().clone_into(&mut spec.cluster);

@@ -42,7 +42,7 @@ fn step_depends_on_spec_secret_and_entry() {
         (&scram, Some(secret("a", None)), None, Step::Password),
         (&scram, Some(secret("a", None)), Some("alice/6"), Step::Password),
         (&scram, Some(secret("a", None)), Some("alice/7"), Step::Settled),
-        // The Secret belongs to an earlier KafkaUser of the same name.
+        // The Secret's owner UID (`b`) is that of an earlier KafkaUser with the same name.
         (&scram, Some(secret("b", None)), Some("alice/7"), Step::Password),
         (&brought, Some(secret("a", None)), None, Step::Password),
         (&brought, Some(secret("a", None)), Some("alice/7"), Step::PollPassword),

@@ -33,7 +33,7 @@ def between(address, others):
 
 @contextlib.contextmanager
 def from_api_server(address):
-    """Blocks access to the API server, which pods reach on port 6443 of any address in the node network."""
+    """Cuts `address` off from the API server by port (6443), because any node network address reaches the server."""
     with applied([f"add rule inet faults input {family(address)} saddr {address} tcp dport 6443 drop",
                   f"add rule inet faults output {family(address)} daddr {address} tcp sport 6443 drop"]):
         yield

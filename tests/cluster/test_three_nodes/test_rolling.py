@@ -26,7 +26,7 @@ def evict(scene, pod):
 
 
 def test_a_roll_waits_for_a_broker_that_is_lost(scene, load):
-    """With only `min.insync.replicas` brokers left, neither restarts until the third is back."""
+    """While 1 of 3 brokers is down, a rolling restart waits, because `min.insync.replicas` needs the other 2."""
     def pods():
         return {pod["metadata"]["name"]: pod["metadata"]["uid"] for pod in scene.space.list("pods", f"milena.dev/cluster={scene.name}")}
 

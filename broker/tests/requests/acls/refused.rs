@@ -77,8 +77,8 @@ pub fn streams_member(group: &str, source: &str, changelogs: &[&str]) -> newer::
     }
 }
 
-/// Builds the first fetch of a share session. Each uses a new member ID, because Kafka closes a session only
-/// some time after its connection.
+/// Builds the first ShareFetch of a share session. Every call uses a new member ID, because Kafka keeps a
+/// member's previous session for some time after its connection has closed.
 fn share_fetch(group: &str, topics: &[Uuid]) -> newer::ShareFetchRequest {
     use newer::share_fetch_request::*;
     let topics =

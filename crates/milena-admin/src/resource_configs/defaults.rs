@@ -2,8 +2,8 @@
 
 use crate::{Cluster, Resource, Setting};
 
-/// Topic configs whose defaults Kafka does not report. Each is paired with the equivalent broker configs, in
-/// order of precedence, and with the number of milliseconds in each broker config's unit.
+/// Topic configs whose defaults Kafka does not report. Each entry lists the broker configs that supply the
+/// default, in order of precedence, each with the factor that converts its value to milliseconds.
 const DEFAULTS_IN_UNITS: [(&str, &[(&str, i64)]); 3] = [
     (
         "retention.ms",

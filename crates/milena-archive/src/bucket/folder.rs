@@ -56,7 +56,8 @@ impl Folder {
 
 fn classify_error(root: &Path, path: &Path, error: &io::Error) -> BucketError {
     match error.kind() {
-        // An unmounted volume must not look like an empty bucket.
+        // The root directory may be missing because its volume is not mounted. Do not return `NotFound`,
+        // which would make the bucket look empty.
         _ if !root.is_dir() => {
             BucketError::Unavailable(format!("directory {} does not exist", root.display()))
         }

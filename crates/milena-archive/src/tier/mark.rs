@@ -38,8 +38,9 @@ pub struct Bounds {
 }
 
 impl Bounds {
-    /// Collects the transactions that are open in `log` and began below `offsets.end`. That offset must be
-    /// the high watermark, read while the caller has held the log's lock.
+    /// Collects the transactions that are open in `log` and began below `offsets.end`, which must be the high
+    /// watermark. The caller must hold the log's lock from reading the high watermark until this call
+    /// returns.
     pub fn of(log: &Log, offsets: Range<i64>) -> Bounds {
         let mut open = BTreeSet::new();
         if log.producers().first_undecided_offset().is_some() {
@@ -62,8 +63,8 @@ pub enum Scope {
     Nothing,
 }
 
-/// The state of a partition's log and manifest at a restore point. Two restore points with equal positions
-/// contain the same records.
+/// The values that determine which of a partition's records a restore point contains. If they are equal for
+/// two restore points, both contain the same records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Position {
     leader_epoch: i32,
@@ -85,8 +86,8 @@ pub(super) struct Saved {
 /// A guard that blocks compaction and deletion of the records that a restore point is about to save.
 struct Hold {
     log: Arc<ArchivedLog>,
-    /// Whether an object may have been uploaded for the restore point without `restore-points.json` listing
-    /// it.
+    /// Whether the bucket may have an orphan: an object that was uploaded for this restore point but is not
+    /// listed in `restore-points.json`.
     may_leave_orphan: bool,
 }
 
@@ -112,19 +113,20 @@ pub struct Mark {
 }
 
 impl Mark {
-    /// Notes the partition's current end for a restore point, without any I/O. Returns `None` unless this
-    /// broker leads it and has read its manifest.
+    /// Notes the partition's current end offset for a restore point, without any I/O. Returns `None` unless
+    /// this broker leads the partition and has read its tiered storage manifest.
     pub fn new(
         log: &Arc<ArchivedLog>,
         local: Arc<dyn LocalLog>,
         scope: Scope,
         bounds: impl FnOnce() -> Option<Bounds>,
     ) -> Option<Mark> {
-        // The order of these steps matters. Deletion is blocked first, so that the records seen by the later
-        // steps stay available. The manifest is read after the local log start offset, so that there is no
-        // gap between the manifest and the local log. The manifest is read before the high watermark, so that
-        // compaction cannot have removed one of its records in favor of a record that the restore point
-        // omits.
+        // The order of these steps matters:
+        // 1. Block deletion, so that the records that the later steps see stay available.
+        // 2. Read the local log start offset before the manifest, so that there is no gap between the records
+        //    in the manifest and those in the local log.
+        // 3. Read the manifest before the high watermark. Otherwise compaction could have removed a record
+        //    from the manifest because of a newer record that the restore point does not include.
         log.pins.holds.fetch_add(1, Ordering::SeqCst);
         let hold = Hold { log: log.clone(), may_leave_orphan: false };
         let reader = local.reader();
@@ -150,7 +152,8 @@ impl Mark {
         if self.tail.is_empty() { self.manifest.end().max(start) } else { self.tail.end }
     }
 
-    /// Returns whether the restore point has all committed records.
+    /// Returns whether the restore point includes this partition's records all the way up to the high
+    /// watermark.
     pub fn is_complete(&self) -> bool {
         self.end() >= self.position.bounds.offsets.end
     }
@@ -168,8 +171,9 @@ impl Mark {
     pub async fn save(mut self, sequence: u64, now_ms: i64) -> Result<(), CutError> {
         let log = self.hold.log.clone();
         let failed = |error: TierError| CutError::Failed(error.to_string());
-        // If this call fails, it is unknown whether `restore-points.json` has changed. Clear the record of
-        // what the previous restore point saved, so that the next restore point does not rely on it.
+        // Forget what the previous restore point saved until this save succeeds. A failure can leave it
+        // unknown whether `restore-points.json` has changed, and the next restore point must then reuse
+        // nothing.
         let previous = log.pins.saved.lock().take();
         let (aborted, emptied) = self.transactions().map_err(failed)?;
         let reused = previous.map(|saved| self.reusable_tails(&saved, &emptied)).unwrap_or_default();
@@ -201,9 +205,9 @@ impl Mark {
         Err(failed(TierError::Changed))
     }
 
-    /// Returns whether the restore point can still be saved: the log has had no leader change or truncation
-    /// since its end offset was noted, and `history` still lists the `reused` objects of earlier restore
-    /// points.
+    /// Returns whether the partition can still be saved for the restore point. The log must have had no
+    /// leader change or truncation since its end offset was noted. `history` must still list the objects in
+    /// `reused`, which were uploaded for earlier restore points.
     fn is_valid(&self, history: &History, reused: &[Segment]) -> bool {
         let current: BTreeSet<_> = history.current_segments().map(|segment| segment.id).collect();
         self.local.leads_in(self.position.leader_epoch)
@@ -211,8 +215,8 @@ impl Mark {
             && reused.iter().all(|tail| current.contains(&tail.id))
     }
 
-    /// Returns two sets of transactions among the records to upload: those that had been aborted when the
-    /// restore point was taken, and those that were still open.
+    /// Returns the aborted transactions and the open transactions among the records to upload, both as of the
+    /// time when the restore point was taken.
     fn transactions(&self) -> Result<(Vec<AbortedTransaction>, OpenTransactions), TierError> {
         let mut open = self.position.bounds.open.clone();
         if self.tail.is_empty() {
@@ -221,15 +225,17 @@ impl Mark {
         let all = run_blocking(|| self.local.reader().aborted(self.tail.start, self.tail.end))?;
         let (aborted, later): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|one| one.last_offset < self.tail.end);
-        // A transaction whose abort marker is above the high watermark counts as open, although the producer
-        // state already shows it as ended.
+        // If a transaction's abort marker is beyond the restore point's end offset, the transaction is still
+        // open in the restore point, although the log's producer state already shows it as ended.
         open.extend(later.iter().map(|one| (one.producer_id, one.first_offset)));
         Ok((aborted, open))
     }
 
     /// Returns the objects that were uploaded for earlier restore points and that this restore point can
-    /// reuse. Those uploads omit the records of transactions that were open at the time. Reuse therefore
-    /// stops at the first such transaction that has ended since.
+    /// reuse.
+    ///
+    /// Those objects lack the records of transactions that were open during the upload. If such a transaction
+    /// has ended since, its records are now needed, so only the offsets before its first record are reused.
     fn reusable_tails(&self, saved: &Saved, open: &OpenTransactions) -> Vec<Segment> {
         let (before, now) = (&saved.position, &self.position);
         let is_same_log = (before.leader_epoch, before.truncations) == (now.leader_epoch, now.truncations);

@@ -97,8 +97,8 @@ pub enum Record {
         /// The features that the broker supports. Empty for earlier releases.
         #[serde(default)]
         features: String,
-        /// The IP address of the broker's pod. It is safe to cache, because it does not change while the API
-        /// server is down.
+        /// The IP address of the broker's pod. The cached address is used while the API server is down, and a
+        /// pod's address does not change during that time.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pod_ip: Option<String>,
         /// The broker's internal port and public key.
@@ -137,7 +137,8 @@ pub enum Record {
         /// Topic id.
         id: Uuid,
     },
-    /// A topic that disappeared without a recorded deletion. Its metadata is kept.
+    /// A topic that disappeared from the cluster metadata although no deletion was recorded for it. Unlike
+    /// with `TopicGone`, the cache keeps the topic's metadata.
     TopicMissing {
         /// Topic id.
         id: Uuid,
@@ -166,7 +167,8 @@ struct Header {
 /// The content of a cache file.
 #[derive(Debug, Default)]
 pub struct Content {
-    /// The data directory's log generation when the file was written; `None` if there was no file.
+    /// The broker's log generation when the file was written, or `None` if there was no file. The generation
+    /// changes whenever the broker may have lost records.
     pub generation: Option<Generation>,
     /// Sequence number of the last complete write.
     pub number: u64,
@@ -174,7 +176,7 @@ pub struct Content {
     pub records: Vec<Record>,
 }
 
-/// A cache file, with this incarnation's write position.
+/// A metadata cache file, and how much this broker process has written to it.
 #[derive(Debug)]
 pub struct File {
     path: PathBuf,
@@ -199,7 +201,8 @@ impl File {
         Ok((File { path, generation, open: None, whole: 0, length: 0 }, content))
     }
 
-    /// Makes later appends fail in tests, by sending them to the file `as_in`, such as `/dev/full`.
+    /// Makes later appends fail in tests. They go to the path `as_in`, such as `/dev/full`, instead of the
+    /// cache file.
     #[cfg(test)]
     pub(super) fn let_writes_fail(&mut self, as_in: &str) {
         self.open = Some(OpenOptions::new().write(true).open(as_in).unwrap());

@@ -91,8 +91,9 @@ fn the_cache_survives_a_restart() {
     assert_eq!(known.cluster_id, second.cluster_id);
 }
 
-/// When a volume moves to a new cluster, its broker remembers even the topics that it does not host, because
-/// the brokers that host them may not have joined yet.
+/// When a broker's volume is moved to a new cluster, the broker remembers all topics of the old cluster. That
+/// includes topics of which it has no replica, because the brokers with those replicas may not have joined
+/// yet.
 #[test]
 fn topics_of_the_cluster_that_the_volumes_come_from_stay_known() {
     let dir = tempfile::tempdir().unwrap();
@@ -106,15 +107,16 @@ fn topics_of_the_cluster_that_the_volumes_come_from_stay_known() {
         all.sort_by_key(|topic| topic.id);
         all
     };
-    // While the cluster ID stays the same, the broker forgets a topic that disappears if it hosts no replica
-    // of it.
+    // Topic `b` disappears while the cluster ID stays the same. This broker has no replica of `b`, so it
+    // forgets the topic.
     memory.remember(&image(&topics[..1]));
     assert_eq!(missing(&memory), []);
     memory.remember(&image(&topics));
     let mut moved = ClusterImage { cluster_id: Arc::from("another"), ..image(&[]) };
     memory.remember(&moved);
     assert_eq!(missing(&memory), topics);
-    // One topic is re-created under its name, and the other is adopted with its ID.
+    // The new cluster creates `a` with a new topic ID, and `b` with its old ID. Only the old `a` is still
+    // missing.
     let anew = topic(3, "a", &[Some(state(0, 0))]);
     moved.put_topic(anew);
     moved.put_topic(topics[1].clone());
@@ -162,8 +164,8 @@ fn a_new_log_generation_cannot_start_from_the_cache() {
         MetadataCache::open(vec![CacheLocation::file(dir.path().join("memory"))], 0, LOST).unwrap();
     assert!(again.resume().is_none());
     assert_eq!(again.broker_epoch(), 7);
-    // Although the broker cannot start from the cache, it still rejects partition states older than the
-    // cached states.
+    // The log generation has changed, so the broker cannot start from the cached metadata. It still rejects
+    // partition states that are older than the cached states.
     let shown = again.remember(&image(&[topic(1, "a", &[Some(state(3, 9))])]));
     assert_eq!(shown.topic("a").unwrap().partitions, [None]);
 }
@@ -194,8 +196,8 @@ fn stale_states_are_reported_until_a_newer_state_arrives() {
     let key = PartitionKey { topic_id: id, partition: 0 };
     memory.remember(&image(&[topic(1, "a", &[Some(state(5, 8)), Some(state(1, 1))])]));
     assert!(memory.older().is_empty());
-    // A higher leader epoch alone does not make a state newer: another broker may have continued from an
-    // older state.
+    // A state with a higher leader epoch is not newer unless its partition epoch is higher too. It may
+    // descend from a state that is older than the cached one.
     for (leader_epoch, partition_epoch) in [(5, 7), (6, 7), (6, 8), (4, 9)] {
         let shown =
             memory.remember(&image(&[topic(1, "a", &[Some(state(leader_epoch, partition_epoch)), None])]));
@@ -387,7 +389,8 @@ proptest! {
         let second = image(&[topic(1, "a", &[Some(state(2, 2))])]);
         memory.remember(&second);
         let length = fs::metadata(&path).unwrap().len();
-        // The cache file's last line holds the sequence number. The cached data ends where that line starts.
+        // Find where the file's last line starts. That line only has the write's sequence number, so the
+        // metadata is complete without it.
         let content = fs::read(&path).unwrap();
         let number = content.trim_ascii_end().iter().rposition(|byte| *byte == b'\n').unwrap() + 1;
         let stated = u64::try_from(number).unwrap();

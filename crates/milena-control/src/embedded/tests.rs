@@ -179,8 +179,9 @@ async fn new_deadline_shortens_the_wait() {
     };
     tokio::join!(embedded.until_due(), create);
     let waited = begun.elapsed().as_secs();
-    // The new topic waits 20 s for the missing brokers, part of which may pass before the paused clock
-    // starts. If that deadline were missed, the wait would last until the periodic check after a minute.
+    // The new topic waits 20 s for the missing brokers. The lower bound is loose because some of that time
+    // may pass before Tokio's paused clock starts. If `until_due` missed the topic's deadline, it would
+    // return only at the periodic check after a minute.
     assert!((2..=22).contains(&waited), "{waited} s");
 }
 

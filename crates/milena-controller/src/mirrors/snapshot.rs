@@ -22,8 +22,8 @@ const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 pub(super) struct Partition<'a> {
     pub(super) key: PartitionKey,
     pub(super) topic: &'a str,
-    /// The leader's broker id. `None` if there is no leader, or if the partition must not be served because
-    /// its state may be outdated after a restore.
+    /// The leader's broker id. `None` if there is no leader, or if the partition is not served because its
+    /// state is still being recovered after an etcd restore.
     leader: Option<i32>,
     leader_epoch: i32,
     partition_epoch: i32,
@@ -36,8 +36,8 @@ impl Partition<'_> {
         Switch { key: self.key, partition_epoch: self.partition_epoch, mirror: mirror.cloned() }
     }
 
-    /// Returns the partition's leader, and the key that identifies the partition when that leader reports
-    /// whether its log matches the source cluster's log.
+    /// Returns the leader's broker id and a key for the partition, or `None` if there is no leader. The
+    /// leader uses this key when it reports whether its log matches the source cluster's log.
     pub(super) fn leadership(&self) -> Option<(i32, ComparedPartition)> {
         Some((self.leader?, ComparedPartition(self.key.topic_id, self.key.partition, self.partition_epoch)))
     }
@@ -64,13 +64,13 @@ pub(super) struct MirrorSnapshot<'a> {
     pub(super) has_cluster: bool,
 }
 
-/// The partitions that brokers report as ready to leave the current phase of a cutover or failback attempt.
-/// Each is paired with the id of the reporting broker.
+/// The partitions that are ready for the next phase of a cutover or failback, each with the id of the broker
+/// that reported it as ready.
 pub(super) struct Ready(BTreeSet<(i32, ReadyPartition)>);
 
 impl Ready {
-    /// Returns whether the partition's leader reports it ready for the next phase, in the current leader
-    /// epoch.
+    /// Returns whether the partition's leader has reported, in its current leader epoch, that the partition
+    /// is ready for the next phase of the cutover or failback.
     pub(super) fn has(&self, partition: &Partition<'_>) -> bool {
         let ready = ReadyPartition(partition.key.topic_id, partition.key.partition, partition.leader_epoch);
         partition.leader.is_some_and(|leader| self.0.contains(&(leader, ready)))
@@ -86,8 +86,9 @@ impl<'a> MirrorSnapshot<'a> {
     ) -> Self {
         let live = controller.brokers.iter().filter(|(_, broker)| broker.liveness != Liveness::Dead);
         let report = |id: &i32| reports.get(id)?.iter().find(|report| report.name == name);
-        // A broker that is down but still in the spec must support mirrors too, because it will come back
-        // with the same Milena version.
+        // Check the brokers that are alive, and also those that are down but still in the KafkaCluster's
+        // spec. A broker that is down will come back with the same Milena version, which may not support
+        // mirrors.
         let counts =
             |id: i32| controller.is_alive(id) || controller.cluster.iter().any(|cluster| cluster.wants(id));
         let too_old =
@@ -105,10 +106,10 @@ impl<'a> MirrorSnapshot<'a> {
         snapshot
     }
 
-    /// Collects the mirror's partitions. A partition belongs to the mirror if its state's `mirror=` field
-    /// names the mirror, or if its KafkaTopic names the mirror and no other mirror has the partition. Because
-    /// of the first rule, the cutover still includes a topic whose KafkaTopic has lost the annotation that
-    /// names the mirror.
+    /// Collects the mirror's partitions. A partition belongs to the mirror in either of two cases:
+    /// - The `mirror=` field of its state names the mirror. A cutover thus includes the partition even if its
+    ///   KafkaTopic has lost the mirror annotation.
+    /// - Its KafkaTopic names the mirror, and the partition belongs to no other mirror.
     fn find_partitions(&mut self, controller: &'a Controller, name: &str, records: &MirrorRecords) {
         let flag = format!(" mirror={name}");
         let claims = records.get(name).map(|record| &record.plan.claims.topics);
@@ -172,8 +173,8 @@ impl<'a> MirrorSnapshot<'a> {
         self.brokers.values().flatten().copied()
     }
 
-    /// Returns whether every broker has received the mirror plan of this cutover or failback attempt. A
-    /// broker counts even if it has not managed to apply the plan yet.
+    /// Returns whether every broker that is not dead has learned of the current cutover or failback attempt
+    /// (`plan.round`). A broker need not have reached the plan's phase yet.
     pub(super) fn have_all_seen(&self, plan: &MirrorPlan) -> bool {
         self.brokers.values().all(|report| report.is_some_and(|report| report.round == plan.round))
     }
@@ -197,8 +198,8 @@ impl<'a> MirrorSnapshot<'a> {
         Some(Obstacle::new(&trouble.reason, trouble.message.as_str()))
     }
 
-    /// Returns an obstacle if a broker has not applied this mirror plan yet. Every broker counts, because any
-    /// broker may become a leader (safety rule 15).
+    /// Returns the reason to wait if a broker has not yet reported that it has applied `plan`. This includes
+    /// brokers that lead no mirrored partition, because any broker may become a leader (safety rule 15).
     pub(super) fn unreported_broker(&self, plan: &MirrorPlan) -> Option<Obstacle> {
         let mut brokers = self.brokers.iter();
         let message = match brokers.find(|(_, report)| !report.is_some_and(|report| is_current(report, plan)))
@@ -210,8 +211,9 @@ impl<'a> MirrorSnapshot<'a> {
         Some(Obstacle::new("WaitingForBrokers", message))
     }
 
-    /// Returns a message that says what must happen before a cutover or failback can enter its next phase: a
-    /// step that a broker reports as pending, or the takeover of existing topics.
+    /// Returns a message that says what a cutover or failback is waiting for before its next phase. That is
+    /// either a step that a broker reports as pending, or existing local topics that the mirror has yet to
+    /// take over.
     pub(super) fn awaited(&self) -> Option<&'a str> {
         let claims = (!self.claimed.is_empty()).then_some("the mirror is still taking over existing topics");
         self.reports().find_map(|report| report.found.waits_for.first()).map(String::as_str).or(claims)

@@ -123,8 +123,8 @@ fn outdated_broker_that_is_down_restarts_immediately() {
     let down = old(Stage::Unready);
     assert_eq!(next(&world, &[down; 3]), Next::Restart(2));
     assert_eq!(next(&world, &[down, down, old(Stage::Ending)]), Next::Restart(1));
-    // Brokers 0 and 1 count as dead but their pods are still ready, so they have only stalled briefly.
-    // Waiting for them is faster than restarting them.
+    // The controller considers brokers 0 and 1 dead, but their pods are still ready, so the brokers have only
+    // stalled briefly. Waiting for them is faster than restarting them.
     assert!(matches!(next(&world, &[OLD, OLD, old(Stage::Ending)]), Next::Wait(_)));
     // Liveness is unknown because the operator has just started.
     (0..3).for_each(|id| world.set_liveness(id, Liveness::Unknown));
@@ -146,8 +146,8 @@ fn unavoidable_unavailability_does_not_block_restarts() {
 
 #[test]
 fn stalled_restart_proceeds_if_lagging_brokers_are_running() {
-    // Brokers may be failing to catch up because of the very config that the rolling restart corrects, so the
-    // restart must not wait for them forever.
+    // The followers may be unable to catch up because of a bad config that the rolling restart is meant to
+    // fix. The restart must therefore not wait forever for them to rejoin the ISR.
     let mut world = world(3, 3, 2);
     leave_in_sync(&mut world, &[0]);
     assert_eq!(next(&world, &[OLD, OLD, OLD]), Next::Restart(2), "broker 2 is in no ISR");

@@ -101,9 +101,9 @@ fn authorization(file: Field<'_>) -> Option<Value> {
     Some(compact(json!({ "type": "simple", "superUsers": names })))
 }
 
-/// Builds `spec.listeners`. Returns an empty list for a single plaintext listener without authentication,
-/// which is Milena's default. Without `spec.listeners`, a standalone broker takes its port from `--listen`,
-/// so it can run next to the old broker.
+/// Builds `spec.listeners`. Returns an empty list if the only listener is plaintext without authentication,
+/// because that is Milena's default. Omitting `spec.listeners` also lets a standalone Milena broker take its
+/// port from `--listen`, so that it can run on the same host as the Kafka broker that it replaces.
 fn convert_listeners(served: Vec<BrokerListener<'_>>, file: Field<'_>) -> Vec<Value> {
     let all: Vec<_> = served.into_iter().map(|served| served.listener).collect();
     match all.as_slice() {

@@ -94,8 +94,8 @@ pub struct Coordinator<R> {
     topics: Option<KnownTopics>,
     /// How far the wall clock is ahead of `now_ms`, in milliseconds.
     ahead_ms: i64,
-    /// The size of a suspected forward jump of the wall clock, in milliseconds. Offset expiry ignores that
-    /// much time.
+    /// The size of a suspected forward jump of the wall clock, in milliseconds. Offset expiry subtracts it
+    /// from the current time, so that the jump does not expire offsets early.
     doubted_ms: i64,
     /// Sum of [`Slot::bytes`] over `groups`.
     bytes: usize,

@@ -79,12 +79,13 @@ pub(crate) struct Group<R> {
     /// The change to share partition state that the share coordinators are applying. A group runs one change
     /// at a time.
     running: Option<Running<R>>,
-    /// An upper bound on the state epochs that this or an earlier group coordinator has sent to the share
-    /// coordinators.
+    /// No change to share partition state has been sent with a state epoch higher than this, neither by this
+    /// group coordinator nor by an earlier one.
     last_job_epoch: i32,
     /// Earliest time to check for subscribed partitions that have no state in `__share_group_state`.
     initialize_at_ms: i64,
-    /// The topic metadata version that the group epoch is based on.
+    /// The version of the cluster's topic metadata at the last check whether the subscribed topics have
+    /// changed.
     seen_topics: Option<u64>,
     /// The time of the next tick, which is no later than the group's earliest deadline.
     wake_at_ms: i64,

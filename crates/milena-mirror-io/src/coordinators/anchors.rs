@@ -1,8 +1,9 @@
-//! Follows the source's outcome of a transaction that also has local topics, even if its producer moves to the
-//! source and ends it there.
+//! Gives a transaction that spans both clusters the same outcome here as at the mirror's source cluster, even
+//! if its producer reconnects to the source and ends the transaction there.
 //!
-//! Before such a transaction can write to both clusters, the local coordinator stores an [`Anchor`]. From then
-//! on, it aborts the transaction only if the source has aborted it.
+//! Such a transaction writes to local topics and also to the source. Before it can do both, the local
+//! coordinator stores an [`Anchor`], which identifies the transaction at the source. From then on, the
+//! transaction is *anchored*: the local coordinator aborts it only if the source has aborted it.
 
 use std::sync::Arc;
 
@@ -57,7 +58,9 @@ impl CoordinatorLink {
             let there = self.transaction_at_source(id).await?;
             let open = there.filter(|there| there.producer == producer && there.state == State::Ongoing);
             let started_ms = open.map_or(-1, |there| there.started_ms);
-            // Keep an anchor that refers to an earlier transaction at the source, because its outcome counts.
+            // If the stored anchor has a different start time, it refers to an earlier transaction at the
+            // source. Keep it, because the local transaction must get the outcome of that earlier
+            // transaction.
             if here.anchor.as_ref().is_some_and(|known| known.started_ms != started_ms) {
                 return Ok(());
             }
@@ -65,7 +68,8 @@ impl CoordinatorLink {
                 Some((name, index)) => {
                     let offset =
                         self.end_at_source(&name, index).await.map_err(|error| unreadable(id, &error))?;
-                    // Adding the partition again proves that the marker is not before this offset.
+                    // Add the partition to the transaction at the source again. If that succeeds, the
+                    // transaction is still open, so its commit or abort marker will be at or after `offset`.
                     let topic = AddPartitionsToTxnTopic::default().with_name(text(&name).into());
                     let mut call = self.call(CoordinatorKind::Transaction, id).await?;
                     add_partitions(&mut call, i16::MAX, asked, vec![topic.with_partitions(vec![index])])
@@ -77,7 +81,8 @@ impl CoordinatorLink {
             };
             let anchor = Anchor { started_ms, position };
             let stored = self.relay.coordinators.transactions.ask(id, |here, token, now_ms, effects| {
-                // After a cutover, nothing would release the anchor.
+                // Do not store the anchor once the cutover is complete, because the transaction would then
+                // wait forever for an outcome from the source.
                 let image = self.image();
                 if self.stage().accepts_source_state() && self.owns(&image, CoordinatorKind::Transaction, id)
                 {
@@ -89,8 +94,9 @@ impl CoordinatorLink {
         })
     }
 
-    /// Ends an anchored transaction here if the source has ended it. Succeeds only if there is no such
-    /// transaction or it is still open at the source. Otherwise, it fails with a retriable error.
+    /// Commits or aborts the local part of a transaction that spans both clusters, if the source has ended
+    /// its part. Returns `Ok` if there is nothing to do: the transaction has no anchor or is still open at
+    /// the source. Otherwise returns a retriable error, even after ending the transaction.
     pub fn follow_anchor<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), NotProxied>> {
         Box::pin(async move {
             let anchored = self.look_up(id).await?.filter(|here| here.anchor.is_some() && !here.is_in_doubt);
@@ -98,7 +104,9 @@ impl CoordinatorLink {
             let name = anchor_token(&before);
             let mut outcome = self.anchored_outcome(id, &before).await?;
             if outcome == SourceOutcome::Unknown {
-                // The producer may have ended the transaction through this cluster and begun its next one.
+                // The outcome may only be unknown because the producer has meanwhile ended the transaction
+                // through this cluster and begun another. If the local state has changed, make the caller
+                // retry.
                 if self.look_up(id).await?.as_ref() != Some(&before) {
                     return Err(Error::ConcurrentTransactions.into());
                 }
@@ -123,7 +131,8 @@ impl CoordinatorLink {
                         false => {}
                     }
                 });
-            // The caller's retry shows whether the transaction has ended here.
+            // Ignore the result and return a retriable error. The caller's next attempt finds out whether the
+            // local transaction has ended.
             let _ = ended.await;
             Err(Error::ConcurrentTransactions.into())
         })
@@ -136,8 +145,9 @@ impl CoordinatorLink {
         ids.get(failed).cloned()
     }
 
-    /// Makes sure that InitProducerId at the source does not erase the outcome of an anchored transaction.
-    /// `caller` is the producer in that request.
+    /// Prepares for proxying InitProducerId to the source cluster. That request could erase the source's
+    /// record of how a transaction ended, so a transaction that spans both clusters is resolved first.
+    /// `caller` is the producer id and epoch in the request, if any.
     pub async fn prepare_init(
         &self,
         lock: &EndingLock<'_>,
@@ -150,8 +160,10 @@ impl CoordinatorLink {
         if !has_no_marker || caller.is_some_and(|caller| caller != here.producer) {
             return Ok(());
         }
-        // Milena aborts and initializes in one request, so fence the producer separately. A source without this
-        // version of EndTxn only aborts and asks for a retry, and the retry then sees the abort.
+        // If the source is a Milena cluster, one InitProducerId request both aborts the transaction and
+        // replaces its state, so the abort could not be seen afterward. Abort it first with EndTxn, which
+        // also fences the producer. A source without that EndTxn version needs no such step: its
+        // InitProducerId only aborts and asks for a retry, and the retry sees the abort.
         let newest =
             self.call(CoordinatorKind::Transaction, id).await?.version::<EndTxnRequest>(END_WITH_NEW_EPOCH);
         if newest < END_WITH_NEW_EPOCH {
@@ -178,7 +190,8 @@ impl CoordinatorLink {
         ids
     }
 
-    /// Looks up a transaction at the source by its anchor. The outcome is unknown if it has no anchor.
+    /// Returns the outcome at the source cluster of the local transaction `here`, using the anchor that
+    /// identifies it there. The outcome is unknown if the transaction has no anchor.
     pub async fn anchored_outcome(&self, id: &str, here: &Transaction) -> Result<SourceOutcome, NotProxied> {
         let Some(anchor) = here.anchor.as_deref() else { return Ok(SourceOutcome::Unknown) };
         let there = self.transaction_at_source(id).await?;
@@ -188,7 +201,9 @@ impl CoordinatorLink {
         let Some((name, index, offset)) = &anchor.position else { return Ok(SourceOutcome::Unknown) };
         let search = MarkerSearch { producer: here.producer, next_offset: *offset, outcome: None };
         let found = self.search_marker(name, *index, search).await.map_err(|error| unreadable(id, &error))?;
-        // If the anchor has a start time, the source has moved on from the transaction and must have its marker.
+        // Decide what it means if no commit or abort marker was found. If the anchor has a start time, the
+        // source's coordinator no longer shows this transaction, so a marker should exist and the outcome is
+        // unknown. Without a start time, assume that the transaction is still open.
         let without_marker = if anchor.started_ms < 0 { SourceOutcome::Open } else { SourceOutcome::Unknown };
         Ok(found.unwrap_or(without_marker))
     }
@@ -201,7 +216,8 @@ impl CoordinatorLink {
         Log::at_source(&source, name, listed, index)?.end().await
     }
 
-    /// Runs a search up to the end of a source partition. Returns `None` if there is no marker yet.
+    /// Reads a partition at the source cluster up to its end, looking for the marker that commits or aborts
+    /// the producer's transaction. Returns `None` if there is no such marker yet.
     async fn search_marker(
         &self,
         name: &str,

@@ -28,8 +28,9 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The states in which a coordinator will still write markers.
 const OPEN_STATES: [State; 3] = [State::Ongoing, State::PrepareCommit, State::PrepareAbort];
 
-/// Offsets that are pending in a local transaction, and whose committed value equals the source's. The
-/// cutover leaves them unchanged.
+/// The partitions, by group, whose uncommitted transactional offsets can stay pending across a cutover. That
+/// requires that the offset is pending in a local transaction, and that the group's last committed offset is
+/// the same in both clusters. The cutover leaves these offsets unchanged.
 #[derive(Default)]
 pub struct CarriedOffsets(BTreeMap<String, BTreeSet<(Arc<str>, i32)>>);
 
@@ -40,7 +41,8 @@ impl CarriedOffsets {
 }
 
 impl CoordinatorLink {
-    /// Returns the transactions that a coordinator of this cluster will end. Fails unless all coordinators respond.
+    /// Returns the open transactions of all transaction coordinators in this cluster, including transactions
+    /// that are being committed or aborted. Fails unless all coordinators respond.
     pub async fn open_here(&self) -> Result<Vec<OpenTransaction>, Unfinished> {
         let (image, coordinators) = (self.image(), &self.relay.coordinators);
         let unavailable =
@@ -93,7 +95,8 @@ impl CoordinatorLink {
         Ok(Some(open))
     }
 
-    /// Finds the offsets in open transactions that can stay pending across a cutover.
+    /// Finds the group offsets that were sent in a still-open transaction and can stay uncommitted across a
+    /// cutover; see [`CarriedOffsets`].
     pub async fn carried_offsets(&self, groups: &Groups) -> Result<CarriedOffsets, Unfinished> {
         let (mut carried, mut outcome) = (CarriedOffsets::default(), Ok(()));
         if !groups.by_broker.values().flatten().any(|group| group.has_undecided_offsets) {
@@ -121,8 +124,8 @@ impl CoordinatorLink {
         outcome.map(|()| carried)
     }
 
-    /// Returns whether a group that this broker coordinates has transactional offsets at the source that
-    /// cannot stay pending across a cutover.
+    /// Returns whether the source cluster has an uncommitted transactional offset that cannot stay pending
+    /// across a cutover (see [`CarriedOffsets`]). Checks only the groups that this broker coordinates.
     pub async fn has_uncarried_offsets(&self) -> Result<bool, Unfinished> {
         let groups = self.locate_groups().await?;
         let (carried, mut outcome) = (self.carried_offsets(&groups).await?, Ok(()));

@@ -157,8 +157,8 @@ impl SourceTopics {
         let names: Vec<&str> =
             replicas.map(|replica| &*replica.topic).collect::<BTreeSet<_>>().into_iter().collect();
         let cluster = mirror.source().await.map_err(|error| fault_of(&error))?;
-        // Connect outside the timeout. Two unresponsive addresses would use it up every time, before a
-        // working one is tried.
+        // Connect before starting the Metadata timeout. Otherwise two unresponsive source addresses would use
+        // up the timeout on every attempt, and a working address would never be tried.
         cluster.any_broker().await.map_err(|error| fault_of(&error))?;
         let Ok(answer) = timeout(METADATA_TIMEOUT, cluster.metadata(&Topics::Named(&names))).await else {
             cluster.disconnect_any_broker();

@@ -59,9 +59,9 @@ impl Session {
     pub fn add(&mut self, slot: Arc<Slot>, ticket: u64, place: SourcePartition, cursor: Cursor) {
         let key = (slot.replica.topic.clone(), slot.replica.index);
         let is_first_without_id = place.topic_id.is_nil() && !self.has_topic_without_id;
-        // Start a new session with a full fetch. An incremental fetch omits unchanged partitions from the
-        // response, but this partition needs a response so that its local log can be compared with the
-        // source's.
+        // Start a new session with a full fetch if the session must switch from topic ids to names, or if the
+        // source's session may already have this partition. An incremental response would omit the partition
+        // while it is unchanged, but a response is needed to compare the local log with the source's.
         if is_first_without_id || self.forgotten.contains_key(&key) || self.entries.contains_key(&key) {
             self.epoch = 0;
         }
@@ -82,7 +82,8 @@ impl Session {
         self.entries.iter_mut()
     }
 
-    /// Returns the key for a topic in a response, with partition index 0.
+    /// Returns the session key of partition 0 of a topic in a Fetch response, or `None` if the topic id is
+    /// unknown. The caller fills in the actual partition index.
     pub fn topic_of(&self, topic: &FetchableTopicResponse) -> Option<Key> {
         let name = if topic.topic_id.is_nil() {
             topic.topic.as_str().into()

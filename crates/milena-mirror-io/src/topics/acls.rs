@@ -37,8 +37,9 @@ pub struct AclSync {
 }
 
 impl AclSync {
-    /// Syncs the mirror's KafkaUsers and shared quotas with the source. If the final sync of a cutover has a
-    /// transient failure, the cutover is retried.
+    /// Copies the source cluster's ACLs and quotas to this cluster, and returns any issues for the mirror's
+    /// status. If the source cannot be read during the last phase of a cutover because of a transient error,
+    /// the issue blocks the cutover, which is then retried.
     pub async fn follow(&mut self, node: &Node, plan: &MirrorPlan, source: &Cluster) -> Vec<MirrorIssue> {
         if plan.phase != Phase::Holding
             && self.refused.is_some_and(|since| since.elapsed() < DENIED_RETRY_DELAY)

@@ -14,8 +14,8 @@ use super::{
     compare::{LogMatch, compare},
 };
 
-/// Factor by which to enlarge the range of last offsets that is compared with the source's log, if compaction
-/// left no record to compare in the range.
+/// The end of the local log is compared with the source's log. If compaction has left no record to compare in
+/// that range of offsets, the range is extended backward by this factor.
 const COMPARE_RANGE_GROWTH: i64 = 16;
 
 /// One partition of a fetch response from the source.
@@ -65,9 +65,9 @@ pub struct Cursor {
     /// Whether the local log must be compared with the source's again, because the source's log may have been
     /// replaced since the last fetch response.
     needs_check: bool,
-    /// Whether any batch was stored since the last comparison with the source's log. While this is false,
-    /// `needs_check` starts no new comparison. Otherwise a slow connection would only repeat comparisons and
-    /// never store anything.
+    /// Whether any batch was stored since the local log was last compared with the source's. A comparison
+    /// that `needs_check` requests is postponed until then. Otherwise, on a slow connection, the mirror would
+    /// keep comparing and never store anything.
     has_stored: bool,
     /// The fault from an earlier comparison that found that the source lost records. It clears only when the
     /// logs match again.
@@ -102,8 +102,8 @@ impl Cursor {
         cursor
     }
 
-    /// Sets whether a topic id proves that the source's topic is still the same. Without an id, only equal
-    /// records prove that.
+    /// Sets whether the source's topic has a topic id. An unchanged id shows that the topic was not deleted
+    /// and re-created. Without an id, only comparing records can show that.
     #[must_use]
     pub fn with_topic_id(self, has_topic_id: bool) -> Cursor {
         Cursor { has_topic_id, ..self }
@@ -230,7 +230,8 @@ impl Cursor {
     ) -> Result<Step, Fault> {
         let mut has_break = answer.end < self.next || log.end() != self.next;
         if let Some(Ok(Batch { header, .. })) = whole_batches(answer.records).next() {
-            // Old sources do not fence fetches by leader epoch, so only their batches reveal a leader change.
+            // Detect a leader change at the source from the leader epoch in its batches. Old Kafka versions
+            // do not check the leader epoch of a fetch, so they return no error after a leader change.
             let before = self.source_epoch.replace(header.partition_leader_epoch);
             has_break |= before.is_some_and(|epoch| epoch != header.partition_leader_epoch)
                 || (header.base_offset < self.next && log.start() < log.end())

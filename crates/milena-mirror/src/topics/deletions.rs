@@ -30,7 +30,8 @@ const EMPTY_LIST_CONFIRMATION_DELAY: Duration = Duration::from_secs(5);
 pub enum SourceTopicState {
     /// All brokers report the topic as unknown.
     Deleted,
-    /// At least one broker reports a different topic id, and the others report the topic as unknown.
+    /// The topic was deleted and re-created: at least one broker reports it with a different topic id, and
+    /// the others report it as unknown.
     MadeAnew,
     /// The mirror's principal is not authorized to describe the topic.
     Hidden,
@@ -53,8 +54,8 @@ pub fn source_topic_state(topic: &Topic, answers: &[Option<MetadataResponse>]) -
         .iter()
         .map(|answer| answer.as_ref().map_or(SourceTopicState::Unclear, |it| state_in_response(topic, it)))
         .collect();
-    // Trust a deletion only if every broker that the responses list was queried. A broker that was left out
-    // may be the only one with current metadata.
+    // Conclude that a topic was deleted only if all source brokers were queried, judging by the broker list
+    // in each response. A broker that was left out may be the only one with current metadata.
     let are_all_asked = answers.iter().flatten().all(|answer| answer.brokers.len() == answers.len());
     match () {
         () if fates.contains(&SourceTopicState::Hidden) => SourceTopicState::Hidden,
@@ -114,9 +115,11 @@ pub enum Review {
     Stop(Option<MirrorIssue>),
 }
 
-/// Stops a mirror whose source looks wiped, until the user confirms the deletions.
+/// Stops a mirror if its source seems to have lost its topics, until the user confirms that the local copies
+/// should be deleted too.
 ///
-/// It needs no durable state: the topics stay, so a restarted broker finds them missing again.
+/// The guard needs no durable state. The local topics are kept, so after a restart the broker again finds
+/// that the source lacks them.
 #[derive(Debug, Default)]
 pub struct DeletionGuard {
     unconfirmed: BTreeSet<Uuid>,
@@ -124,10 +127,11 @@ pub struct DeletionGuard {
 }
 
 impl DeletionGuard {
-    /// Decides whether to delete the topics that the source no longer lists, or to stop the mirror until the
-    /// user confirms. `due` holds the topics that [`Deletions::decide`] found ready for deletion.
-    /// `is_restorable` is whether this cluster keeps deleted topics. If it does not, even a single deletion
-    /// needs confirmation.
+    /// Decides whether to delete the local topics that the source no longer lists, or to stop the mirror
+    /// until the user confirms. Confirmation is needed if several topics are gone at once.
+    ///
+    /// `due` holds the topics that [`Deletions::decide`] found ready for deletion. `is_restorable` is whether
+    /// this cluster soft-deletes topics. If it does not, even a single deletion needs confirmation.
     pub fn review(
         &mut self,
         plan: &MirrorPlan,
@@ -165,8 +169,9 @@ impl DeletionGuard {
         Review::Stop(is_certain.then(|| blocking_trouble("SourceLostTopics", message)))
     }
 
-    /// Returns the annotation value with which a user confirms these deletions. It depends on the topic ids,
-    /// so an annotation that is left in place confirms no later deletion.
+    /// Returns the value that a user must put in the `confirm-deletions` annotation to confirm the pending
+    /// deletions. The value is derived from their topic ids, so a leftover annotation does not confirm later
+    /// deletions.
     fn token(&self) -> String {
         let sum =
             self.unconfirmed.iter().fold(0_u128, |sum, id| sum.rotate_left(7).wrapping_add(id.as_u128()));

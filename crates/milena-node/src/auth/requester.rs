@@ -22,7 +22,8 @@ pub struct Requester {
     /// State that request handlers attach to the connection, so that it is dropped when the connection
     /// closes. It holds the connection's share sessions.
     pub held: OnceLock<Box<dyn Any + Send + Sync>>,
-    /// Whether the connection has produced or fetched records.
+    /// Whether the client has sent a Produce or Fetch request on this connection. If so, its requests do not
+    /// wait for a metadata refresh, which would delay its records.
     pub carries_records: AtomicBool,
     rights: CachedPermissions,
 }

@@ -67,7 +67,8 @@ impl MemoryPool {
         self.total_limit.min(process_budgets().shared_bytes())
     }
 
-    /// Takes bytes from this pool and from the budget that all pools share with client state.
+    /// Reserves `bytes` in this pool and in the process-wide budget. All pools share that budget with
+    /// producer, transaction and group state.
     fn take(&self, bytes: usize) -> Result<(), MemoryError> {
         let add = |used: &AtomicUsize, limit: usize| {
             let sum = |used: usize| used.checked_add(bytes).filter(|sum| *sum <= limit);

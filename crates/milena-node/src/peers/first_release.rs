@@ -11,7 +11,7 @@ use tokio::{sync::watch, time::timeout};
 
 use super::{Peers, session, session::invalid, wire::Hello};
 
-/// Maximum wait for the Lease of a broker that has just started.
+/// Maximum time to wait until this broker sees the Lease of a peer that has just started.
 const LEASE_WAIT: Duration = Duration::from_secs(2);
 
 /// Serves a follower that runs Milena's first release, and so opened its replication session on the client

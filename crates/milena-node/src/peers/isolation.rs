@@ -20,8 +20,9 @@ const REQUEST_TICKS: u32 = 20;
 /// Number of health check ticks for which an isolated leader keeps its unresponsive followers in the ISR,
 /// because the next leader is elected from the ISR.
 const KEEP_IN_ISR_TICKS: u32 = 4;
-/// Minimum number of ticks before the next request to give up leadership, unless a follower is heard
-/// meanwhile. Otherwise mutually isolated brokers would pass leadership around.
+/// Number of health check ticks that a broker waits before it asks to give up leadership again. The wait ends
+/// early if a follower becomes reachable. Without it, brokers that are all cut off from each other would keep
+/// passing leadership around.
 const COOLDOWN_TICKS: u32 = 120;
 
 /// Whether a leader still receives frames from its in-sync followers.
@@ -36,7 +37,8 @@ pub enum Reachability {
     Unclear,
 }
 
-/// Decides whether this broker asks to give up all leadership.
+/// Detects that this broker is cut off from all its followers. The broker then asks for its partitions to get
+/// other leaders.
 #[derive(Debug, Default)]
 pub struct IsolationDetector {
     /// Number of health check ticks since this broker began asking to give up leadership.
@@ -45,13 +47,15 @@ pub struct IsolationDetector {
 }
 
 impl IsolationDetector {
-    /// Creates the detector. `asks` publishes whether this broker is asking to give up leadership.
+    /// Creates the detector. It sets `asks` to true while this broker is isolated from its followers and asks
+    /// for its partitions to get other leaders.
     pub fn new(asks: watch::Sender<bool>) -> IsolationDetector {
         IsolationDetector { rounds: None, asks }
     }
 
-    /// Advances by one health check tick. Returns whether unresponsive followers should stay in the ISR for
-    /// now, because this leader may be the isolated broker.
+    /// Runs on each health check tick, and calls `listen` to learn whether followers are reachable. Returns
+    /// true if unresponsive followers should stay in the ISR for now, because this leader, not they, may be
+    /// cut off from the network.
     pub fn count_round(&mut self, listen: impl FnOnce() -> Reachability) -> bool {
         self.rounds = match self.rounds {
             Some(rounds) if rounds < REQUEST_TICKS => Some(rounds + 1),

@@ -1,5 +1,5 @@
-//! Connects to and probes other brokers, and holds requests until a dead leader is replaced. `health`
-//! interprets the results.
+//! Connects to other brokers and probes whether they are running. The `health` module interprets the results.
+//! Also delays client requests briefly while a dead leader is being replaced.
 
 use std::{io, sync::Arc, time::Duration};
 

@@ -42,8 +42,9 @@ impl World {
         }
     }
 
-    /// Kills all other brokers to force the election of `broker`, which lacks a committed record because the
-    /// test has disabled a safety rule.
+    /// Kills all other brokers, so that `broker` is elected and its data loss becomes visible. Called if
+    /// `broker` is electable although it lacks a committed record, as happens when a test disables a safety
+    /// rule.
     pub fn expose(&mut self, broker: usize) {
         if self.exposed.replace(broker).is_some() {
             return;
@@ -102,8 +103,8 @@ impl World {
         node.boot += 1;
         node.disk.logs.iter_mut().for_each(|log| log.lose_power(&mut self.rng));
         if !node.disk.marker && self.profile.odds.restore == 0 && self.rng.percent(30) {
-            // The broker loses its file of last known partition states, because the file was not synced. A
-            // real broker syncs it only at a clean shutdown, so it can start without those states too.
+            // Lose the file with the broker's last known partition states. This can happen to a real broker
+            // too, because it syncs that file only at a clean shutdown.
             node.disk.memory.fill(None);
         }
         let ends: Vec<i64> = node.disk.logs.iter().map(crate::LogView::log_end).collect();
@@ -220,8 +221,8 @@ impl World {
         self.trace(|| "the topic is soft-deleted and undeleted".to_owned());
         for broker in 0..self.nodes.len() {
             if self.nodes[broker].process.is_some() && self.rng.percent(50) {
-                // This broker sees the deletion, so it closes and reopens the log. Simulate that with a
-                // restart, which has the same effect on the log.
+                // This broker notices the soft deletion. A real broker would close the log, and reopen it
+                // when the topic is restored. A restart has the same effect on the log.
                 self.end(broker);
                 self.start(broker);
             }

@@ -88,8 +88,8 @@ impl Log {
     pub fn lose_power(&mut self, rng: &mut Rng) {
         let same = self.durable.iter().zip(&self.records).take_while(|(a, b)| a == b).count();
         if same < self.durable.len() && rng.percent(50) {
-            // Undo part of a truncation that was not synced: old records reappear at offsets whose new
-            // records did not reach the disk.
+            // The log was truncated and appended to without a sync. Simulate that only part of this reached
+            // the disk: the first few truncated records reappear in place of the records that overwrote them.
             let until = same + rng.below(self.durable.len() - same + 1);
             let mut all = self.durable[..until].to_vec();
             all.extend(self.records.get(until..).unwrap_or_default());

@@ -58,7 +58,8 @@ impl World {
         let key = PartitionKey { topic_id: TOPIC, partition: i32::try_from(partition).unwrap() };
         let broker = i32::try_from(broker).unwrap();
         if self.broken == Some(Broken::RecoveryWaits) {
-            // Treat the logs of all other brokers as empty instead of waiting for their responses.
+            // The test has disabled the rule that a recovery election waits for every broker's response.
+            // Break the rule by pretending that all other brokers have reported an empty log.
             let others = self.operators[at].facts.clone();
             for (other, lease) in others.into_iter().filter(|(other, _)| *other != broker) {
                 let generation = lease.generation;

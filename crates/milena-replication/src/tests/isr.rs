@@ -23,8 +23,8 @@ fn a_follower_joins_at_the_high_watermark_and_not_before() {
 
 #[test]
 fn a_follower_joins_only_at_the_start_of_the_leader_epoch() {
-    // The high watermark is still 0, so only the leader epoch's start offset keeps the follower out of the
-    // ISR.
+    // The follower is past the high watermark, which is still 0. It may join the ISR only once it has also
+    // reached offset 10, where the current leader epoch starts.
     let mut leader = lead(&three(5, &[ME, B]), 2);
     assert!(!fetched(&mut leader, C, 9).may_join);
     assert!(fetched(&mut leader, C, 10).may_join);

@@ -281,8 +281,8 @@ impl<'a> Loader<'a> {
         }
     }
 
-    /// Loads the constraints of one schema object, such as its `$ref`, as separate nodes. A valid value must
-    /// satisfy all of them.
+    /// Loads each constraint of a JSON Schema object, such as its `$ref`, as a separate node of the schema
+    /// graph. Returns the nodes' IDs. A value matches the schema only if it satisfies all of these nodes.
     fn load_parts(&mut self, json: &'a Json, base: &Rc<str>) -> Result<Vec<Id>, Mismatch> {
         let mut parts = Vec::new();
         if let Some(reference) =

@@ -125,8 +125,8 @@ pub(super) fn start(seen: Vec<DirAtStartup>, boot_id: &str) -> StartupState {
     let may_have_lost_data = |one: &DirAtStartup| {
         one.stored.as_ref().is_some_and(|boot| {
             let cache_is_gone = !one.clean && (boot_id.is_empty() || boot.boot_id != boot_id);
-            // If this directory's generation or broker epoch differs from the highest one, the broker ran
-            // without this directory in the meantime, or the directory comes from another broker.
+            // `before` and `broker_epoch` are the highest values among all directories. If this directory has
+            // other values, the broker has run without it in the meantime, or it comes from another broker.
             let differs = boot.generation != before || one.broker_epoch != broker_epoch;
             cache_is_gone || failed.contains(&one.directory_id) || differs
         })

@@ -20,7 +20,8 @@ enum HeaderTimestamp {
     Right,
     /// No timestamp, as with Sarama before 1.45.1.
     Nothing,
-    /// The maximum of only the records with explicit timestamps, as with KafkaJS.
+    /// A timestamp that is older than the true maximum. KafkaJS writes this, because it considers only the
+    /// records that have an explicit timestamp.
     Older,
 }
 

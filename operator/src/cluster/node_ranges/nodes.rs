@@ -9,8 +9,9 @@ use milena_crds::zones::{AddressRange, RangesByZone};
 
 use crate::api::ZONE_LABEL;
 
-/// Maximum size of the address ranges annotation, in bytes. It is half of Kubernetes' limit for an object's
-/// annotations, because the same object also holds the brokers' keys.
+/// Maximum size of the `milena.dev/node-ranges` annotation, in bytes. Kubernetes allows 256 KiB for all
+/// annotations of an object. The other half is left for the brokers' public keys, which are annotations of
+/// the same object.
 const MAX_ANNOTATION_BYTES: usize = 128 * 1024;
 
 /// Nodes that have a zone, by name.

@@ -1,4 +1,5 @@
-//! Tests of pools, and of keeping brokers that hold partitions.
+//! Tests broker pools (`spec.pools`), and that a spec change does not remove brokers that still hold
+//! partitions.
 
 use super::*;
 

@@ -511,7 +511,8 @@ impl Simulation {
             let committed = world.pipelines.iter().map(|pipeline| pipeline.committed).collect();
             let (input_end, began_ms) = (world.inputs.len() as i64, self.now_ms());
             if world.random.random_ratio(1, 10) {
-                // Simulate that another broker takes the restore points from now on.
+                // Discard the in-memory state, as if another broker had taken over the task of creating
+                // restore points.
                 points = RestorePoints::new(bucket.clone());
             }
             drop(world);

@@ -41,11 +41,12 @@ struct StoredMirror {
     /// The KafkaMirror with its latest status.
     object: Arc<KafkaMirror>,
     applied: Applied,
-    /// The status in the file, and when it was written.
+    /// The status that was last written to the KafkaMirror's file, and the time of that write.
     written: Option<(KafkaMirrorStatus, Instant)>,
 }
 
-/// A mirror's client properties and cutover fields from the manifests that were applied last.
+/// The values that the most recently applied manifests gave a mirror: its client properties and its cutover
+/// settings.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Applied {
@@ -111,8 +112,8 @@ impl Store {
             Some(_) => "configured",
             None => "created",
         };
-        // Write the KafkaMirror before the record of what was last applied. If the process stops in between,
-        // the manifest still counts as changed and is applied again.
+        // Write the KafkaMirror first, and then the file that records which manifest values were applied. If
+        // the process stops in between, the manifest still differs from that file and is applied again.
         self.files.put_secret(OBJECTS, &name, &object)?;
         self.files.put_secret(APPLIED, &name, &applied)?;
         self.mirrors.all.insert(name, StoredMirror { object: Arc::new(object), applied, written: None });

@@ -62,7 +62,8 @@ pub fn convert<'a>(
             "the KafkaCluster is in another namespace: its spec.namespaces must allow this namespace",
         );
     }
-    // The operator provides the listener's certificates to the workers.
+    // Mark `tls` as handled without converting it, because Milena's operator gives the Connect workers the
+    // listener's certificates.
     spec.get("tls").take();
     compact(json!({
         "cluster": namespace.map_or_else(|| cluster.clone(), |namespace| format!("{namespace}/{cluster}")),

@@ -132,10 +132,10 @@ impl<R> Group<R> {
         }
         let has_changed = known.map_or(!assigned.is_empty(), |known| known != assigned);
         if has_changed {
-            // Do not shorten the heartbeat interval when sending a new assignment. The member sends a
-            // heartbeat anyway once it has applied the assignment. An earlier heartbeat could fetch a second
-            // assignment before the first is applied. The coordinator would then treat partitions as revoked
-            // that the member is only about to take.
+            // Do not shorten the heartbeat interval when sending a new assignment, because the member sends a
+            // heartbeat anyway once it has applied the assignment. If it sent one earlier, it could receive a
+            // second assignment before applying the first. The coordinator would then conclude that the
+            // member has given up partitions that it is in fact about to start consuming.
             interval_ms = usual_ms;
         }
         // librdkafka waits only one heartbeat interval for a response, and does not notice that it missed

@@ -95,9 +95,9 @@ fn assign_pool(had: &[&Partitions], partitions: &[Partition]) -> Vec<Vec<Partiti
     for share in &mut shares {
         openings.fill(share, least);
     }
-    // Give the partitions that still need a member to members that have only `least` partitions. This always
-    // succeeds: there are more such members than any of these partitions has, so one of them does not have
-    // the partition yet.
+    // Fill the remaining openings by giving one more partition to members that have only `least` partitions.
+    // This always succeeds. Such members outnumber the current members of any partition with an opening, so
+    // at least one of them does not have that partition yet.
     for share in &mut shares {
         openings.fill(share, least + 1);
     }

@@ -22,8 +22,8 @@ pub struct Assigning {
     layout: Arc<Layout>,
     config: GroupConfig,
     members: Vec<Candidate>,
-    /// The number of input records that each stateful task has processed, estimated from the group's
-    /// committed offsets.
+    /// For each stateful task, the number of records that it has read from its input topics, estimated from
+    /// the group's committed offsets.
     processed: TaskOffsets,
 }
 
@@ -38,7 +38,8 @@ pub(super) struct Candidate {
     /// The current assignment. Empty while a static member has left temporarily.
     pub(super) running: Tasks,
     pub(super) progress: Option<Arc<Progress>>,
-    /// Whether the member has had enough time to report the lag of its warm-up tasks.
+    /// Whether the member should have reported the lag of its warm-up tasks by now. If so, a task whose lag
+    /// is still unknown counts as warmed up.
     pub(super) is_overdue: bool,
 }
 
@@ -65,7 +66,7 @@ impl Assigned {
 }
 
 impl<R> Group<R> {
-    /// Bumps the group epoch, taking the other fields from `next`.
+    /// Writes `next` as the group's epoch record, with its epoch set to the current group epoch plus 1.
     pub(super) fn bump_epoch(
         &mut self,
         next: GroupEpoch,
@@ -78,7 +79,8 @@ impl<R> Group<R> {
         cx.out.events.push(Event::Epoch { group_id, epoch, members });
     }
 
-    /// Returns the name of the configured delay that currently blocks assignment, if any.
+    /// Returns the name of the delay that currently prevents computing a new target assignment, if any: the
+    /// initial rebalance delay or the assignment interval.
     pub(super) fn delay(&self, cx: &Context<'_, R>) -> Option<&'static str> {
         if self.delayed_until_ms > cx.now_ms {
             return Some("initial rebalance delay");
@@ -92,8 +94,9 @@ impl<R> Group<R> {
             .then_some("assignment interval")
     }
 
-    /// Returns whether a member can take over a warmed-up task now. Returns false while assignment is
-    /// delayed, because a delayed assignment would pause members.
+    /// Returns whether the member has a warm-up task that has restored enough state, so that a new assignment
+    /// should make the task active. Returns false if a new assignment is already pending, or could not be
+    /// computed at once because of a configured delay. Members would be paused during that delay.
     pub(super) fn has_warmed_up(&self, id: &str, cx: &Context<'_, R>) -> bool {
         let config = cx.config.streams.of(&self.group_id);
         let progress = self.sessions.get(id).and_then(|session| session.progress.as_deref());
@@ -107,7 +110,8 @@ impl<R> Group<R> {
             && self.delay(cx).is_none()
     }
 
-    /// Returns whether two offset reporting intervals have passed since the member got a warm-up task.
+    /// Returns whether the member should have reported the lag of its warm-up tasks by now. It has two task
+    /// offset reporting intervals for that, from when it got a warm-up task.
     fn is_overdue(&self, id: &str, cx: &Context<'_, R>) -> bool {
         let interval_ms = i64::from(cx.config.streams.of(&self.group_id).task_offset_interval_ms);
         let since_ms = self.sessions.get(id).map_or(cx.now_ms, |session| session.warming_since_ms);
@@ -152,7 +156,8 @@ impl<R> Group<R> {
             return;
         }
         let targets = done.work.members.iter().zip(done.targets).map(|(member, target)| {
-            // A static member may have rejoined with another member id meanwhile.
+            // Look up a static member by its instance id, because it may have rejoined with a new member id
+            // while the assignor was running.
             let holder =
                 member.instance_id.as_ref().and_then(|name| self.state.static_member(name, &member.id));
             (holder.map_or(&member.id, |(id, _)| id).clone(), target)

@@ -13,9 +13,10 @@ use crate::groups::log::streams::{Role, Task, Tasks};
 pub(super) fn assign(tasks: &[(Task, bool)], members: &[Candidate], standby_replicas: usize) -> Vec<Tasks> {
     let mut table = AssignmentTable::new(members);
     let mut jobs = jobs(tasks, members);
-    // Choose the order in which tasks are placed, because a member over its quota loses the tasks that come
-    // last. Put tasks last if a new member already has their state. Sort the rest by partition, so that an
-    // overloaded member loses some tasks of each subtopology.
+    // Choose the order in which tasks are placed. The order matters because a member with more tasks than its
+    // quota loses those that are placed last. Tasks whose state a new member already has come last, because
+    // they are cheap to move. Otherwise sort by partition number, so that an overloaded member loses some
+    // tasks of each subtopology.
     let is_new = |slot: usize| members.get(slot).is_some_and(|member| member.target.is_empty());
     let rank =
         |job: &TaskPlacement<'_>| (job.holders.iter().any(|(.., slot)| is_new(*slot)), job.task.partition);
@@ -99,7 +100,8 @@ struct AssignmentTable {
     processes: Vec<Process>,
     /// The number of tasks that every member may get: the total divided by the member count, rounded down.
     share: usize,
-    /// The number of members that may still get one extra task.
+    /// The number of members that may still get one task more than `share`, because the tasks do not divide
+    /// evenly.
     spare: usize,
 }
 

@@ -17,8 +17,9 @@ use crate::groups::log::streams::{
 };
 use crate::groups::offsets::Offsets;
 
-/// How long to wait for all partitions of a new topic. They may appear in several steps, and reporting a
-/// wrong partition count would shut down the application.
+/// Maximum time to wait until all partitions of a newly created topic appear in the metadata, in
+/// milliseconds. They may appear in several steps. If the coordinator reported the incomplete partition
+/// count, the Streams application would shut down.
 const PARTITIONS_WAIT_MS: i64 = 10_000;
 
 impl<R> Group<R> {
@@ -78,8 +79,9 @@ impl<R> Group<R> {
         if let Some(instance_id) = instance_id
             && let Some((holder, member)) = self.state.static_member(instance_id, member_id)
         {
-            // Allow the join if the instance id's holder left temporarily, or is this same member, which
-            // missed its first response or must rejoin.
+            // The instance id is in use. Allow the join if the member that has it left temporarily. Also
+            // allow it if that member is the one joining, because it missed its first response or must
+            // rejoin.
             if member.current.epoch == AWAY || **holder == **member_id {
                 return Ok(());
             }
@@ -207,7 +209,8 @@ impl<R> Group<R> {
             self.shutdown_by.get_or_insert_with(|| request.member_id.clone());
         }
         if request.member_epoch == AWAY {
-            // The member has stopped all tasks, so no revocation is outstanding.
+            // A static member is leaving temporarily. It has stopped all its tasks, so it has none left to
+            // revoke.
             (current.epoch, current.revoking) = (AWAY, HeldTasks::new());
             current.assigned.values_mut().for_each(|since| *since = JOINING);
             let mut records = Vec::new();
@@ -225,8 +228,9 @@ impl<R> Group<R> {
 }
 
 impl MemberMetadata {
-    /// Returns whether the change from `last` bumps the group epoch. A static member may restart on another
-    /// host without a bump.
+    /// Returns whether the group epoch must be bumped because the member's metadata changed from `last` to
+    /// `self`. For a static member only some fields count, so that it can restart on another host without a
+    /// rebalance.
     fn requires_epoch_bump(&self, last: &Self) -> bool {
         match self.instance_id {
             None => self != last,

@@ -313,8 +313,8 @@ impl Login {
         body: Bytes,
     ) -> Result<ResponseFrame, Failure> {
         let request: SaslHandshakeRequest = decode(head, body)?;
-        // A listener may offer several mechanisms, but only for the first authentication. As in Kafka,
-        // re-authentication must use the mechanism that the client chose then.
+        // On the first authentication, the client may choose any of the listener's SASL mechanisms. As in
+        // Kafka, re-authentication must use the same mechanism again.
         let several = logins.mechanisms.get().and_then(|all| all.get(&self.listener.name));
         let several = several.filter(|_| self.mechanism.is_some() && self.ends.is_none());
         let mut served = several.map_or(self.mechanism.as_slice(), Vec::as_slice).to_vec();

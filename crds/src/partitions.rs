@@ -1,5 +1,5 @@
 //! The KafkaPartitions resource: the state of up to 256 partitions. Only Milena writes it.
-// Clippy mistakes printer columns of the same type for duplicated attributes.
+// Clippy wrongly reports printer columns of the same type as duplicated attributes.
 #![allow(clippy::duplicated_attributes)]
 
 use std::collections::BTreeMap;
@@ -11,8 +11,8 @@ use serde::Serialize;
 
 /// Maximum number of partitions per KafkaPartitions object. Further partitions go into a new object.
 pub const MAX_PARTITIONS_PER_OBJECT: usize = 256;
-/// Maximum number of consecutive partitions of a topic that are placed in one object. They never move to
-/// another object. Internal topics may fill a whole object.
+/// Maximum number of consecutive partitions of a topic that are placed in a KafkaPartitions object as one
+/// group. Partitions never move to another object. Internal topics may fill a whole object.
 pub const RUN: usize = 64;
 
 /// The state of partitions, and the ids of topics that were deleted.
@@ -57,26 +57,28 @@ pub struct KafkaPartitionsSpec {
     #[serde(default)]
     #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
     pub deleted: BTreeMap<String, String>,
-    /// By broker id: the broker epoch in which the broker was last elected for partitions in this object. A
-    /// broker with a different epoch has restarted since, and can lead again only in a new leader epoch.
+    /// By broker id: the broker's epoch when it was last elected for a partition in this object. If that
+    /// epoch has changed, the broker has restarted and needs a new leader epoch to lead again.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
     pub broker_epochs: BTreeMap<String, i64>,
-    /// Partitions whose stored state may be outdated, as after an etcd restore, each with the reason. They
+    /// Partitions whose stored state may be outdated, such as after an etcd restore, with the reason. They
     /// have no leader until the operator has recovered their newest state from the replicas.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
     pub held: BTreeMap<String, String>,
-    /// Id of the last etcd restore (annotation milena.dev/restored of the KafkaCluster) that the operator has
-    /// processed for this object. Partitions that are not listed in `held` are up to date.
+    /// Id of the last etcd restore that the operator has processed for this object, from the KafkaCluster's
+    /// milena.dev/restored annotation. Partitions not in `held` are up to date.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub restored: String,
 }
 
 impl KafkaPartitionsSpec {
     /// Returns the keys of the partitions that brokers must not serve, because their stored state may be
-    /// outdated. Normally these are the partitions in `held`. Returns all partitions if `declared`, the id of
-    /// an etcd restore, has not been processed for this object by the operator yet.
+    /// outdated. Normally these are the partitions in `held`.
+    ///
+    /// `declared` is the id of the etcd restore that the KafkaCluster declares, if any. Until the operator
+    /// has processed that restore for this object, all partitions are returned.
     pub fn not_settled(&self, declared: Option<&str>) -> impl Iterator<Item = &String> {
         let all = declared.is_some_and(|declared| declared != self.restored);
         let every = all.then(|| self.partitions.keys());

@@ -1,5 +1,5 @@
 //! The KafkaTopic resource, created by a user or on behalf of a Kafka client.
-// Clippy mistakes printer columns of the same type for duplicated attributes.
+// Clippy wrongly reports printer columns of the same type as duplicated attributes.
 #![allow(clippy::duplicated_attributes)]
 
 pub mod requests;

@@ -125,7 +125,8 @@ impl Server {
         request: &Parts,
         peer_certificates: &[CertificateDer<'static>],
     ) -> Result<Response<Full<Bytes>>, ErrorResponse> {
-        // Authenticate every request, because a connection can outlive the trust in its certificate.
+        // Check the client certificate on every request, because it may have stopped being trusted since the
+        // connection was opened.
         let credentials = self.credentials().map_err(ErrorResponse::unavailable)?;
         let caller = callers::identify(&credentials, peer_certificates, &request.headers, unix_time())?;
         if request.method != Method::GET {

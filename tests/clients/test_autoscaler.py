@@ -59,7 +59,7 @@ spec:
 
 
 class Scene:
-    """The test environment. The API server is routed to the standby operator replica."""
+    """The test environment. The API server sends metrics requests to the operator replica that is not the leader."""
 
     def __init__(self, plane):
         self.plane, self.kubectl = plane, plane.kubectl

@@ -103,7 +103,7 @@ def test_a_copy_is_fenced_although_it_starts_first(start, original, tmp_path, st
 
 
 def test_the_first_of_two_indistinguishable_directories_wins(start, original, tmp_path):
-    """The copied data directory has the same path as the original, as it would on another machine."""
+    """The copy of a data directory runs at the original's path, as it would on another machine, and writes first."""
     assert original.stop() == 0
     original.data_dir.rename(tmp_path / "away")
     copy_directory(tmp_path / "away", original.data_dir)
@@ -137,7 +137,7 @@ def test_old_backup_is_fenced_until_a_takeover_is_requested(start, original, tmp
 
 
 def test_a_takeover_does_not_mix_the_records_of_two_copies(start, original, tmp_path):
-    """Both copies write different records in leader epoch 1: the original after a crash, and the restored backup."""
+    """The original broker, after a crash, and a restored backup of it write different records in leader epoch 1."""
     assert original.stop() == 0
     copy_directory(original.data_dir, tmp_path / "backup")
     original.start()
@@ -207,8 +207,8 @@ def test_an_empty_mount_point_gets_no_objects(original, tmp_path):
 def test_a_bucket_from_before_tokens_gets_one_owner(start, tmp_path):
     with tarfile.open(released.ARCHIVES / "buckets/without-tokens.tar.xz") as packed:
         packed.extractall(tmp_path, filter="data")
-    # Delete the saved clock reading. Otherwise the broker would treat the age of this test archive as a clock
-    # jump, which does not count toward local retention.
+    # Delete the broker's saved clock reading, which is as old as this test archive. Otherwise the broker
+    # would treat the time since then as a clock jump, and local retention would not count that time.
     (tmp_path / "data/last-known-time").unlink()
     remembered = tmp_path / "data/object-storage"
     remembered.write_text(json.dumps([f"file://{tmp_path}/bucket", json.loads(remembered.read_text())[1]]))

@@ -100,7 +100,7 @@ def test_streams_gets_no_end_offset_for_a_lagging_changelog(own_broker, admin_of
         there.produce(topic, [Record(bytes(100_000))])
 
     def end_for_streams():
-        """Sends ListOffsets with the client ID of a Streams admin client, and returns (error code, end offset)."""
+        """Asks for the log end offset with a Kafka Streams admin client ID. Returns (error code, offset)."""
         asked = struct.pack(">ibi", -1, 0, 1) + wire.string(topic) + struct.pack(">iiq", 1, 0, LATEST)
         with wire.Connection(here.bootstrap, client_id="counts-1-admin") as connection:
             return struct.unpack(">h8xq", connection.ask(LIST_OFFSETS, 2, asked)[-18:])

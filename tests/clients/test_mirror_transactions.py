@@ -178,7 +178,8 @@ def test_transaction_that_the_source_has_ended_is_not_carried(source, name):
 def test_transaction_that_timed_out_only_here_does_not_block_its_id(source, name, then):
     Admin(source.bootstrap).create(name)
     transaction, own = Transaction(source, name).write(name, b"timed out"), [f"{name}*"]
-    # The producer was initialized at the source, so its timeout here is this cluster's maximum.
+    # The producer was initialized directly at the source, so the target cluster uses its own
+    # `transaction.max.timeout.ms` as the producer's transaction timeout.
     config = {**SMALL, "transaction.max.timeout.ms": 1000}
     with Mirroring(source, config=config, topics=own, groups=own, transactionalIds=own) as here:
         here.has(source, name)
@@ -203,7 +204,8 @@ def test_commit_at_the_source_reaches_local_topics(source, name, then):
         here.kill()
         transaction.server = source
         assert transaction.end(True) == 0
-        # The producer's last transaction at the source has the other outcome.
+        # Abort a second transaction, so that the producer's latest outcome at the source differs from the
+        # outcome of the first transaction.
         assert transaction.write(name, b"later").end(False) == 0
         here.start()
         transaction.server = here
@@ -224,7 +226,8 @@ def test_local_output_follows_the_offsets_at_the_source(source, name, then):
     with mirroring(source, name) as here:
         here.has(source, name)
         local = Admin(here.bootstrap).create(f"local-{name}")
-        # Creates the internal topics before the short timeout starts.
+        # Run one transaction first, so that the time to create the internal topics does not count against the
+        # short transaction timeout below.
         assert Transaction(here, name).send_offset(name, name, 0).end(True) == 0
         transaction = Transaction(here, name, timeout_ms=8_000 if "timeout" in then else 600_000)
         transaction.write(local, b"output").send_offset(name, name, 1)
@@ -259,7 +262,7 @@ def test_unknown_outcome_of_a_moved_producer_waits_for_the_annotation(start_brok
 
 
 def leave_commit_in_doubt(source, here, transaction, is_committed):
-    """Kills the target during a commit, which reaches the source only if `is_committed`."""
+    """Kills the target cluster while it proxies a commit. The source commits only if `is_committed` is true."""
     source.kill()
     with wire.Connection(here.bootstrap) as connection:
         connection.send(END_TXN, 0, transaction.head + b"\1")
@@ -297,7 +300,8 @@ def test_commit_with_unknown_outcome_waits_for_the_annotation(start_broker, name
         local = Admin(here.bootstrap).create(f"local-{name}")
         transaction = Transaction(here, name).send_offset(name, name, 1).write(local, b"whole")
         leave_commit_in_doubt(source, here, transaction, is_committed)
-        # Both outcomes leave the same epoch and state at the source.
+        # Initialize new producers, so that the source shows the same producer epoch and state whether or not
+        # the transaction was committed.
         successor = Transaction(source, name)
         if is_committed:
             successor = Transaction(source, name)
@@ -391,7 +395,8 @@ def test_failback_lets_a_busy_pipeline_finish_its_transaction(source, name):
             is_last = "Returning" in records.read_text()
             done += 1
             assert pipeline.write(name, b"out", (1,)).send_offset(name, name, done).end(True) == 0
-            # After the failback, the source does not know this producer.
+            # Begin no further transaction once the failback has started, because the source will not know
+            # this producer.
             return is_last or pipeline.try_add(name) != 0
 
         wait.until(process_one, "a failback round", every=0)
@@ -480,7 +485,7 @@ def test_alternating_producers_are_written_back_and_keep_their_sequences(source,
 
 
 def test_source_reads_nothing_after_rejecting_an_unacknowledged_batch(source, name):
-    """Failback relies on this to send the batches of several producers in one round trip."""
+    """A rejected acks=0 batch closes the connection. Failback needs this to pipeline several producers' batches."""
     Admin(source.bootstrap).create(name)
     write(source, name, b"first", producer_id=1, epoch=0, sequence=0)
     with wire.Connection(source.bootstrap) as connection, contextlib.suppress(ConnectionError):

@@ -26,7 +26,7 @@ def has_committed_input(admin, name):
 @pytest.mark.parametrize("stands_still", [None, 31], ids=["runs-on", "is-killed"])
 @pytest.mark.parametrize("release", ["4.2.0", "3.2.4"])
 def test_each_number_is_squared_once(broker, admin, name, tmp_path, release, stands_still):
-    """The application is Squares.java in drivers/spring. The older release comes with a client of Kafka 3.7."""
+    """Runs drivers/spring's Squares.java with two Spring Kafka versions. Version 3.2.4 uses the Kafka 3.7 client."""
 
     def start(*arguments, log):
         every = ("spring", "Squares", broker.bootstrap, name, *arguments)

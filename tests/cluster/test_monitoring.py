@@ -44,7 +44,8 @@ def test_every_query_matches_series(demo, operator):
 
     def all_find_something():
         found = prometheus.ask(prometheus.scrape(demo, operator, "demo"), shown + rules + figures)
-        # Mirror metrics need a KafkaMirror. tests/clients/test_mirror_commands.py covers them.
+        # Skip the mirror metrics, which exist only with a KafkaMirror. tests/clients/test_mirror_commands.py
+        # covers them.
         if empty := [query for query in shown + figures if not found[query] and not re.search("elections_total|_mirror_", query)]:
             raise Refused(f"no series: {empty}")
         # Retry, as an alert's `for` clause would: a replica of a new topic lags briefly.

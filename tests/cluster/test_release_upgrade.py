@@ -57,7 +57,8 @@ def test_upgrade_and_rollback_lose_nothing(release, space):
         operators.upgrade(*operators.VALUES)
         until("brokers of both releases run", lambda: images(space) == {"released", "dev"})
         checker.more()
-        # Released brokers do not report their disk contents, which must not block topic creation.
+        # Brokers of the released version do not report which topics are on their disks. Creating a topic must
+        # work without those reports.
         space.apply(topic("between", "old"))
         space.wait_ready("kafkatopic", "between")
         await_all(space, "dev")

@@ -12,8 +12,8 @@ from kafka_client import PATIENCE, read, wait_until, write
 @pytest.mark.parametrize("mode", ["zookeeper", "kraft"])
 def test_the_module_starts_a_broker_for_this_machine_and_for_other_containers(mode: str) -> None:
     with Network() as network:
-        # Testcontainers parses a version from the image tag, so pass Confluent's image first and replace it
-        # below.
+        # Testcontainers derives a version from the image tag, so construct the container with the name of
+        # Confluent's image, and switch to Milena's image below.
         kafka = KafkaContainer("confluentinc/cp-kafka:7.6.0").with_network(network).with_network_aliases("kafka")
         kafka = kafka.with_kraft() if mode == "kraft" else kafka
         kafka.image = KAFKA

@@ -103,8 +103,8 @@ pub async fn handle(
             Ok(configs) => {
                 let trim = |config| trimmed(config, request.include_synonyms, request.include_documentation);
                 let mut configs: Vec<_> = configs.into_iter().map(trim).collect();
-                // Reserve memory for the unfiltered entries, because the vector keeps its capacity after
-                // filtering.
+                // Count all entries against the memory budget, including those that the request did not ask
+                // for. They are removed below, but the vector keeps its capacity.
                 if !call.memory.grow(configs.iter().map(memory_bytes).sum()) {
                     break;
                 }

@@ -144,8 +144,8 @@ fn needs_no_election(state: &PartitionState, kind: ElectionType) -> bool {
     }
 }
 
-/// Requests the elections and waits for the leader epochs to rise. Returns the outcome for each partition
-/// whose epoch rose in time.
+/// Asks the control plane to run the elections, and waits up to `wait` for each partition to get a higher
+/// leader epoch. Returns the outcomes by partition, omitting the partitions that timed out.
 async fn hold(
     node: &Node,
     topic: &Topic,

@@ -48,7 +48,8 @@ async fn write(
         let indexes: &mut BTreeSet<i32> = partitions.entry(topic.name.as_str().into()).or_default();
         indexes.extend(&topic.partition_indexes);
     }
-    // An administrator may only abort, because only the coordinator knows whether a transaction committed.
+    // Only brokers may write commit markers, because only the transaction coordinator knows whether a
+    // transaction committed. An admin client may only write abort markers.
     let may = may && (!marker.is_commit || call.peer().is_broker());
     let other = if may { 0 } else { ResponseError::ClusterAuthorizationFailed.code() };
     let codes = if may { write_markers(coordinators, marker, &partitions).await } else { Codes::default() };

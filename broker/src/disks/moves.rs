@@ -73,8 +73,8 @@ impl Moves {
         Moves { state: Mutex::default(), throttle }
     }
 
-    /// Requests a move, and cancels any move of the replica to another directory. If `from` is `to`, the
-    /// replica stays.
+    /// Requests a move of `replica` to the log directory `to`, and cancels any earlier move of it to a
+    /// different directory. If `from` equals `to`, no new move starts.
     pub fn request(self: &Arc<Moves>, replica: &Arc<Partition>, from: Arc<LogDir>, to: Arc<LogDir>) {
         self.begin(replica, from, to, None);
     }
@@ -480,7 +480,8 @@ mod tests {
         let mut copy = Copy { log: new(&folder.path().join("copy")), truncations: None };
         copy.step(&source.reader(), 1).unwrap();
         assert_eq!(copy.log.log_end_offset(), 1);
-        // The first pass sets the tombstone's delete horizon, and the second removes it.
+        // Compact twice. The first pass sets the tombstone's delete horizon, and the second removes the
+        // tombstone.
         let mut now_ms = 0;
         for _ in 0..2 {
             let task = source.clean_task(now_ms, source.log_end_offset()).unwrap();

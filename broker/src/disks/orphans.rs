@@ -67,7 +67,7 @@ fn scan_dir(
     for PartitionDir { topic_partition, topic_id, path } in dir.closed(is_open(image, hosted))? {
         let Some(id) = topic_id else { continue };
         if path != dir.partition_path(&topic_partition) {
-            // This log is not at its partition's usual path: it was renamed when another topic took its name.
+            // This log's directory was renamed when another topic was created with the same topic name.
             if image.deleted.contains(&id) && !image.known.contains(&id) {
                 info!(partition = %topic_partition, topic_id = %id, path = %path.display(), "log of a deleted topic removed");
                 remove_later(Garbage::directory(path));
@@ -84,8 +84,8 @@ fn scan_dir(
             leftovers.moved += 1;
             continue;
         }
-        // Checkpoint files list only open logs, so save this log's checkpointed offsets before those files
-        // are rewritten.
+        // Save this closed log's offsets from the checkpoint files now. The next rewrite of those files drops
+        // all logs that are not open.
         dir.mark_unopened_soft_deleted(&topic_partition)?;
         if image.known.contains(&id) {
             leftovers.closed_topics.insert(id);

@@ -7,9 +7,9 @@ use milena_protocol::Records;
 use milena_records::{Batches, Compression, MessageFormat, down_convert};
 use milena_replicas::{FetchFrom, Fetched, Partition, PartitionError, ReadLimits};
 
-/// First version that reads message format 1. Earlier ones read format 0.
+/// First Fetch version that supports message format 1. Earlier versions support only format 0.
 const MAGIC_1: i16 = 2;
-/// First version that reads record batches (format 2).
+/// First Fetch version that supports record batches (message format 2).
 const MAGIC_2: i16 = 4;
 /// First version that supports zstd (KIP-110).
 const ZSTD: i16 = 10;

@@ -45,8 +45,8 @@ impl Scene {
         (Kubernetes::start(place, GENERATION, &dirs, names::INTERNAL_PORT, access).await.unwrap(), dirs)
     }
 
-    /// Sets or clears the `Members` condition in the KafkaCluster's status. The 0.1.0 operator does not write
-    /// that condition.
+    /// Sets or clears the `Members` condition in the KafkaCluster's status. Clearing it simulates an operator
+    /// of version 0.1.0, which does not write that condition.
     async fn set_members_condition(&self, are_known: bool) {
         let condition = json!({
             "type": members::CONDITION, "status": "True", "reason": "Known", "message": "",
@@ -115,8 +115,9 @@ async fn brokers_watch_lease_changes_but_not_renewals() {
     })
     .await;
 
-    // A new broker discovers the existing brokers, although their Leases change only through renewals, which
-    // are not sent to brokers. The existing brokers also discover the new one.
+    // A new broker must discover the existing brokers, although its watch gets no events for their Lease
+    // renewals and their Leases do not change otherwise. The existing brokers must also discover the new
+    // broker.
     brokers.insert(0, scene.start_control_plane(0).await);
     let (first, second) = (&brokers[0].0, &brokers[1].0);
     for broker in [first, second] {
@@ -145,7 +146,8 @@ async fn brokers_watch_lease_changes_but_not_renewals() {
     })
     .await;
 
-    // Under a 0.1.0 operator, brokers fall back to watching every Lease renewal, as 0.1.0 brokers do.
+    // Simulate version 0.1.0 of the operator. Brokers then fall back to watching every Lease renewal, as
+    // brokers of that version do.
     scene.set_members_condition(false).await;
     wait_for("renewals are sent to every broker", async || match scene.events_per_renewal(renewals).await {
         events if events >= f64::from(count - 2) / 2.0 => Ok(()),

@@ -86,7 +86,8 @@ fn a_partition_that_is_not_part_of_a_transaction_refuses_its_records() {
     until_committed(&Cluster(&process), "sample", 0, &[]);
 }
 
-/// librdkafka reuses the sequence numbers of an aborted transaction, as if its records were never sent.
+/// After an abort, librdkafka reuses the aborted transaction's sequence numbers, as if its records had never
+/// been sent. The broker must reject the new batches that have those numbers.
 #[test]
 fn reused_sequence_after_an_abort_is_rejected() {
     let process = Process::start(&ONE_PARTITION);
@@ -268,8 +269,8 @@ fn transactions_are_listed_by_pattern_and_duration() {
     assert_eq!(list("orders-(", -1), (ResponseError::InvalidRegularExpression.code(), BTreeSet::new()));
 }
 
-/// After a restart, Flink commits a transaction with its saved producer ID and epoch. It has not negotiated
-/// API versions by then, so it uses the older transaction protocol.
+/// After a restart, Flink commits a transaction with its saved producer ID and epoch. At that point Flink has
+/// not negotiated API versions yet, so it uses the transaction protocol from before KIP-890.
 #[test]
 fn another_process_ends_a_transaction_by_the_older_protocol() {
     let process = Process::start(&ONE_PARTITION);

@@ -70,8 +70,8 @@ pub(super) async fn run(storage: &Storage, broker: &Services) {
 
 async fn restore(storage: &Storage, broker: &Services) -> Result<(), String> {
     let (node, said) = (&broker.node, |error: BucketError| error.to_string());
-    // Read `cluster.json` from the bucket, because the cached copy may not show that the restore is done.
-    // Repeating the restore would reset group offsets after clients have connected.
+    // `cluster.json` records whether the restore is done. Read it from the bucket, because the cached copy
+    // may be outdated. Repeating a finished restore would reset group offsets after clients have connected.
     let Some((mut claim, version)) = Claim::read(&storage.ungated).await.map_err(said)? else {
         return Ok(());
     };
@@ -307,9 +307,10 @@ async fn commit_offsets(
     commits.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await
 }
 
-/// Returns the offset at which a restored partition's new records start, or 0 if `folder` is `None`. The
-/// offset comes from the first manifest that the partition's leader writes in this cluster. The original
-/// cluster's manifest is not used, because it may have grown since the leader read it.
+/// Returns the offset at which a partition's restored records end, or 0 if `folder` is `None`. Waits for the
+/// partition's leader to write its first manifest to this cluster's bucket, and takes the offset from there.
+/// The original cluster's manifest is not used, because it may list more records by now than the leader
+/// restored.
 async fn restored_end(bucket: &Bucket, folder: Option<PartitionFolder>) -> Result<i64, String> {
     let Some(folder) = folder else { return Ok(0) };
     let deadline = Instant::now() + LEADERS_TIMEOUT;

@@ -79,7 +79,7 @@ pub fn attach_bucket(node: &Node, topic: &Topic, replica: Partition, is_new: boo
 }
 
 /// If this cluster was restored or copied from another cluster, makes an empty replica start with the records
-/// that the other cluster stored in its bucket. Returns whether the replica got such an origin.
+/// in the other cluster's bucket. Returns whether this call did so.
 fn find_origin(storage: &Storage, replica: &Partition) -> bool {
     if replica.reader().log_end_offset() > 0
         || replica.archived().is_none_or(|archived| archived.has_origin())

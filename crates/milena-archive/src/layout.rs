@@ -75,8 +75,8 @@ pub struct ObjectId {
     pub leader_epoch: i32,
     /// A random value that distinguishes uploads of the same records in one epoch.
     pub random: u64,
-    /// Whether the object was uploaded for a restore point, with records that were not tiered yet (safety
-    /// rule 23).
+    /// Whether the object holds the tail of a log: records that were not tiered yet and were uploaded only
+    /// for a restore point (safety rule 23).
     pub is_tail: bool,
 }
 

@@ -23,7 +23,8 @@ pub struct Index {
 pub struct Entry {
     /// Topic ID.
     pub id: Uuid,
-    /// The object's UID. It differs from the topic ID if the object adopted the data of a missing topic.
+    /// The KafkaTopic's UID. It is normally also the topic ID, but differs if this KafkaTopic adopted the
+    /// data of a topic whose own KafkaTopic went missing.
     pub uid: String,
     /// Kafka topic name.
     pub topic: Arc<str>,
@@ -32,8 +33,8 @@ pub struct Entry {
     /// The topic's partition count from [`expected_partitions`]. It depends on the status, so it can change
     /// without a new `metadata.generation`.
     partitions: i32,
-    /// The KafkaMirror name and source topic from the annotations. They can change without a new
-    /// `metadata.generation`.
+    /// The name of the topic's KafkaMirror and the topic that it mirrors. Both come from annotations, so they
+    /// can change without a new `metadata.generation`.
     mirrored: (Option<Arc<str>>, Option<Origin>),
 }
 
@@ -81,8 +82,9 @@ impl Index {
         Difference { changed: true, former }
     }
 
-    /// Returns whether `object` may use the topic ID `id`. If another KafkaTopic has that ID, `object` may be
-    /// a copy of it, so the operator must first confirm the ID in the status.
+    /// Returns whether `object` may use the topic ID `id`. If another KafkaTopic already has that ID,
+    /// `object` may have been copied from it. `object` then gets the ID only after the operator has confirmed
+    /// the ID in the status of `object`.
     fn may_use_id(&self, object: &KafkaTopic, name: &str, id: Uuid) -> bool {
         let served = object.status.as_ref().filter(|status| {
             let mut reasons = status.conditions.iter().map(|one| one.reason.as_str());

@@ -113,8 +113,8 @@ impl Topics {
         }
     }
 
-    /// Restores a soft-deleted topic in place of the existing topic `replaced`, by overwriting the spec and
-    /// annotations of that topic's KafkaTopic.
+    /// Restores a soft-deleted topic by reusing the KafkaTopic of an existing topic, whose ID is `replaced`.
+    /// Overwrites the spec and annotations of that KafkaTopic.
     async fn replace(
         &self,
         replaced: Uuid,
@@ -354,8 +354,9 @@ where
             Ok(Ok(done)) => return Ok(done),
             Ok(Err(error)) => Failure::from(error),
             Err(_) => {
-                // The deadline interrupted this attempt, so its outcome is unknown. For an idempotent request
-                // that does not matter, so report the previous attempt's failure instead.
+                // The deadline interrupted this attempt, so it may or may not have taken effect. If the
+                // request is idempotent, that does not matter to the caller, so return the previous attempt's
+                // error instead of a timeout.
                 let known = last.filter(|_| repeat == Retry::Always);
                 let silence = || Failure::Unknown(format!("no response within {TOPIC_REQUEST_TIMEOUT:?}"));
                 return Err(known.unwrap_or_else(silence));

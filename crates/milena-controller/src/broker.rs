@@ -24,7 +24,7 @@ pub struct Broker {
     pub liveness: Liveness,
     /// The broker epoch, which increases with every start.
     pub epoch: i64,
-    /// The log generation of the broker's data directory.
+    /// The generation of the broker's data directory. It changes whenever the broker may have lost records.
     pub generation: Generation,
     /// The broker's rack. All brokers without a rack count as one rack.
     pub rack: Option<String>,
@@ -37,7 +37,7 @@ pub struct Broker {
     /// Partitions for which this broker remembers a newer state than the API server stores, as after an etcd
     /// restore.
     pub older: Offline,
-    /// Whether the broker can list the topics in its log directories.
+    /// Whether the broker's version supports reporting which topics it has in its log directories.
     pub lists_topics: bool,
     /// Whether the broker keeps the logs of soft-deleted topics.
     pub keeps_deleted: bool,
@@ -46,7 +46,7 @@ pub struct Broker {
     /// Whether the broker's version supports KafkaMirrors: it understands the `mirror=` field of partition
     /// states and reports the status of mirrors.
     pub follows_mirrors: bool,
-    /// Deleted topics that the broker asks to delete permanently.
+    /// Topics that are to be deleted permanently at this broker's request, instead of staying soft-deleted.
     pub deleted_for_good: PermanentDeletions,
 }
 

@@ -42,17 +42,19 @@ const MAX_STUCK: usize = 10;
 pub struct Plan {
     /// Complete KafkaPartitions objects to create, or to update with the last seen `resourceVersion`.
     pub chunks: Vec<ChunkWrite>,
-    /// For each topic whose new partitions span several KafkaPartitions objects: which partitions go into
-    /// which object, in partition order. A topic must never have a gap in its partition numbers. Unless all
-    /// objects are stored atomically, write these objects one at a time, and call
+    /// The ranges of new partitions that go into each KafkaPartitions object, in partition order. Lists only
+    /// topics whose new partitions span several objects.
+    ///
+    /// A failed write must not leave a gap in a topic's partition numbers. So unless the caller stores all
+    /// objects atomically, it must write these objects one at a time, and call
     /// [`Controller::remove_runs_after_gaps`] before each write.
     pub runs: Vec<PartitionRun>,
     /// KafkaTopic statuses to write.
     pub topics: Vec<StatusWrite>,
     /// Election request annotations to remove.
     pub wishes: Vec<HandledElectionRequest>,
-    /// Set once all partition states are recovered after a restore: the value of the KafkaCluster's restore
-    /// annotation. Remove the annotation if it still has this value.
+    /// The value of the KafkaCluster's `milena.dev/restored` annotation, once all partition states have been
+    /// recovered after that etcd restore. The caller must remove the annotation if it still has this value.
     pub restored: Option<String>,
     /// Number of unclean elections in this plan.
     pub unclean_elections: u64,
@@ -97,8 +99,8 @@ pub struct StatusWrite {
     pub uid: Option<String>,
     /// The complete status.
     pub status: KafkaTopicStatus,
-    /// The topic id to write to the KafkaTopic's annotation before the status, if the annotation does not
-    /// have it.
+    /// The topic id, if the KafkaTopic's topic id annotation does not have it yet. The caller must write the
+    /// annotation before it writes the status.
     pub id: Option<Uuid>,
     /// The `resourceVersion` that this write is based on.
     pub version: Option<String>,
@@ -112,14 +114,15 @@ pub struct StatusWrite {
 pub struct HandledAnnotation {
     /// Name of the KafkaTopic.
     pub topic: String,
-    /// The KafkaTopic's uid, so that a re-created resource with the same name does not lose its own request.
+    /// The KafkaTopic's uid. It keeps the annotation from being removed from a re-created KafkaTopic with the
+    /// same name.
     pub uid: Option<String>,
     /// Name of the annotation to remove.
     pub annotation: &'static str,
     /// The annotation value that was handled.
     pub value: String,
-    /// Partitions that are assigned as requested. Pin them before removing the annotation, so that load-based
-    /// balancing never moves them.
+    /// Partitions that now have the replicas that the annotation requested. Before removing the annotation,
+    /// the caller must mark them as pinned, so that load-based balancing never moves them.
     pub placed: BTreeSet<i32>,
 }
 
@@ -160,7 +163,8 @@ pub struct Summary {
     pub to_move: usize,
     /// Number of reassignments completed so far. Reset to 0 when nothing is left to move.
     pub moved: usize,
-    /// Replica count of each broker that is being drained but keeps running.
+    /// By broker id: the number of replicas that remain on each broker that is being drained but keeps
+    /// running.
     pub emptying: BTreeMap<i32, usize>,
     /// Number of brokers that should host partitions.
     pub staying: usize,
@@ -168,11 +172,14 @@ pub struct Summary {
     pub away: BTreeSet<i32>,
     /// Topics that block draining because they have more replicas than there are remaining brokers.
     pub stuck: Vec<String>,
-    /// Topics that block draining because they are paused.
+    /// Topics that keep a broker from being drained, because their reconciliation is paused
+    /// (`milena.dev/paused`).
     pub left_alone: Vec<String>,
-    /// Brokers that have received their share of partitions. Must be saved in the KafkaCluster's status.
+    /// Brokers that have received their share of partitions after joining the cluster. The caller must save
+    /// them in the KafkaCluster's status.
     pub settled: BTreeSet<i32>,
-    /// Number of partitions on hold after an etcd restore.
+    /// Number of partitions that have no leader because their state is still being recovered after an etcd
+    /// restore.
     pub held: usize,
     /// Brokers that have yet to report their last known partition states after an etcd restore. The affected
     /// partitions have no leader until they do.
@@ -266,15 +273,15 @@ impl Controller {
     }
 
     /// Reports that the write of a KafkaPartitions object failed or has an unknown outcome, so that its
-    /// changes are planned again. First pass the current object to [`Controller::apply_chunk`] (safety rule
-    /// 1: a proposal is retried, never withdrawn).
+    /// changes are planned again (safety rule 1: a proposed change is retried, never withdrawn). Before
+    /// calling this, read the object again and pass it to [`Controller::apply_chunk`].
     pub fn chunk_failed(&mut self, write: &ChunkWrite) {
         self.dirty_chunks.insert(write.chunk);
         let there: BTreeSet<Uuid> = write.spec.partitions.keys().filter_map(|key| topic_of(key)).collect();
         for id in there {
             self.dirty.extend(self.ids.get(&id).into_iter().flatten().cloned());
         }
-        // The failed write may have included soft deletions, so plan those again too.
+        // The failed write may also have recorded topics as soft-deleted, so plan those deletions again too.
         let deleted_objects = self
             .deleted_objects
             .keys()
@@ -372,9 +379,9 @@ impl Controller {
             if new {
                 notes.push(missing_note(*id));
             }
-            // After an etcd restore, the time at which the topic went missing comes from the backup, so its
-            // data could expire at once. Restart the retention period, but at most once per hour, because
-            // each restart causes a status write.
+            // After an etcd restore, `since` comes from the backup and may be so old that the missing topic's
+            // data would be deleted at once. Reset it to the current time. Do so at most once per hour,
+            // because each reset causes a status write.
             if cluster.restored.is_some() && now.duration_since(since.0).as_hours() > 0 {
                 *since = Time(now);
             }

@@ -34,10 +34,11 @@ pub enum Step {
 }
 
 impl Controller {
-    /// Returns the next step in replacing a broker's disks. `claims` are its current PersistentVolumeClaims.
+    /// Returns the next step in replacing a broker's disks.
     ///
-    /// `known` is what the caller persisted for [`Step::Remember`], if anything. `lost_node` names the
-    /// Kubernetes node if the disks were lost together with it.
+    /// `claims` are the broker's current PersistentVolumeClaims. `known` is the record from an earlier
+    /// [`Step::Remember`], if the caller has persisted one. `lost_node` is set if the disks were lost with
+    /// their Kubernetes node, and names that node.
     #[must_use]
     pub fn replace(
         &self,
@@ -61,8 +62,8 @@ impl Controller {
                 .check_safe_to_replace(broker, lost_node.is_some())
                 .map_or_else(Step::Blocked, |()| Step::Remember(next));
         };
-        // PersistentVolumeClaims that are not in the saved record were created later, so they are the new
-        // disks.
+        // `known` lists the PersistentVolumeClaims from before the replacement. Any others were created
+        // since, and are the new disks.
         let old: Vec<Claim> = claims.into_iter().filter(|claim| known.claims.contains(&claim.uid)).collect();
         if !old.is_empty() {
             return self
@@ -82,7 +83,7 @@ impl Controller {
         }
     }
 
-    /// Checks that every partition on a broker is safe without its replica there.
+    /// Checks that every partition with a replica on `broker` can safely lose that replica.
     fn check_safe_to_replace(&self, broker: i32, is_lost: bool) -> Result<(), String> {
         if self.chunks.objects().values().any(|object| !object.held.is_empty()) {
             return Err("partition states are still being recovered after an etcd restore".to_owned());

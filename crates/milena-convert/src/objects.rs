@@ -65,7 +65,7 @@ pub fn label(name: &str, longest: usize) -> String {
 /// Returns the name if it is a valid resource name, and a name derived from it otherwise.
 pub fn object_name(name: &str) -> String {
     let stem: String = name.chars().take(MAX_OBJECT_NAME).collect();
-    // If the name was truncated, the result also depends on the full `name`. Two long names with the same
-    // beginning therefore get different resource names.
+    // If the name was truncated, derive the result from the full `name` too, so that two long names with the
+    // same beginning get different resource names.
     if stem == name { names::object_name(name) } else { names::object_name_in(name, &stem) }
 }

@@ -81,8 +81,8 @@ pub struct Run {
     pub state: RecordState,
     /// How many times each of the records has been delivered.
     pub deliveries: i16,
-    /// The offsets that were first delivered together, including these records. They are redelivered
-    /// together, and in ever smaller halves after repeated failures.
+    /// The offset range in which these records were first delivered. The records in that range are
+    /// redelivered together. After repeated failures, the range is split into ever smaller halves.
     span: Range<i64>,
     /// Whether these records have state changes that the share coordinator has not received.
     is_changed: bool,
@@ -215,15 +215,17 @@ impl SharePartition {
         &self.runs
     }
 
-    /// Returns the version, which counts the changes that must be persisted.
+    /// Returns the version of the delivery state. It increases with each change that the share coordinator
+    /// must persist.
     #[must_use]
     pub fn version(&self) -> u64 {
         self.version
     }
 
     /// Forces a write to the share coordinator although nothing has changed, and returns the
-    /// [`Self::version`] that the write will persist. Once the write succeeds, the start offset is stored,
-    /// and the caller knows that the group's offsets were not reset since the state was loaded.
+    /// [`Self::version`] that the write will persist. A successful write stores the start offset. It also
+    /// proves that the group's offsets were not reset since the state was loaded, because the write fails
+    /// after a reset.
     pub fn force_write(&mut self) -> u64 {
         self.version += 1;
         self.version

@@ -36,7 +36,8 @@ pub use proxy::{Admission, ProduceParams, ProduceProxy, ProxiedBatch, ProxiedPro
 use super::Mirror;
 pub(super) use slot::Slot;
 
-/// The state that a mirror's fetch tasks share with its proxied producers.
+/// The state of one mirror on this broker that is shared by the tasks that fetch from the source cluster and
+/// by the Produce requests that are proxied to it.
 #[derive(Default)]
 pub struct Records {
     slots: RwLock<HashMap<PartitionKey, Arc<Slot>>>,
@@ -50,7 +51,8 @@ pub struct Records {
     in_flight: AtomicUsize,
     /// This broker's share of the mirror's rate limit.
     throttle: Throttle,
-    /// Partitions that were written at the source after cutover, with the first offset written.
+    /// Partitions that received records in the source cluster after the cutover, as (topic, partition, offset
+    /// of the first such record).
     written: Mutex<Vec<(Arc<str>, i32, i64)>>,
 }
 

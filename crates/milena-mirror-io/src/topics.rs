@@ -1,6 +1,6 @@
-//! Mirrors topics, topic configs and ACLs. The live broker with the lowest id compares the two clusters and
-//! applies the changes. During a cutover, every broker compares once more, after its proxied topic changes
-//! have completed.
+//! Mirrors topics, topic configs and ACLs. The live broker with the lowest id compares this cluster with the
+//! source and applies the changes. During a cutover, every broker does one final comparison, after the topic
+//! changes that it has proxied to the source have completed.
 
 pub(super) mod acls;
 mod claims;
@@ -70,9 +70,9 @@ impl Comparer {
     /// Compares topics with the source as the mirror's current phase requires. Never returns.
     async fn act_on(&mut self, plan: &MirrorPlan) {
         match plan.phase {
-            // Clients' transactions are blocked in this cutover phase, so do not prolong it: report the
-            // result of the previous topic comparison at once. The next phase, `Holding`, compares the topics
-            // again.
+            // Clients' transactions are blocked during this phase of the cutover, so keep it short: report
+            // the result of the previous topic comparison instead of waiting for a new one. The topics are
+            // compared again in the next phase, `Holding`.
             Phase::Draining => self.mirror.note(PART, plan, self.found.clone()),
             Phase::Holding => drop(self.mirror.proxied_topic_changes.write().await),
             Phase::Following | Phase::Here | Phase::Returning => {}
@@ -92,8 +92,8 @@ impl Comparer {
             let pause = match self.found.waits_for.is_empty() || is_stopped {
                 true => usual,
                 false if is_last => PAUSE_DURING_CUTOVER_OR_FAILBACK,
-                // Compare again sooner than usual, because the changes that were just made will be visible
-                // shortly.
+                // Some topics still differ from the source's. Compare again sooner than usual, because the
+                // changes that were just made to them will be visible shortly.
                 false => usual / 5,
             };
             sleep(pause).await;

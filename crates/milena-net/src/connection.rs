@@ -48,7 +48,8 @@ use super::{
 const MAX_LOW_WATERMARK: usize = 512 * 1024;
 /// Number of bytes to reserve when the read buffer is full.
 const MIN_READ_CAPACITY: usize = 64;
-/// If at most this many bytes are missing, the reader is woken as soon as any arrive.
+/// Threshold for setting `SO_RCVLOWAT`, in bytes. A reader that waits for this many bytes or fewer is woken
+/// as soon as any data arrives.
 const MIN_LOW_WATERMARK: usize = 64 * 1024;
 
 /// An open connection.
@@ -83,8 +84,8 @@ pub struct Peer {
     pub member: OnceLock<Member>,
     /// The verified certificate chain from the TLS handshake, leaf first.
     pub certificates: OnceLock<Vec<CertificateDer<'static>>>,
-    /// Counts of the times that this consumer was redirected to another replica although it had not asked for
-    /// follower fetching.
+    /// How often this consumer was redirected to a preferred read replica without having opted in to follower
+    /// fetching. The counts reveal clients that ignore such redirects.
     pub referrals: Mutex<crate::Referrals>,
 }
 
@@ -268,7 +269,8 @@ impl Connection {
     /// Makes [`Connection::readable`] wait until `missing` bytes, or a large part of them, have arrived, or
     /// until the connection closes.
     pub fn wake_reader_for(&self, missing: usize) {
-        // An incomplete TLS record has already left the socket, but cannot be decrypted yet.
+        // Do not wait for the bytes of an incomplete TLS record that were already read from the socket but
+        // cannot be decrypted yet.
         let missing = missing.saturating_sub(self.tls.as_ref().map_or(0, |tls| tls.partial()));
         let bytes =
             Some(missing.min(MAX_LOW_WATERMARK)).filter(|bytes| *bytes > MIN_LOW_WATERMARK).unwrap_or(1);

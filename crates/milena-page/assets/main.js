@@ -85,8 +85,8 @@ function render(wanted, place, told, address) {
     if (room === "mirrors" || room === "schemas") link.hidden = !session[room] && place.path[0] !== room;
     if (room === (place.path[0] ?? "overview")) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
-    // A navigation link returns to its list with the last search, sort order and page. If that list is
-    // already on screen, the link resets them instead.
+    // A link in the navigation bar opens its list with the search, sort order and page that the user last
+    // chose there. If that list is already on screen, the link resets these choices instead.
     if (room !== "overview") link.href = withoutQuery(address) === `#/${room}` ? `#/${room}` : linkBack(`#/${room}`);
   }
   show(document.getElementById("session"), loginState());

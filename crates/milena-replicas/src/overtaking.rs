@@ -10,16 +10,17 @@ use parking_lot::Mutex;
 /// Maximum number of producers tracked per partition.
 const MAX_EARLY_PRODUCERS: usize = 1000;
 
-/// By producer ID: the epoch and sequence number of the last batch that was rejected because it may have
-/// overtaken the producer's first batch.
+/// Batches of unknown producers that were rejected because they may have arrived ahead of the producer's
+/// first batch. Maps each producer ID to the producer epoch and base sequence of one such batch.
 #[derive(Default)]
 pub struct EarlyBatches(Mutex<HashMap<i64, (i16, i32)>>);
 
 impl EarlyBatches {
-    /// Returns whether to reject a batch that has a nonzero sequence number although its producer is unknown.
-    /// Such a batch may have overtaken the producer's first batch, so it is rejected once and accepted when
-    /// it arrives again. Clients retry in order, so a second arrival shows that no earlier batch is
-    /// outstanding, and that the log has merely lost the producer's state.
+    /// Returns whether to reject a batch from an unknown producer whose sequence number is not 0.
+    ///
+    /// Such a batch may have arrived ahead of the producer's first batch, so it is rejected once and accepted
+    /// when it is retried. Clients retry batches in order. If the same batch arrives again while the producer
+    /// is still unknown, no earlier batch is outstanding, and the log has merely lost the producer's state.
     pub fn sends_back(&self, batch: &BatchHeader) -> bool {
         let sent = (batch.producer_epoch, batch.base_sequence);
         let mut early = self.0.lock();

@@ -13,7 +13,8 @@ use parking_lot::Mutex;
 
 use super::Partition;
 
-/// Marker file in the log's directory: the log was created empty for a partition that may have records in the bucket.
+/// Name of a marker file in the log's directory. The file means that the log was created empty, although its
+/// partition may have records in the bucket.
 pub(super) const HOLD_FILE: &str = "begins-in-bucket";
 
 /// What one replica knows about whether its partition has records in the bucket.
@@ -23,14 +24,15 @@ pub(super) struct Remote {
     /// Whether `tracker` says that the partition has, or may have, a manifest. If false, requests need not
     /// lock `tracker`.
     is_relevant: AtomicBool,
-    /// Whether the log is empty and serves nothing until the manifest or a leader tells where it starts
-    /// (safety rule 20).
+    /// Whether the log is empty and waits to learn its start offset, either from the manifest in the bucket
+    /// or from the partition's leader. It serves no requests until then (safety rule 20).
     pub(super) is_held: AtomicBool,
 }
 
 impl Partition {
-    /// Tells a newly opened replica whether the control plane records it as having records in the bucket.
-    /// `may_be_legacy` says that an earlier release may have tiered the partition without recording that.
+    /// Initializes a newly opened replica with `recorded`, the control plane's record of whether the
+    /// partition has records in the bucket. Set `may_be_legacy` if an older Milena version, which kept no
+    /// such record, may have tiered the partition.
     #[must_use]
     pub fn with_remote_state(self, recorded: Option<RemoteState>, may_be_legacy: bool) -> Partition {
         self.update_remote(|tracker| {
@@ -71,15 +73,16 @@ impl Partition {
         self.announce_change();
     }
 
-    /// Returns whether the bucket may hold records of this partition, whatever the topic config says.
+    /// Returns whether the bucket may hold records of this partition, even if tiered storage is now disabled
+    /// for the topic.
     pub fn may_have_remote_records(&self) -> bool {
         self.remote.is_relevant.load(Ordering::Acquire)
             && self.remote().may_have_records(self.reader().log_start_offset())
     }
 
-    /// Updates this leader's view of whether the partition has records in the bucket, without accessing the
-    /// bucket. Returns the change to write to the control plane, if any. `shown` is the state that the
-    /// control plane currently has.
+    /// Updates what this leader knows about whether the partition has records in the bucket, without
+    /// accessing the bucket. `shown` is what the control plane currently records about that. Returns the
+    /// change to write to the control plane, if one is needed.
     pub fn next_remote_change(&self, shown: Option<RemoteState>) -> Option<RemoteChange> {
         let (leader_epoch, config) = (self.state().leader_epoch, self.config.load());
         if !self.leads_in(leader_epoch) {

@@ -109,8 +109,8 @@ fn compare_versions(level: Level, new: &Schema, earlier: &[(i32, &Schema)], leni
     Vec::new()
 }
 
-/// Returns the reasons why `reader` cannot read data written with `writer`. Each schema comes with the word
-/// that the reasons use to refer to it.
+/// Returns the reasons why `reader` cannot read data written with `writer`. Each argument is a schema and the
+/// label by which the returned messages refer to it.
 fn explain_unreadable(reader: (&Schema, &str), writer: (&Schema, &str), lenient: bool) -> Vec<String> {
     let findings = match (&reader.0.parsed, &writer.0.parsed) {
         (Parsed::Avro(reader), Parsed::Avro(writer)) => avro::compare(reader, writer),
@@ -198,8 +198,8 @@ impl Findings {
         }
     }
 
-    /// Returns how much to charge to a [`crate::limits::Budget`] for the memory that these incompatibilities
-    /// use. One unit is about 32 bytes.
+    /// Returns the memory that these incompatibilities use, in the units of [`crate::limits::Budget`]. One
+    /// unit is about 32 bytes.
     pub fn weight(&self) -> usize {
         self.0.iter().map(|finding| 2 + (finding.path.len() + finding.detail.len()) / 32).sum()
     }

@@ -190,7 +190,8 @@ impl Schema {
         self.declared(self.record_scope()).next().map(|message| message.name.as_str())
     }
 
-    /// Returns the scope that message indexes start from: this file, or its first public import if it has no messages.
+    /// Returns the scope in which the message indexes in a record's prefix are looked up. That is the top
+    /// level of this file or, if this file has no messages, of its first public import.
     fn record_scope(&self) -> &Scope {
         let passed_on = || {
             let (path, _) = self.file.imports.iter().find(|(_, is_public)| *is_public)?;

@@ -30,8 +30,8 @@ pub(super) struct Queue {
     pub(super) replica: Arc<Partition>,
     pub(super) leader_epoch: i32,
     pub(super) inner: Mutex<Inner>,
-    /// The latest version of the delivery state that the share coordinator has persisted, and the error that
-    /// stopped this share partition from being served, if any.
+    /// Publishes the latest version of the delivery state that the share coordinator has persisted. If this
+    /// broker has stopped serving the share partition, it also publishes the reason.
     written: watch::Sender<Written>,
     /// Notified when the delivery state has a change to persist, or no share session uses this share
     /// partition any more.
@@ -61,8 +61,8 @@ pub(super) struct Inner {
     /// Whether the start offset was derived from the log end and is not persisted yet. Reloading the state
     /// now could choose a different start offset.
     pub(super) is_start_unwritten: bool,
-    /// Version of the delivery state that the share coordinator must persist before any record is delivered,
-    /// so that the start offset is stored first.
+    /// No record is delivered until the share coordinator has persisted this version of the delivery state.
+    /// This ensures that the group's start offset is stored before the first delivery.
     usable_from: u64,
     written: u64,
     has_ended: bool,
@@ -74,9 +74,9 @@ pub(super) struct Inner {
 /// A share session's reference to a share partition ([`Queue`]), which keeps the share partition loaded.
 pub(super) struct QueueHandle {
     pub(super) queue: Arc<Queue>,
-    /// Version of the delivery state that the share coordinator must persist before this session gets
-    /// records. That write fails if the group's offsets were reset, so a new session never reads from stale
-    /// state.
+    /// This share session gets no records until the share coordinator has persisted this version of the
+    /// delivery state. Persisting fails if the group's offsets were reset since the state was loaded, so a
+    /// new session never reads from stale state.
     usable_from: u64,
 }
 
@@ -233,9 +233,9 @@ impl Queue {
         }
     }
 
-    /// Schedules a write of the start offset to the share coordinator, if the offset was derived from the log
-    /// end and is not stored yet. Does nothing until the log has had a record, because a group has no offset
-    /// for an empty log, as in Kafka.
+    /// Schedules a write of the group's start offset to the share coordinator, if that offset was derived
+    /// from the log end offset and is not stored yet. Does nothing while the partition has never had a
+    /// record, because Kafka stores no start offset in that case either.
     pub(super) fn write_start(&self, inner: &mut Inner) {
         if inner.is_start_unwritten
             && self.replica.high_watermark() > 0

@@ -55,8 +55,8 @@ pub fn observe(now_ms: i64) -> bool {
     jumped.is_some()
 }
 
-/// Records how far the local time `own_ms` is ahead of the API server's time `other_ms`. While the local
-/// clock is far ahead, retention uses the API server's time.
+/// Compares the local clock (`own_ms`) with the API server's clock (`other_ms`), and records how far the
+/// local clock is ahead. While it is far ahead, retention uses the API server's time.
 pub fn compare(own_ms: i64, other_ms: i64) {
     let (before, now) = {
         let mut jumps = JUMPS.lock();
@@ -94,8 +94,8 @@ pub fn lead_ms() -> i64 {
     JUMPS.lock().lead_ms()
 }
 
-/// Returns what the clock showed `age_ms` before `now_ms`. Recent forward clock jumps, which may be clock
-/// errors, do not count as elapsed time.
+/// Returns the clock reading from `age_ms` milliseconds before `now_ms`. This is `now_ms - age_ms`, except
+/// that recent forward jumps of the clock do not count as elapsed time, because they may be errors.
 pub(crate) fn before(now_ms: i64, age_ms: i64) -> i64 {
     JUMPS.lock().before(now_ms, age_ms)
 }

@@ -49,8 +49,9 @@ pub struct LogConfig {
     pub message_timestamp_type: TimestampType,
     /// `producer.id.expiration.ms` (a broker config): idle time after which a producer's state is dropped.
     pub producer_id_expiration_ms: i64,
-    /// `remote.storage.enable`. If true, producer snapshots list every batch that a producer may still retry,
-    /// because an uploaded batch can be deleted locally before the retry arrives.
+    /// `remote.storage.enable`. If true, producer snapshots list every batch that a producer may still retry.
+    /// The log alone is not enough to detect such a retry, because a batch can be uploaded and deleted from
+    /// disk before the retry arrives.
     pub tiered: bool,
 }
 
@@ -83,9 +84,9 @@ impl TierConfig {
 }
 
 impl LogConfig {
-    /// Returns whether the leader epoch checkpoint must survive a power loss or only a process crash.
-    /// Recovery can normally rebuild the epochs from the batches, but not in a compacted log, where batches
-    /// are missing.
+    /// Returns how durably the leader epoch checkpoint must be written. Normally it only has to survive a
+    /// process crash, because recovery can rebuild the epochs from the batches. For a compacted log it must
+    /// also survive a power loss, because compaction has removed some batches.
     pub(crate) fn epoch_durability(&self) -> Durability {
         if self.cleanup_compact { Durability::Machine } else { Durability::Process }
     }

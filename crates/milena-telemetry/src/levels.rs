@@ -68,7 +68,8 @@ pub fn filter(levels: Levels) -> reload::Layer<Targets, Registry> {
     filter_with_aliases(levels, &[])
 }
 
-/// Like [`filter`], but a level that is set for an alias, now or later, also applies to the module behind it.
+/// Like [`filter`], but also accepts the alternative logger names in `aliases`. A level that is set for such
+/// a name, at startup or at run time, applies to the module that the name stands for.
 pub fn filter_with_aliases(levels: Levels, aliases: Aliases) -> reload::Layer<Targets, Registry> {
     let quiet = QUIET_MODULES.map(|module| (module.to_owned(), LevelFilter::OFF));
     let startup: Levels = quiet.into_iter().chain(levels).collect();

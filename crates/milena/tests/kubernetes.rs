@@ -167,8 +167,8 @@ fn kubeconfig_is_interpreted_like_kubectl() {
     let server = ApiServer::start(&broker.address(), &broker.address());
     let url = format!("http://{}", server.address);
 
-    // The kubeconfig flags override MILENA_BOOTSTRAP_SERVER. If the server's address has no URL scheme, the
-    // user's token is not sent to it.
+    // Check two things. The kubeconfig flags take precedence over MILENA_BOOTSTRAP_SERVER. And the user's
+    // token is not sent to an API server whose address has no URL scheme.
     let file = kubeconfig(&json!({ "server": format!("localhost:{}", server.address.port()) }));
     assert_eq!(list_topics(&file, &[("MILENA_BOOTSTRAP_SERVER", "unused")]).unwrap(), "orders\n");
     let requests = server.take_requests();

@@ -22,8 +22,8 @@ const MAX_TEXT: usize = 4096;
 enum Form {
     /// Comma-separated requests.
     List,
-    /// The whole annotation value is one request, which declares an etcd restore. The value's `without=` part
-    /// is ignored when checking whether the request is already completed.
+    /// The whole annotation value is one request, which declares an etcd restore, such as `2026-03-01
+    /// without=2`. Values that differ only in their `without=` part count as the same request.
     Restore,
     /// The whole annotation value is one request.
     Whole,
@@ -45,8 +45,8 @@ pub trait HasCompletedRequests: Resource<DynamicType = (), Scope = NamespaceReso
     /// Returns the completed requests.
     fn carried_out(&self) -> Option<&CompletedRequests>;
 
-    /// Returns the object without the completed requests in its annotations, which is how the operator and
-    /// brokers read it.
+    /// Returns the object with all completed requests removed from its annotations. The operator and brokers
+    /// read objects in this form, so that no request runs twice.
     fn with_open_requests(mut self) -> Self {
         if let Some(carried_out) = self.carried_out().filter(|all| !all.is_empty()).cloned() {
             keep_open(self.annotations_mut(), &carried_out);
@@ -151,8 +151,8 @@ mod tests {
             ),
             (names::ELECT_LEADERS, "unclean:0#2", &["unclean:0"], Some("unclean:0#2")),
             (names::ELECT_LEADERS, "unclean:0", &["unclean:0", "unclean:0#2"], None),
-            // An election that a Kafka client requests names a leader epoch (`@3`). It is never recorded as
-            // completed, so it stays in the annotation.
+            // When a Kafka client requests an election, the request includes a leader epoch (`@3`). Such a
+            // request is never recorded as completed, so it is not filtered out of the annotation.
             (names::ELECT_LEADERS, "unclean:0@3", &["unclean:0@3"], Some("unclean:0@3")),
             (names::REPLACE_BROKERS, "1,2", &["1"], Some("2")),
             (names::ELECT_LEADERS, "preferred:0", &["preferred:0"], Some("preferred:0")),

@@ -73,8 +73,8 @@ async fn recreate_with_retries(client: &Client, scope: &Scope) {
 async fn recreate_in_all_clusters(client: &Client, scope: &Scope) -> Result<(), Error> {
     let uids = CrdUids::read(client).await?;
     // Find clusters by their StatefulSets and not by their backup Secrets, because the operator may only read
-    // Secrets in namespaces that have a cluster. Let the API server respond from its cache, which is faster,
-    // because no partition leader is elected until this check is done.
+    // Secrets in namespaces that have a cluster. The operator elects no partition leaders until this check is
+    // done, so speed it up by letting the API server respond from its cache.
     let ours = ListParams::default().labels(&format!("{}={MANAGER}", names::MANAGED_BY)).match_any();
     let mut clusters: BTreeMap<ObjectName, BTreeSet<String>> = BTreeMap::new();
     for api in scope.apis::<StatefulSet>(client) {
@@ -115,9 +115,9 @@ async fn recreate_if_crds_replaced(
         }
         Err(error) => return Err(error),
     };
-    // Do nothing if the backup Secrets own no StatefulSet. In that case a tool such as Velero restored them,
-    // so the CRD UIDs that they record are outdated or from another Kubernetes cluster. That tool also
-    // restores the custom resources.
+    // Do nothing if the backup Secrets are not the owners of any of the cluster's StatefulSets. That means
+    // that a tool such as Velero restored the Secrets, and that tool restores the custom resources too. The
+    // CRD UIDs in such Secrets are outdated or come from another Kubernetes cluster.
     let owns_brokers = first.uid().is_some_and(|uid| owners.contains(&uid));
     let Some(noted) = recorded_crd_uids(first.annotations()).filter(|_| owns_brokers) else { return Ok(()) };
     let is_undecided = KINDS.iter().any(|plural| noted.is_undecided(plural, uids));
@@ -144,8 +144,8 @@ async fn recreate_resources(
     }
     for plural in KINDS {
         if before.is_undecided(plural, uids) && are_all_gone(client, namespace, &secrets, plural).await? {
-            // Record that the CRD was replaced before re-creating any resource. If the operator is
-            // interrupted midway, some resources exist again, so `are_all_gone` would no longer detect it.
+            // Before re-creating any resource, record that the CRD was replaced. If the operator restarts
+            // midway, some resources exist again, so `are_all_gone` would no longer detect the replacement.
             before.mark_replaced(plural);
             record_crd_uids(&api, &first, &before).await?;
         }
@@ -182,9 +182,11 @@ fn copies(secrets: &[Secret], plural: &str) -> Vec<String> {
     found.collect()
 }
 
-/// Returns whether the backup has resources of the kind `plural` and all of them are gone. If the CRD's UID
-/// is unknown, this is the only sign that the CRD was re-created. A resource without a status counts as gone:
-/// a user or a GitOps tool has applied it again, and no operator has reconciled it since.
+/// Returns whether the backup Secrets have resources of the kind `plural`, and none of them exists any more.
+/// If the CRD's UID is unknown, this is the only sign that the CRD was deleted and installed again.
+///
+/// A resource that exists but has no status also counts as deleted, because a user or a GitOps tool has
+/// applied it again and no operator has reconciled it since.
 async fn are_all_gone(
     client: &Client,
     namespace: &str,
@@ -234,8 +236,9 @@ async fn create_from_copy(client: &Client, namespace: &str, copy: String) -> Res
         }
         Err(error) => return Err(error),
     }
-    // Restore the status, which lists the completed one-time requests. Otherwise they would run again if a
-    // GitOps tool re-applies their annotations.
+    // Restore the status too, because it records which one-time requests in annotations, such as unclean
+    // elections, were completed. Without it, those requests would run again if a GitOps tool re-applies the
+    // annotations.
     if let Some(status) = object.data.get("status").filter(|status| !status.is_null()) {
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
         with_timeout(api.patch_status(&name, &parameters, &Patch::Merge(json!({ "status": status }))))

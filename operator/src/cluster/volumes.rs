@@ -77,7 +77,8 @@ pub async fn step(
         let survey = PoolClaims::of(pool, template.as_ref(), &found, Timestamp::now());
         let refused = resize(context, &api, pool, &survey).await?;
         if let Some((live, template)) = live.zip(template) {
-            // The user may undo a size increase as long as the volumes have not grown to the template's size.
+            // Volumes cannot shrink, but the user may undo a size increase until the volumes have grown to
+            // the size in the StatefulSet's volume claim template.
             let is_reached = survey.have_template_size || !stateful_sets::is_observed(live);
             let is_smaller = quantity::bytes(&pool.storage.size.0) < template.bytes();
             if is_smaller && is_reached {
@@ -179,8 +180,9 @@ pub async fn delete_if_templates_differ(
         (Api::namespaced(context.client.clone(), &cluster.namespace), live.name_any());
     let policy = live.data.pointer("/spec/persistentVolumeClaimRetentionPolicy/whenDeleted");
     if policy.and_then(Value::as_str) == Some("Delete") {
-        // Switch to `Retain` first. Otherwise Kubernetes could make the StatefulSet a PVC's owner again
-        // during the deletion, and garbage collect the PVC.
+        // Before deleting the StatefulSet, set its PVC retention policy to `Retain`. Otherwise Kubernetes
+        // could make the StatefulSet a PVC's owner again during the deletion, and then garbage collect the
+        // PVC.
         let retain =
             json!({ "spec": { "persistentVolumeClaimRetentionPolicy": { "whenDeleted": "Retain" } } });
         with_timeout(api.patch(&name, &patch_params(), &Patch::Merge(retain))).await?;
@@ -208,8 +210,8 @@ pub async fn delete_if_templates_differ(
     Err(Error::Conflict)
 }
 
-/// Deletes unbound PVCs from the old template, and their pods. Such a PVC cannot be modified and holds no
-/// data.
+/// Deletes the PVCs that were created from the old volume claim template and are still unbound, and the pods
+/// that use them. Such a PVC cannot be modified and holds no data.
 async fn delete_unbound_claims(
     context: &Context,
     cluster: &ResolvedCluster,

@@ -114,7 +114,8 @@ fn choose_listener<'a>(
             Some(authentication) => Some(ways.iter().position(|way| *way == authentication.kind)?),
             None => None,
         };
-        // With authorization enabled, a listener without authentication is the last resort.
+        // If the cluster has authorization enabled, rank listeners without authentication last, because the
+        // workers would be anonymous on them.
         let is_nobody = way.is_none() && cluster.spec.authorization.is_some();
         let is_outside = listener.kind != ListenerType::Internal;
         Some(((is_nobody, is_outside, way.is_none(), !listener.tls, way), listener))

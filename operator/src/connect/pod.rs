@@ -106,7 +106,8 @@ pub fn template(connect: &KafkaConnect, basis: &TemplateInputs<'_>) -> Value {
         "metadata": { "labels": pod_labels, "annotations": annotations },
         "spec": {
             "serviceAccountName": account_name(connect),
-            // A Service named `kafka` would set variables that some images read as config.
+            // With service links, a Service named `kafka` would add `KAFKA_*` environment variables, which
+            // some images read as config.
             "enableServiceLinks": false,
             "terminationGracePeriodSeconds": TERMINATION_GRACE_SECONDS,
             "securityContext": override_with_user_fields(security, options.security_context.as_ref()),

@@ -52,8 +52,9 @@ impl SecretValue {
         Self { version: fnv1a(&[uid.as_bytes(), &value].concat()), value }
     }
 
-    /// Returns the name of an extra key that is added, along with this value, to the Secret that Connect
-    /// workers mount. If a worker sees that key, its mounted Secret is recent enough to have the value.
+    /// Returns the name of a marker key that identifies this version of the value. The operator adds the
+    /// marker and the value together to the Secret that Connect workers mount. If a worker sees the marker,
+    /// its mounted copy of the Secret already has the value.
     pub fn marker(&self) -> String {
         format!("_{:016x}", self.version)
     }

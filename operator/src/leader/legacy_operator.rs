@@ -1,6 +1,9 @@
-//! Detects operators of version 0.1.0, which do not hold a Lease on each namespace that they manage. Like
-//! every operator, they immediately remove unknown conditions from a KafkaCluster's status. Testing for that
-//! needs no permissions outside the namespace and does not disturb brokers.
+//! Detects whether an operator of version 0.1.0 is reconciling a KafkaCluster. Unlike later versions, it does
+//! not hold a Lease on each namespace that it manages.
+//!
+//! Every operator immediately removes unknown conditions from a KafkaCluster's status, so this module adds a
+//! condition and checks whether it disappears. That needs no permissions outside the namespace and does not
+//! disturb brokers.
 
 use std::time::Duration;
 
@@ -21,9 +24,10 @@ const PROBE_CONDITION: &str = "OtherOperator";
 /// Interval between checks whether another operator has removed [`PROBE_CONDITION`] from the status.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Adds [`PROBE_CONDITION`] to the cluster's status, and returns whether another operator removes it within
-/// `wait`. This operator must not reconcile the cluster in the meantime. If the condition remains, this
-/// operator's first status write removes it.
+/// Returns whether another operator is reconciling the cluster. Adds [`PROBE_CONDITION`] to the cluster's
+/// status and checks whether it disappears within `wait`. This operator must not reconcile the cluster in the
+/// meantime, because that would remove the condition too. If the condition remains, this operator's first
+/// status write removes it.
 pub async fn is_reconciled_by_other(
     context: &Context,
     cluster: &KafkaCluster,

@@ -1,4 +1,5 @@
-//! Plans the writes for KafkaTopics in other namespaces (originals) and their delegates. Does no I/O.
+//! Plans the writes for KafkaTopics outside their cluster's namespace. Each such KafkaTopic (the *original*)
+//! is represented by a copy in the cluster's namespace (its *delegate*). Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -46,8 +47,8 @@ pub fn plan(
             },
             (Permit::Denied(rejection), _) => {
                 // The cluster does not allow this namespace. Detach the application's KafkaTopic from its
-                // delegate in the cluster's namespace, so that deleting the application's KafkaTopic no
-                // longer deletes the topic.
+                // copy in the cluster's namespace (the delegate), so that deleting the application's
+                // KafkaTopic no longer deletes the Kafka topic.
                 let unbind = delegate.and_then(|one| plan::change(one, &one.unbound(), None, Vec::new()));
                 unbind.into_iter().chain(report_rejection(inputs, original, rejection)).collect()
             }
@@ -69,8 +70,9 @@ pub fn by_namespace<'a>(
     let mut all: HashMap<&str, BTreeSet<&str>> = HashMap::new();
     for delegate in cache.delegates.values().filter(|delegate| !has_lost_name(&delegate.object)) {
         let topic = &delegate.object;
-        // A re-created delegate has no status at first. Count its topic anyway if no other KafkaTopic claims
-        // the name, so that the namespace's users keep their ACLs for it.
+        // A delegate (the copy in the cluster's namespace) has no status just after it was re-created. List
+        // its topic anyway if no other KafkaTopic asks for the same topic name, so that the namespace's users
+        // keep their ACLs for the topic.
         if has_partitions(topic) || (inputs.claims)(topic.topic_name()) == [topic.name_any()] {
             all.entry(&delegate.of.0).or_default().insert(topic.topic_name());
         }
@@ -104,8 +106,8 @@ fn plan_orphan(inputs: &PlanInputs<'_>, delegate: &Arc<Delegate<KafkaTopic>>) ->
 }
 
 /// Decides whether to delete a delegate (the copy in the cluster's namespace) when the application's
-/// KafkaTopic seems to be deleted. The arguments come from uncached reads. `found` is the KafkaTopic that now
-/// has the name of the application's KafkaTopic, if any.
+/// KafkaTopic seems to be deleted. `found` is the result of looking up the application's KafkaTopic by name
+/// again. All arguments come from uncached reads.
 pub fn dispose(
     delegate: &Delegate<KafkaTopic>,
     found: Option<&KafkaTopic>,
@@ -118,8 +120,8 @@ pub fn dispose(
     match permit {
         Permit::Unknown(_) => None,
         Permit::Denied(_) => keep(),
-        // The application's KafkaTopic now refers to another topic or cluster, or was restored from a backup.
-        // Keep the data, because nobody asked to delete it.
+        // The application's KafkaTopic still exists but refers to another topic or cluster now, or it was
+        // restored from a backup. Keep the Kafka topic and its records, because nobody asked to delete them.
         _ if (is_there || is_restored) && may_have_records(&delegate.object) => keep(),
         _ => Some(plan::delete(delegate)),
     }
@@ -171,18 +173,19 @@ fn claim(
     Ok(Some(inputs.create(original, &spec, record, annotations)))
 }
 
-/// The existing topic data, if any, that an application's KafkaTopic adopts when its delegate is created.
+/// Whether an application's KafkaTopic takes over the data of an existing Kafka topic when its copy in the
+/// cluster's namespace is created, and if so, that topic's id.
 enum ExistingData {
     None,
     Of(Uuid),
-    /// Too early to decide: the topic whose data would be adopted was deleted, but the controller has not
-    /// recorded the deletion yet.
+    /// The decision must wait. The Kafka topic that the KafkaTopic refers to was deleted, but the controller
+    /// has not recorded the deletion yet.
     Undecided,
 }
 
-/// Returns the id of the existing topic whose data an application's KafkaTopic adopts, if any. The id must
-/// have belonged to the same KafkaTopic before. The topic id annotation alone is not trusted, because anyone
-/// who can write the KafkaTopic could name another namespace's topic in it.
+/// Returns the id of the existing Kafka topic whose data an application's KafkaTopic takes over, if any. A
+/// KafkaTopic may only take over a topic that it owned before. Its topic id annotation does not prove that,
+/// because anyone who can write the KafkaTopic could put the id of another namespace's topic there.
 fn existing_data(
     inputs: &PlanInputs<'_>,
     original: &KafkaTopic,
@@ -191,9 +194,9 @@ fn existing_data(
     let here = Some(inputs.policy.reference());
     let status = original.status.as_ref().filter(|status| status.partitions > 0 && status.cluster == here);
     if let Some(id) = status.and_then(|status| status.topic_id.as_ref()?.parse().ok()) {
-        // The status has a topic id, so this KafkaTopic had a delegate before. That delegate was deleted,
-        // alone or with the cluster's namespace. Reuse the id unless it is in use or the topic was deleted on
-        // purpose.
+        // The status has a topic id, so this KafkaTopic had a delegate (a copy in the cluster's namespace)
+        // before. Someone deleted the delegate or the cluster's whole namespace. Reuse the topic id, unless
+        // another KafkaTopic has it or the topic was deleted on purpose.
         let is_lost = matches!(use_of(id), TopicIdUse::Missing | TopicIdUse::Unknown);
         return Ok(if is_lost { ExistingData::Of(id) } else { ExistingData::None });
     }
@@ -235,7 +238,8 @@ fn sync_delegate(
     let (topic, uid) = (&delegate.object, original.uid().unwrap_or_default());
     let is_same = delegate.record.uid == uid;
     if !is_same && delegate.is_bound() && annotated_topic_id(original) != topic.topic_id() {
-        // The application's KafkaTopic was deleted and re-created, so it is a different topic.
+        // The application's KafkaTopic was deleted and re-created under the same name. The existing delegate
+        // (the copy in the cluster's namespace) belongs to the deleted KafkaTopic.
         return vec![Write::Dispose(Arc::clone(delegate))];
     }
     if has_lost_name(topic) && !may_have_records(topic) {
@@ -271,8 +275,9 @@ fn sync_delegate(
     writes
 }
 
-/// Merges the changes that Kafka clients made to the delegate since `agreed` into the spec of the KafkaTopic
-/// that it represents (the original). If both changed a field, the original wins.
+/// Does a three-way merge of the specs of an application's KafkaTopic (`original`) and of its copy in the
+/// cluster's namespace (`delegate`), which Kafka clients can change. `agreed` is the spec from the last sync.
+/// If both sides changed a field, `original` wins.
 fn merge(agreed: &KafkaTopicSpec, original: &KafkaTopicSpec, delegate: &KafkaTopicSpec) -> KafkaTopicSpec {
     fn newer<T: PartialEq>(agreed: T, original: T, delegate: T) -> T {
         if original == agreed { delegate } else { original }
@@ -300,9 +305,10 @@ fn open_requests(object: &KafkaTopic, delegate: Option<&KafkaTopic>) -> Vec<(&'s
     REQUESTS.into_iter().filter_map(|name| Some((name, open.remove(name)?))).collect()
 }
 
-/// Moves one-time request annotations from an application's KafkaTopic to its delegate in the cluster's
-/// namespace. Returns the writes that remove them and the requests to add to the delegate. A request waits
-/// while the delegate has a different request of the same kind.
+/// Plans moving the annotations with one-time requests, such as elections, from an application's KafkaTopic
+/// to its copy in the cluster's namespace (`delegate`). Returns the writes that remove the annotations from
+/// `original`, and the annotations to add to `delegate`. An annotation is not moved while `delegate` has a
+/// different request pending in the same annotation.
 fn movable_requests(
     original: &KafkaTopic,
     delegate: &KafkaTopic,
@@ -326,8 +332,9 @@ fn movable_requests(
 /// current generation.
 fn copy_status(inputs: &PlanInputs<'_>, original: &KafkaTopic, delegate: &KafkaTopic) -> Option<Write> {
     let (ready, mut there) = (delegate.ready()?, delegate.status.clone()?);
-    // Merge the delegate's list of handled one-time requests into the application's list instead of replacing
-    // it, because a re-created delegate starts with an empty list.
+    // `carried_out` lists the completed one-time requests. Merge the delegate's list into the list of the
+    // application's KafkaTopic instead of replacing it, because a re-created delegate starts with an empty
+    // list.
     let before = original.status.as_ref().map(|status| status.carried_out.clone()).unwrap_or_default();
     for (annotation, requests) in std::mem::replace(&mut there.carried_out, before) {
         remember(&mut there.carried_out, &annotation, &requests.join(","));
@@ -355,8 +362,9 @@ fn copy_status(inputs: &PlanInputs<'_>, original: &KafkaTopic, delegate: &KafkaT
     plan::status(&original.status, status)
 }
 
-/// Reports why a KafkaTopic of another namespace is rejected. The status keeps its topic details, because the
-/// KafkaTopic stays tied to that topic.
+/// Reports in the status of an application's KafkaTopic why the cluster rejects it. The other status fields,
+/// such as the topic id, are kept, because the KafkaTopic still owns its Kafka topic. They are cleared if
+/// another KafkaTopic has taken the topic name.
 fn report_rejection(inputs: &PlanInputs<'_>, original: &KafkaTopic, rejection: Rejection) -> Option<Write> {
     let has_lost_it = rejection.reason == NAME_TAKEN;
     let known = original.status.clone().filter(|_| has_partitions(original) && !has_lost_it);

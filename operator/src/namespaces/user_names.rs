@@ -1,6 +1,7 @@
-//! Decides which user names a namespace may use. Does no I/O.
+//! Decides which Kafka user names the KafkaUsers outside the cluster's namespace may use. Does no I/O.
 //!
-//! Brokers combine the ACLs of all KafkaUsers with the same name, so a name must be rejected before its
+//! Each such KafkaUser is represented by a copy in the cluster's namespace, its *delegate*. Brokers combine
+//! the ACLs of all KafkaUsers with the same user name, so a conflicting name must be rejected before the
 //! delegate is created.
 
 use std::collections::{HashMap, HashSet};
@@ -31,10 +32,10 @@ pub fn gets_certificate(user: &KafkaUser) -> bool {
 enum Holder<'a> {
     /// A KafkaUser in the cluster's namespace that is not a delegate.
     Own(&'a KafkaUser),
-    /// A KafkaUser of another namespace, represented by its delegate. The flag is false if only the delegate
-    /// still exists.
+    /// A KafkaUser of another namespace, represented by its copy in the cluster's namespace. The `bool` is
+    /// false if the original KafkaUser is gone and only the copy remains.
     Delegate(&'a Delegate<KafkaUser>, bool),
-    /// A KafkaUser of another namespace whose delegate is about to be created.
+    /// A KafkaUser of another namespace that is about to get its copy in the cluster's namespace.
     New(ObjectName),
 }
 
@@ -48,8 +49,9 @@ pub struct Names<'a> {
 }
 
 impl<'a> Names<'a> {
-    /// Collects the user names that are already in use: those of the KafkaUsers in the cluster's namespace
-    /// (`all`) except delegates, and those whose password was set with Kafka's tools (`passwords`).
+    /// Collects the user names that are already in use. `all` holds the KafkaUsers in the cluster's
+    /// namespace, of which the copies of other namespaces' KafkaUsers are skipped. `passwords` holds the
+    /// users whose password was set with Kafka's tools.
     pub fn new(
         cluster: &KafkaClusterSpec,
         all: &'a [Arc<KafkaUser>],
@@ -72,7 +74,8 @@ impl<'a> Names<'a> {
         names
     }
 
-    /// Registers the user names that a delegate holds.
+    /// Marks the user names of a delegate, the copy of another namespace's KafkaUser, as in use.
+    /// `has_original` is whether that KafkaUser still exists.
     pub fn add_delegate(&mut self, delegate: &'a Delegate<KafkaUser>, has_original: bool) {
         self.add(
             &delegate.object,
@@ -81,7 +84,8 @@ impl<'a> Names<'a> {
         );
     }
 
-    /// Registers the user names of a KafkaUser of another namespace whose delegate is being created.
+    /// Marks the user names of another namespace's KafkaUser as in use while its copy in the cluster's
+    /// namespace is being created.
     pub fn add_original(&mut self, original: &KafkaUser) {
         self.add(original, gets_certificate(original), &Holder::New(name_of(original)));
     }
@@ -108,7 +112,8 @@ impl<'a> Names<'a> {
         holders.into_iter().flatten().any(|holder| matches!(holder, Holder::Own(_)))
     }
 
-    /// Returns why a namespace's user cannot have its name. `delegate` is its existing delegate, if any.
+    /// Checks whether a KafkaUser in `namespace` may use its Kafka user name, and returns the rejection if
+    /// not. `delegate` is its copy in the cluster's namespace, if it already has one.
     pub fn check_name(
         &self,
         namespace: &str,
@@ -151,15 +156,16 @@ impl<'a> Names<'a> {
 }
 
 impl Holder<'_> {
-    /// Returns the namespace and name of this holder's KafkaUser if it wins the user name against a competing
-    /// KafkaUser in `namespace`. `delegate` is the competitor's delegate, if it already has one.
+    /// Decides a conflict between this holder of a user name and a KafkaUser in `namespace` that wants the
+    /// same name. Returns the namespace and name of the holder's KafkaUser if the holder wins. `delegate` is
+    /// the other KafkaUser's copy in the cluster's namespace, if it already has one.
     fn has_priority(&self, namespace: &str, delegate: Option<&Delegate<KafkaUser>>) -> Option<ObjectName> {
         let age = |one: &Delegate<KafkaUser>| (one.object.creation_timestamp(), one.object.name_any());
         match self {
-            // If the competitor already has a delegate, a KafkaUser of the same name in the cluster's
-            // namespace only wins if it has `spec.authentication`. Without that field, it just grants more
-            // ACLs to the same user. With it, it is a different user, whose ACLs the other namespace must not
-            // get.
+            // A KafkaUser in the cluster's namespace wins, with one exception: the other KafkaUser already
+            // has a delegate, and this one has no `spec.authentication`. This one then just grants more ACLs
+            // to the same user. With `spec.authentication`, it would be a different user, whose ACLs the
+            // other namespace must not get.
             Self::Own(own) => {
                 (delegate.is_none() || own.spec.authentication.is_some()).then(|| name_of(*own))
             }

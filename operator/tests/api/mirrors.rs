@@ -1,5 +1,6 @@
-//! Tests KafkaMirrors with the chart's RBAC roles. The broker is only a Lease and sends no reports, so only a
-//! cutover without the source is possible.
+//! Tests KafkaMirrors with the Helm chart's RBAC roles. No broker runs: a Lease stands in for it, and nothing
+//! reports the mirror's progress. So the only possible cutover is one that does not wait for the source
+//! cluster.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::coordination::v1::Lease;

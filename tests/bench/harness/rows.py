@@ -21,7 +21,7 @@ class Quantity:
 class Row:
     """A benchmark workload. `measure(server, plan)` returns its results by `Quantity.key`.
 
-    If `needs` is "own", `measure` gets a function that starts a server instead of a running server.
+    If `needs` is "own", the `server` argument is not a running server but a function that starts one.
     """
 
     group: str
@@ -45,8 +45,8 @@ TIMES = [
     Quantity("p999", "p99.9", "ms"),
     Quantity("max", "max", "ms"),
 ]
-# The load generator sends records at fixed intervals. The wait for the next send does not depend on the
-# server, so only this quantity includes it.
+# The load generator sends records at fixed intervals, so each record first waits for the next send. That wait
+# does not depend on the server, so the latencies in TIMES exclude it and only this one includes it.
 DUE = [Quantity("due", "p50 including the wait in the load generator", "ms")]
 
 

@@ -16,8 +16,8 @@ role, bootstrap, topic, name = sys.argv[1:]
 PARTITIONS = 3
 PATIENCE = int(os.environ["MILENA_TEST_PATIENCE"])
 CLIENT = {"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 200, "retry.backoff.max.ms": 200, "log_level": 2}
-# These tests restart all brokers at once. If librdkafka bootstraps again, it may hang on a connection that it has
-# closed.
+# Keep librdkafka from going back to the bootstrap servers when these tests restart all brokers at once. If it
+# does, it may hang on a connection that it has closed.
 CLIENT["metadata.recovery.strategy"] = "none"
 stop = threading.Event()
 

@@ -12,8 +12,9 @@ from . import wait, wire
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 BINARY = Path(os.environ.get("MILENA_BROKER") or REPOSITORY / "target/release/milena-broker")
-# Skips Kafka's 3-second delay of a group's first rebalance. With the consumer protocol, the heartbeat interval and the
-# session timeout are broker configs.
+# Broker configs that speed up consumer groups in tests: no 3-second delay before a group's first rebalance,
+# and short heartbeat intervals and session timeouts. With the KIP-848 protocol, clients cannot set the last
+# two.
 QUICK_GROUPS = {
     "group.initial.rebalance.delay.ms": 0,
     "group.consumer.heartbeat.interval.ms": 500,

@@ -15,7 +15,7 @@ RUNNING = pytest.StashKey()
 
 
 def pytest_xdist_auto_num_workers(config):
-    """Disables lanes for long tests, which break nodes and etcd, and for `-s`, which cannot show worker output."""
+    """Runs serially for long tests, which break nodes and etcd, and for `-s`, which cannot show worker output."""
     return LANES if config.option.markexpr == "not long" and config.option.capture != "no" else 0
 
 

@@ -51,9 +51,9 @@ def of_topic(space, topic):
 
 
 def lead_evenly(space, topic, count=3):
-    """Spreads a KafkaTopic's leaders evenly over `count` brokers and returns the partition states.
+    """Spreads a topic's partition leaders evenly over `count` brokers and returns the partition states.
 
-    Without an explicit election, a broker that was just down regains leadership only after minutes.
+    This requests preferred leader elections, because a restarted broker would otherwise take minutes to lead again.
     """
     wanted = {one: [(one + step) % count for step in range(count)] for one in of_topic(space, topic)}
     assigned = ";".join(f"{one}={','.join(map(str, brokers))}" for one, brokers in wanted.items())

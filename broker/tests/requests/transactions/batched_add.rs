@@ -1,5 +1,6 @@
-//! A producer that sends AddPartitionsToTxn in the versions meant for brokers, as `@platformatic/kafka` does. That
-//! client uses Produce v11 and EndTxn v4, so it keeps its epoch between transactions.
+//! Tests a producer that sends the AddPartitionsToTxn versions that are meant for brokers, as the client
+//! library `@platformatic/kafka` does. That library uses Produce v11 and EndTxn v4, so its producer epoch
+//! stays the same between transactions.
 
 use kafka_protocol::{
     ResponseError,

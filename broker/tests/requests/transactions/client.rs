@@ -101,7 +101,8 @@ where
 /// A transactional producer.
 pub struct Producer<'a> {
     pub cluster: Cluster<'a>,
-    /// Whether to use KIP-890, where each transaction bumps the epoch and the first write adds the partition.
+    /// Whether to use the transaction protocol of KIP-890. In it, each transaction bumps the producer epoch,
+    /// and the first write to a partition adds that partition to the transaction.
     pub is_newer: bool,
     pub id: &'static str,
     pub producer_id: i64,

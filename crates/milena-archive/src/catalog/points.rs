@@ -16,8 +16,9 @@ use super::{
 };
 use crate::bucket::{Bucket, BucketError};
 
-/// Folder with an empty object for each deleted topic whose objects are still in the bucket. It is needed
-/// because the control plane's record of a deletion does not last as long as restore points do.
+/// Bucket folder with one empty marker object for each deleted topic whose data is still in the bucket. The
+/// markers are needed because restore points can keep that data for longer than the control plane remembers
+/// the deletion.
 const DELETED_TOPICS: &str = "catalog/deleted-topics/";
 
 /// The restore points of one cluster, as known to the broker that takes them.
@@ -31,7 +32,8 @@ pub struct RestorePoints {
 }
 
 struct Point {
-    /// The restore point's sequence number, or `None` if it is not a consistent cut of the cluster.
+    /// The restore point's sequence number. `None` if the restore point is not a consistent snapshot, in
+    /// which end offsets and group offsets match each other.
     sequence: Option<u64>,
     /// IDs of the restore point's tiered topics. They are loaded only when needed to decide whether a deleted
     /// topic's objects can be removed.
@@ -79,16 +81,16 @@ impl RestorePoints {
         Ok(())
     }
 
-    /// Takes a consistent cut of the cluster and writes it as a restore point. Returns the restore point's
-    /// metadata.
+    /// Takes a consistent snapshot of the partitions' end offsets and the groups' offsets, and writes it to
+    /// the bucket as a restore point. Returns the restore point's metadata.
     ///
     /// # Errors
     /// The reason why there is no new restore point. Earlier ones are not affected.
     pub async fn take(&mut self, cluster: &impl Cluster) -> Result<Catalog, CutError> {
         self.refresh().await?;
-        // Another broker may have used higher sequence numbers in attempts that wrote no restore point. Using
-        // the current time as a lower bound skips those numbers. A wrong clock only costs one rejected
-        // attempt.
+        // Another broker may have used higher sequence numbers in failed attempts, which left no restore
+        // point to read them from. Skip those numbers by using the current time in milliseconds as a lower
+        // bound. If the clock is wrong, the only effect is one rejected attempt.
         let sequence = self.last_sequence.saturating_add(1).max(u64::try_from(cluster.now_ms()).unwrap_or(0));
         self.last_sequence = sequence;
         let taken = cut::take(cluster, sequence).await;
@@ -99,8 +101,9 @@ impl RestorePoints {
         catalog.write(&self.bucket, time_ms).await?;
         self.points.insert(time_ms, Point { sequence: Some(sequence), topics: None });
         self.refresh().await?;
-        // If another broker wrote a restore point with a higher sequence number meanwhile, delete ours.
-        // Partition leaders may have concluded that our attempt failed, and may be deleting its objects.
+        // If another broker wrote a restore point with a higher sequence number meanwhile, delete the one
+        // that was just written. Partition leaders may have concluded that this attempt failed, and may be
+        // deleting the objects that they uploaded for it.
         if self.last_sequence > sequence {
             self.bucket.delete(&store::name_of(time_ms)).await?;
             return Err(CutError::Superseded(self.last_sequence));

@@ -1,10 +1,11 @@
 //! The keeper: a partition leader's task that uploads, expires and compacts segments in the bucket. Each call
-//! of [`Keeper::run_round`] does the work that is due. The keeper is the only writer of the manifest.
+//! of [`Keeper::run_round`] does the work that is due. The keeper is the only writer of the manifest, the
+//! object that lists the partition's segments in the bucket.
 //!
 //! Every manifest change is a compare-and-swap on the version that the keeper last read or wrote. After a
-//! failed change, the keeper rereads the manifest and never lists an object that it uploaded before the
-//! failure. An object that the manifest lists neither before nor after a successful change therefore can
-//! never be listed later, and that change can safely schedule the object for deletion (safety rule 19).
+//! failed change, the keeper rereads the manifest, and never adds an object to it that was uploaded before
+//! the failure. So if an object is missing from the manifest both before and after a successful change, no
+//! later manifest can list it. That change can safely schedule the object for deletion (safety rule 19).
 
 use std::{
     pin::pin,
@@ -27,12 +28,13 @@ use crate::{
     manifest::{Manifest, OriginLocation, Segment},
 };
 
-/// Time for which objects with diverging records are kept for inspection, in milliseconds.
+/// Time in milliseconds for which objects in the bucket are kept for inspection after their records were
+/// found to differ from the leader's log.
 const SET_ASIDE_MS: i64 = 7 * DAY_MS;
 /// Maximum number of objects deleted in one call of [`Keeper::run_round`], because uploads wait meanwhile.
 const MAX_DELETES_PER_ROUND: usize = 256;
-/// Number of consecutive failed compare-and-swap writes of the manifest that count as a failure. A leader
-/// change explains only one or two.
+/// Number of consecutive compare-and-swap conflicts on the manifest at which the bucket is reported as
+/// unavailable. A normal leader change causes only 1 or 2 conflicts.
 const MAX_LOST_RACES: u32 = 5;
 
 /// The local replica that a [`Keeper`] works on.
@@ -51,20 +53,22 @@ pub trait LocalLog: Send + Sync {
     /// Empties the local log and restarts it at `offset`, provided that this replica leads in `leader_epoch`
     /// and the log still ends at `log_end`. Returns whether the log was restarted.
     fn go_on_from(&self, leader_epoch: i32, log_end: i64, offset: i64) -> bool;
-    /// Tells the replica that its log has been reconciled with the manifest. An empty log that waited to
-    /// learn its start offset may then accept appends.
+    /// Tells the replica that its log now agrees with the manifest in the bucket. If the log is empty and was
+    /// waiting to learn its start offset, it may accept appends from now on.
     fn note_start_known(&self, leader_epoch: i32);
     /// Returns whether the local log is empty and waits to learn its start offset from the manifest.
     fn is_held(&self) -> bool {
         false
     }
-    /// Returns whether the log follows another cluster, which can move its start past the end of the manifest.
+    /// Returns whether the partition is mirrored from another cluster. Mirroring can move the log start
+    /// offset past the manifest's end offset.
     fn is_mirrored(&self) -> bool {
         false
     }
-    /// Returns what is known about whether the partition has records in the bucket. The default
-    /// implementation is for logs without a control plane. Uploads then start at once, and the partition's
-    /// objects are listed before a missing manifest is accepted.
+    /// Returns what is known about whether the partition has records in the bucket.
+    ///
+    /// The default implementation is for logs without a control plane. With it, uploads start at once, and
+    /// the keeper lists the partition's objects before it concludes that the partition never had a manifest.
     fn remote(&self) -> RemoteTracker {
         RemoteTracker::without_control_plane()
     }
@@ -87,15 +91,16 @@ pub struct Keeper {
     lost_races: u32,
     /// Earliest time of the next compaction or merge.
     pub(super) clean_at_ms: i64,
-    /// Offset below which segments may still have to be copied from the cluster that this one was restored
-    /// from. Those at or above it were copied, or their copy failed.
+    /// Progress of copying segments from the cluster that this one was restored from, newest first. Only
+    /// segments that start below this offset are still candidates. The others were copied, or were skipped
+    /// after an error.
     pub(super) borrowed_below: i64,
 }
 
 /// The last known manifest in the bucket.
 struct Held {
     manifest: Arc<Manifest>,
-    /// The object version; `None` if the bucket has no manifest.
+    /// The version of the manifest object, for compare-and-swap. `None` if the bucket has no manifest.
     version: Option<Version>,
     /// The number of times that the local log had been truncated when it was compared with the manifest.
     truncations: u64,
@@ -159,14 +164,14 @@ impl Keeper {
         self.held.as_ref().map(|held| held.manifest.clone()).ok_or(TierError::Changed)
     }
 
-    /// Reads the manifest, makes it agree with the log, and fences earlier leaders by writing it (safety
-    /// rules 16 and 20).
+    /// Reads the manifest and reconciles it with the local log. Then writes the manifest back, which fences
+    /// earlier leaders of the partition (safety rules 16 and 20).
     async fn take_over(&mut self, policy: &Policy) -> Result<(), TierError> {
         let (found, version) = self.read_manifest(policy).await?;
         if version.is_some() {
-            // Verify that this cluster owns the bucket prefix, and do so after reading the manifest. A clone
-            // of this cluster takes ownership of the prefix before it writes a manifest, so this check fails
-            // if the manifest came from a clone (safety rule 22).
+            // Verify that this cluster still owns the bucket prefix. This must happen after the manifest was
+            // read. A clone of this cluster takes ownership of the prefix before it writes a manifest, so in
+            // this order the check fails if a clone wrote the manifest (safety rule 22).
             let verified = self.log.archive.bucket.verify_owner().await;
             verified.inspect_err(|_| self.serve_shared_history(&found))?;
         }
@@ -185,10 +190,10 @@ impl Keeper {
         if takeover.is_some() && takeover != found.takeover {
             lineage = self.compare_records(&next, log.clone(), lineage, policy).await?;
         }
-        // If this cluster has taken over ownership of the bucket prefix, record in the manifest that it has
-        // been compared with the local log since. Do not record that yet if the log is shorter than the
-        // manifest: until such a log restarts at the manifest's end, it can still accept new records at
-        // offsets that the manifest already has.
+        // After this cluster has taken the bucket prefix over from another cluster, the manifest's records
+        // must be compared with the local log. Note in the manifest that this is done. If the log is shorter
+        // than the manifest, wait until the log has been restarted at the manifest's end offset. Before that,
+        // the log can still accept new records at offsets that the manifest already has.
         if lineage != Lineage::Shorter {
             next.takeover = takeover.or(next.takeover);
         }
@@ -212,9 +217,9 @@ impl Keeper {
         }
         let is_new = version.is_none();
         if is_new {
-            // Search immediately for objects that no manifest lists. They may belong to a previous manifest
-            // that was lost. Once the new manifest has been in use, they would be mistaken for leftovers of
-            // failed uploads.
+            // The manifest is new, so search the bucket immediately for objects that it does not list. They
+            // may belong to a previous manifest that was lost. A later search would mistake them for
+            // leftovers of failed uploads.
             self.sweep_at_ms = 0;
         }
         let must_write = next != found
@@ -233,9 +238,9 @@ impl Keeper {
         if must_write {
             self.publish(next).await?;
         } else if !is_new {
-            // Wait until this cluster is confirmed as the owner of the bucket prefix. If this data directory
-            // is a clone of the real owner's, the manifest may list records that the owner wrote and that
-            // differ from this log's.
+            // Wait until this cluster is confirmed as the owner of the bucket prefix. This cluster may be a
+            // clone that runs on a copy of the owner's data directory. The manifest may then list records of
+            // the owner that differ from the local log's.
             self.log.archive.bucket.pass_gate().await?;
         }
         if lineage == Lineage::Shorter {
@@ -255,15 +260,15 @@ impl Keeper {
         Ok(())
     }
 
-    /// After another cluster has taken ownership of the bucket prefix, lets this fenced cluster keep serving
-    /// the tiered records that both clusters share. `theirs` is the other cluster's manifest (safety rule
-    /// 22).
+    /// Keeps serving tiered records after another cluster has taken ownership of the bucket prefix and fenced
+    /// this cluster. Only the records that both clusters have in common are served. `theirs` is the other
+    /// cluster's manifest (safety rule 22).
     fn serve_shared_history(&self, theirs: &Manifest) {
         let local_start = self.local.reader().log_start_offset();
         let is_shared = self.log.archive.bucket.fenced().is_some_and(|fenced| fenced.shares_history);
-        // The segments of the cluster that now owns the bucket prefix are unusable if it has compacted past
-        // the records that both clusters share. It may then have removed a key's value in favor of a newer
-        // record that this cluster does not have.
+        // Do not use the other cluster's segments if its compaction has gone beyond the records that both
+        // clusters have in common. Compaction may then have removed a key's value because of a newer record
+        // that this cluster does not have.
         if is_shared && theirs.cleaned_to <= local_start && theirs.end() >= local_start {
             let mut shared = theirs.clone();
             shared.cut(local_start, i64::MAX);
@@ -278,8 +283,9 @@ impl Keeper {
         else {
             return Ok(());
         };
-        // A gap between the manifest and the local log is expected if an earlier release wrote the manifest
-        // or the partition is mirrored. Both delete local records without updating the manifest first.
+        // A gap between the manifest's end offset and the local log start offset is expected in two cases: an
+        // older Milena version wrote the manifest, or the partition is mirrored. In both cases, local records
+        // are deleted without updating the manifest first.
         let may_have_gap = manifest.remote_version == 0 || self.local.is_mirrored();
         let end = manifest.end();
         if may_have_gap || manifest.segments.is_empty() || local_start <= end.max(since) {
@@ -292,8 +298,8 @@ impl Keeper {
         format!("{}/{}", self.log.archive.bucket.location(), self.log.folder.manifest())
     }
 
-    /// Returns whether the bucket must be checked for this partition's records. That is the case if reads or
-    /// compaction need to know whether there are any, and the control plane has not recorded it.
+    /// Returns whether the bucket must be searched for records of this partition. That is the case if the
+    /// control plane has not recorded whether any exist, and reads or compaction need to know.
     fn must_verify(&self, policy: &Policy) -> bool {
         self.local.remote().is_unverified()
             && (self.local.reader().log_start_offset() > 0 || policy.log.cleanup_compact)
@@ -308,8 +314,8 @@ impl Keeper {
         if !(self.must_verify(policy) || (remote.is_unverified() && self.local.is_held())) {
             return Ok(());
         }
-        // List the partition's objects, because an earlier release may have tiered the partition without
-        // recording that in the control plane.
+        // List the partition's objects in the bucket, because an older Milena version may have uploaded
+        // segments without recording that in the control plane.
         let ArchivedLog { archive, folder, .. } = &*self.log;
         archive.verify_prefix().await?;
         let listed = archive.bucket.list(&folder.to_string()).await?;
@@ -323,7 +329,9 @@ impl Keeper {
         }
     }
 
-    /// Reads the manifest. For a partition that has none, returns the manifest that it starts with.
+    /// Reads the partition's manifest and its object version from the bucket. If there is none, returns an
+    /// initial manifest without a version. The initial manifest is empty unless the partition is restored or
+    /// copied from another cluster.
     async fn read_manifest(&self, policy: &Policy) -> Result<(Manifest, Option<Version>), TierError> {
         let ArchivedLog { archive, folder, origin, .. } = &*self.log;
         let _turn = archive.manifests.acquire().await;
@@ -414,18 +422,20 @@ impl Keeper {
         }
         let wanted = self.log.wanted_start();
         let deleted_to = wanted.min(reader.log_end_offset());
-        // Let retention raise the manifest's start only up to the local log start offset. The local deletion
-        // stops at the high watermark, which on a new leader may still be below some expired records.
+        // Retention must not raise the manifest's start offset above the local log start offset. The local
+        // log may still have expired records, because their deletion stops at the high watermark, which can
+        // lag on a new leader.
         let start = start.min(reader.log_start_offset()).max(deleted_to);
         if !policy.tier.enabled && manifest.segments.is_empty() && !self.local.remote().is_present() {
-            // Leave the manifest unchanged, because the partition has no records in the bucket and tiering is
-            // disabled.
+            // There is nothing to remove from the manifest: the partition has no records in the bucket, and
+            // tiered storage is disabled.
         } else if start > manifest.start {
             let last_epoch = reader.epoch_at(start - 1);
             self.change(|next| {
                 next.raise_start(start, delete_at_ms);
-                // Keep the epoch of the last deleted record, so that the next leader recognizes a log that
-                // still has the deleted records.
+                // If no segment remains, keep the leader epoch of the last deleted record in the manifest.
+                // The next leader's log may still have the deleted records, and it needs the epoch to tell
+                // them from new records at the same offsets.
                 if let Some(epoch) = last_epoch.filter(|_| next.segments.is_empty()) {
                     next.epochs = vec![(epoch, start)];
                 }
@@ -526,16 +536,18 @@ impl Keeper {
     }
 
     /// Writes the partition's first manifest, and then asks the control plane to record that the manifest
-    /// exists. This order ensures that a recorded manifest is never missing. No segment is uploaded until the
-    /// control plane has recorded the manifest, because only then does local compaction keep the tombstones
-    /// for values in the bucket.
+    /// exists. In this order, the control plane never refers to a manifest that does not exist.
+    ///
+    /// No segment is uploaded until the control plane has recorded the manifest. Only from then on does local
+    /// compaction keep tombstones, which are needed to delete older values in the bucket.
     async fn begin_tiering(&mut self) -> Result<(), TierError> {
         if self.held.as_ref().is_some_and(|held| held.version.is_none()) {
             self.publish(Manifest::clone(&*self.manifest()?)).await?;
             self.log.publish_to_readers(self.leader_epoch, self.manifest()?);
         }
-        // Check that the bucket is still accessible before proposing that the manifest exists. A `file://`
-        // volume may have been unmounted while the manifest was written.
+        // Check that the bucket is still accessible before asking the control plane to record that the
+        // manifest exists. The volume behind a `file://` bucket may have been unmounted while the manifest
+        // was written.
         self.log.archive.verify_prefix().await?;
         self.propose(RemoteData::Present { since: self.local.reader().log_end_offset() });
         Ok(())
@@ -551,8 +563,8 @@ impl Keeper {
                 self.propose(RemoteData::Absent);
             }
         } else if !remote.is_present() && !remote.has_discarded(&manifest) {
-            // The manifest has segments that the control plane does not know of. An earlier release uploaded
-            // them, or they belong to the cluster that this one was restored from.
+            // The manifest has segments, but the control plane has not recorded that. Either an older Milena
+            // version uploaded them, or they belong to the cluster that this one was restored from.
             self.propose(RemoteData::Present { since: reader.log_end_offset() });
         }
         Ok(())
@@ -563,9 +575,9 @@ impl Keeper {
         self.log.archive.proposals.notify_one();
     }
 
-    /// Finds objects that no manifest lists, which crashes and failed manifest writes leave behind, and
-    /// schedules their deletion. Runs when the leadership begins, again after the uploads of earlier leaders
-    /// have ended, and then daily.
+    /// Finds the partition's objects that the manifest does not list, and schedules their deletion. Crashes
+    /// and failed manifest writes leave such objects behind. Runs when this broker becomes the leader, again
+    /// after the uploads of earlier leaders have ended, and then daily.
     async fn sweep(&mut self, policy: &Policy) -> Result<(), TierError> {
         let has_manifest = self.held.as_ref().is_some_and(|held| held.version.is_some());
         if policy.now_ms < self.sweep_at_ms || !has_manifest {
@@ -579,8 +591,9 @@ impl Keeper {
         let folder = self.log.folder;
         let left =
             listed.iter().filter_map(|entry| folder.segment_of(&entry.name)).filter(|id| !known.contains(id));
-        // If the manifest is new, unlisted objects below its start offset belonged to a previous manifest
-        // that was lost. Keep them longer, so that an administrator can inspect them.
+        // If the manifest was only just created, any object below its start offset must come from a previous
+        // manifest that was lost. Delay the deletion of such objects, so that an administrator can inspect
+        // them.
         let (manifest, aside_ms) = (self.manifest()?, policy.now_ms.saturating_add(SET_ASIDE_MS));
         let lost_below = if manifest.sequence <= 2 { manifest.start } else { 0 };
         let left: Vec<_> = left
@@ -621,8 +634,9 @@ impl Keeper {
         Ok(true)
     }
 
-    /// Reloads the list of segments that are read from another cluster's prefix, if a reader found one of
-    /// them missing.
+    /// Updates the manifest if a read failed because a segment of the original cluster, which this cluster
+    /// was restored or copied from, no longer exists. The current segments are taken from the original
+    /// cluster's manifest.
     async fn refresh_origin_segments(&mut self) -> Result<(), TierError> {
         if !self.log.misses_borrowed.swap(false, Ordering::AcqRel) {
             return Ok(());

@@ -36,9 +36,10 @@ pub struct ArchivedLog {
     pub(super) origin: OnceLock<Box<Origin>>,
     /// The newest manifest, and the leader epoch in which this broker has read or written it.
     shown: RwLock<Option<(i32, Arc<Manifest>)>>,
-    /// The log start offset requested by DeleteRecords, which the manifest may not have yet.
+    /// The log start offset that a DeleteRecords request asked for and that may not be written to the
+    /// manifest yet, or 0 if no request is pending.
     wanted_start: AtomicI64,
-    /// Whether a read failed because a segment is missing from the prefix of the cluster that this one was
+    /// Whether a read found a segment missing from the bucket of the original cluster, which this cluster was
     /// restored or copied from.
     pub(super) misses_borrowed: AtomicBool,
     pub(super) work: Notify,
@@ -96,7 +97,8 @@ impl ArchivedLog {
         self.wake_readers();
     }
 
-    /// Clears the cached state, which becomes stale once another broker leads.
+    /// Clears the cached manifest, the last error and any pending DeleteRecords offset. They become stale
+    /// once another broker leads the partition.
     pub fn forget(&self) {
         *self.shown.write() = None;
         *self.trouble.lock() = None;
@@ -115,7 +117,8 @@ impl ArchivedLog {
         self.wake_keeper();
     }
 
-    /// Clears the pending deletion once the manifest starts at `offset`.
+    /// Marks the DeleteRecords request for `offset` as done. Call this once the manifest's start offset has
+    /// reached `offset`.
     pub(super) fn note_deleted(&self, offset: i64) {
         let _ = self.wanted_start.compare_exchange(offset, 0, Ordering::AcqRel, Ordering::Acquire);
     }

@@ -52,7 +52,8 @@ const SETTINGS_OBJECT: &str = "brokers";
 const ADOPTED: &str = "milena.dev/adopted-from";
 /// Name of the KafkaCluster until a user applies one.
 const DEFAULT_CLUSTER: &str = "milena";
-/// Maximum number of calls to `Controller::plan` in one [`Store::decide`]. Two are normally enough.
+/// Maximum number of times that one call of [`Store::decide`] runs the controller and stores its decisions.
+/// Normally 2 are enough.
 const MAX_ROUNDS: usize = 16;
 
 /// A stored broker epoch. In Kubernetes, the broker's Lease holds it instead.
@@ -93,8 +94,8 @@ pub struct Store {
     /// SCRAM credentials, by Kafka user name.
     credentials: BTreeMap<String, UserCredentials>,
     mirrors: mirrors::StoredMirrors,
-    /// Topics to delete permanently whose deletion is not yet recorded in the KafkaPartitions objects. In
-    /// Kubernetes, brokers list them in their Leases.
+    /// Topics that are to be deleted permanently. Each stays here until its deletion is recorded in the
+    /// KafkaPartitions objects. In Kubernetes, brokers list these topics in their Leases instead.
     purged: PermanentDeletions,
     controller: Controller,
     assembler: Assembler,
@@ -235,8 +236,9 @@ impl Store {
         self.epochs.get(&broker).copied()
     }
 
-    /// Increments, stores and returns a broker's epoch. A failure to store it is only logged, so that a
-    /// broker with a full disk can still start and serve its data in its previous leader epochs.
+    /// Increments, stores and returns a broker's broker epoch. A failure to store it is only logged, so that
+    /// a broker with a full disk can still start. Such a broker keeps serving its partitions without new
+    /// leader epochs.
     pub fn next_epoch(&mut self, broker: i32) -> i64 {
         let epoch = self.epochs.get(&broker).copied().unwrap_or(0).saturating_add(1);
         if let Err(error) = self.files.put(BROKERS, &broker.to_string(), &BrokerRecord { broker, epoch }) {
@@ -437,8 +439,8 @@ impl Store {
         config.extend(self.settings.all.clone());
         let mut others = self.broker_ids.clone();
         let first_broker = others.pop_first().unwrap_or(0);
-        // Declare no etcd restore: objects and logs share a data directory, so they are always restored
-        // together.
+        // `restored` is `None`, because standalone mode has no equivalent of an etcd restore. The custom
+        // resources and the logs share a data directory, so they are always restored together.
         let mut cluster = Cluster {
             deleted_kept: kept_for(&config),
             config,
@@ -449,8 +451,8 @@ impl Store {
             ..Cluster::from(&self.cluster)
         };
         if !others.is_empty() {
-            // The broker ids may have gaps. The controller numbers ordinary brokers consecutively and allows
-            // arbitrary ids only in broker pools, so present all brokers after the first as pool members.
+            // The broker ids may have gaps, but the controller allows arbitrary ids only for brokers in a
+            // broker pool. So tell the controller that all brokers except the first are in a pool.
             (cluster.brokers, cluster.pooled) = (1, others);
         }
         self.controller.apply_cluster(Some(cluster));

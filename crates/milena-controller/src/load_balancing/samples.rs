@@ -31,7 +31,8 @@ pub(super) struct Samples {
     needed: i64,
     /// Number of samples in the traffic averages.
     sample_count: u64,
-    /// Whether the next sample covers a period with leader changes, and must be skipped.
+    /// Whether to skip the next sample, because leader changes since the last one have distorted the measured
+    /// traffic.
     is_interrupted: bool,
     last_move: Option<Timestamp>,
     /// For each partition, the zone from which most of its records are produced.
@@ -93,9 +94,9 @@ impl Samples {
         for (resource, id) in planner.all() {
             let overloaded_samples = self.overloaded_samples.entry((resource, id)).or_default();
             *overloaded_samples = match *overloaded_samples > needed {
-                // Once partitions have started to move off a broker, it counts as overloaded until its excess
-                // load is down to half the configured tolerance. Otherwise the next small change in load
-                // would start moves again.
+                // Hysteresis: once a broker has been overloaded for long enough to move partitions off it, it
+                // stays overloaded until its excess load is down to half the configured tolerance. Otherwise
+                // the next small change in load would start moves again.
                 true if planner.exceeds_half_tolerance(resource, id) => *overloaded_samples,
                 true => 0,
                 false if planner.difference(resource, id).is_some() => *overloaded_samples + 1,
@@ -159,8 +160,9 @@ impl BrokerSamples {
         let mut latest = BrokerLoad::of(answer);
         let mut other = latest.used.saturating_sub(latest.logs);
         if let Some(before) = before.as_ref().filter(|before| is_after_move && before.other < other) {
-            // The logs of partitions that just moved away stay on disk for a while and look like other data.
-            // Ignore that growth, or it would cause further moves off this broker.
+            // The logs of partitions that just moved away stay on disk for a while, and count as disk usage
+            // by other files. Ignore growth of that usage after a move, or it would cause further moves off
+            // this broker.
             other = before.other;
             latest.used = latest.logs.saturating_add(other);
         }

@@ -140,7 +140,8 @@ fn unclean_election_needs_request_and_reports_loss() {
 fn unclean_election_skips_replica_with_offline_log() {
     let mut world = world(1);
     let (leader, _) = lost(&mut world);
-    // The leader's machine lost power. It still has its disk but is no longer eligible for a clean election.
+    // The former leader comes back after a power loss. It still has its disk, but may have lost records, so
+    // only an unclean election can make it the leader.
     let broker = world.brokers[&leader].clone();
     let mut generation = broker.generation;
     generation.unclean_starts += 1;

@@ -59,7 +59,7 @@ fn manual_assignments_are_not_rebalanced() {
     world.start(0, true);
     settle(&mut world);
     assert_eq!(counts(&world, &["a"]), [0, 0, 12]);
-    // A new broker receives only its own share.
+    // A new broker receives its share of the partitions, but the existing brokers are not rebalanced.
     set_brokers(&mut world, 4, &[]);
     world.start(3, true);
     settle(&mut world);

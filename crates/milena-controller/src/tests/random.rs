@@ -1,4 +1,5 @@
-//! Applies random events. The store validates each write, and this test checks the final state.
+//! Runs the controller through random sequences of events, and checks the final state. The simulated object
+//! store validates each write along the way.
 
 use std::collections::BTreeMap;
 

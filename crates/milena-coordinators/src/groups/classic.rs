@@ -82,7 +82,8 @@ impl State {
     }
 }
 
-/// The inputs of a group operation, and the outbox for its effects.
+/// What an operation on a group needs from the coordinator: the config, the time, the topics, and the outbox
+/// that collects the operation's effects.
 pub(crate) struct Context<'a, R> {
     pub(crate) config: &'a Config,
     pub(crate) now_ms: i64,

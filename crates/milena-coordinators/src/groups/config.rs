@@ -59,8 +59,9 @@ impl Config {
         self.timeouts_by_group.get(group_id).copied().unwrap_or(self.consumer_timeouts)
     }
 
-    /// Returns the group's `milena.restart.grace.ms`: how long a departed member's partitions stay reserved
-    /// for a replacement, and how long a new member waits to replace another. 0 disables both.
+    /// Returns the group's `milena.restart.grace.ms`, which avoids rebalances during a rolling restart of
+    /// consumers. When a member leaves, its partitions stay reserved this long for a new member. When a new
+    /// member joins first, it waits this long for another member to leave. 0 disables both.
     pub(crate) fn restart_grace_ms(&self, group_id: &str) -> i64 {
         self.restart_grace_ms_by_group.get(group_id).copied().unwrap_or(0)
     }
@@ -101,8 +102,8 @@ pub(crate) const NEW_MEMBER_JOIN_TIMEOUT_MS: i64 = 5 * 60 * 1_000;
 /// Maximum number of issued but unused member ids per group (KIP-394).
 pub(crate) const MAX_PENDING_MEMBERS: usize = 10_000;
 
-/// Maximum number of groups per partition, including groups that have no record yet and would not survive a
-/// restart.
+/// Maximum number of groups per partition of `__consumer_offsets`, including groups that exist only in
+/// memory.
 pub(crate) const MAX_GROUPS: usize = 1_000_000;
 
 /// Maximum size of a group id, member id, instance id, client id, protocol name or protocol type. The record

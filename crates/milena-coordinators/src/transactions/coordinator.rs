@@ -99,8 +99,8 @@ impl Slot {
         let topics = self.now.partitions.iter();
         let topics: usize =
             topics.map(|(name, indexes)| TOPIC_BYTES + name.len() + indexes.len() * PARTITION_BYTES).sum();
-        // Count the partitions' memory twice, because they are copied into `unmarked` when the transaction
-        // ends.
+        // Count the memory of the transaction's partition list twice, because the list is copied into
+        // `unmarked` when the transaction ends.
         let open = if topics == 0 { 0 } else { 2 * (OPEN_BYTES + topics) + id.len() };
         SLOT_BYTES + id.len() + open
     }
@@ -124,7 +124,8 @@ pub struct Coordinator<R> {
     slot_bytes: usize,
     /// Transactional ids whose transaction is committing or aborting and still has markers to send.
     pub(super) ending: BTreeSet<Arc<str>>,
-    /// Ids whose transaction has an anchor, or is getting one.
+    /// Transactional ids whose open transaction has an anchor, or whose anchor is being written. An anchor
+    /// identifies the transaction in a mirror's source cluster, so that its outcome can be looked up there.
     pub(super) anchored: BTreeSet<Arc<str>>,
     /// Set while commit markers are held back so that a restore point can be taken.
     pub(super) pause: Option<Pause>,
@@ -289,8 +290,8 @@ impl<R> Coordinator<R> {
             }
             let Some(slot) = self.slots.get_mut(&id) else { continue };
             slot.times_out_ms = None;
-            // Do not abort while a state change is being written. Once committed, the change either restarts
-            // the timeout timer or ends the transaction.
+            // Do not abort the transaction while another change of its state is being written. Once that
+            // write is committed, it either restarts the transaction's timeout or ends the transaction.
             if slot.is_changing || slot.now.state != State::Ongoing {
                 continue;
             }
@@ -389,8 +390,8 @@ impl<R> Machine for Coordinator<R> {
         }
     }
 
-    /// Does nothing, because open transactions keep the partitions of a deleted topic. Their markers are sent
-    /// for as long as a topic with that name may exist.
+    /// Does nothing, because the partitions of a deleted topic stay part of open transactions. Commit and
+    /// abort markers are sent to those partitions for as long as a topic with that name may exist.
     fn topics_deleted(&mut self, _topics: &[DeletedTopic], _now_ms: i64, _effects: &mut Effects<R>) {}
 
     fn unload(self, why: Unavailable) -> Vec<(R, Response)> {

@@ -46,7 +46,8 @@ enum Op {
     Work,
     Written,
     WriteRefused(usize),
-    /// The coordinator moves after this many pending writes have reached the log.
+    /// Another broker takes over as coordinator. Only this many of the old coordinator's pending writes have
+    /// reached the log.
     Move(usize),
 }
 
@@ -287,8 +288,9 @@ impl Sim {
         if classic.is_lost() {
             client.lose_all();
         } else {
-            // If the response came immediately, as for a heartbeat, the session was renewed. Otherwise the
-            // client is joining and owns nothing, so it may wait indefinitely.
+            // An immediate response, such as that to a heartbeat, renews the client's session. If the
+            // response is still pending, the client is joining the group and owns no partitions, so it may
+            // wait indefinitely.
             let is_answered = client.token.is_none();
             client.alive_until_ms = if is_answered { self.world.now_ms + SESSION_MS } else { i64::MAX };
         }

@@ -1,4 +1,5 @@
-//! A group at a mirror's source and its local copy, with a cutover at any point.
+//! Simulates a consumer group in a mirror's source cluster and its copy in the local cluster. The cutover to
+//! the local cluster can happen at any point.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -48,7 +49,7 @@ enum Step {
     Join,
     Sync(Vec<(String, Bytes)>),
     Stable,
-    /// The member has sent the request of the inner step and waits for the response.
+    /// The member has sent the request for the boxed [`Step`] and waits for the response.
     Waits(Box<Step>),
 }
 
@@ -170,8 +171,8 @@ impl Mirrored {
                         Member { id: joined.member_id, epoch: joined.generation_id, owned: [].into(), step };
                 }
                 Response::Join(refused) => {
-                    // Only a member that has never joined a generation may get UNKNOWN_MEMBER_ID and have to
-                    // rejoin without an id.
+                    // UNKNOWN_MEMBER_ID is acceptable only for a member that has never been part of a group
+                    // generation. That member rejoins without a member id.
                     let is_new = self.members[who].epoch == 0;
                     let id = match refused.error {
                         Some(Error::MemberIdRequired) => refused.member_id,

@@ -34,21 +34,25 @@ const PROBE_VERSION: i16 = 0;
 
 /// The producer id and epoch of each transactional id in this cluster, read before the source is queried.
 type Producers = BTreeMap<Arc<str>, Producer>;
-/// The local transactions that involve the source, read before the request to the source.
+/// This cluster's transactions that involve the source cluster, by transactional id. They are read before the
+/// source is queried.
 type OpenTransactions = BTreeMap<Arc<str>, Transaction>;
 
 impl CoordinatorLink {
-    /// Syncs the local transactional ids with the source's. During a cutover (from the `Draining` stage on),
-    /// this fails while a proxied transaction is decided but its markers are not written yet. In the
-    /// `Holding` stage, it copies all of the source's ids.
+    /// Syncs the state of this cluster's transactional ids with the source cluster.
+    ///
+    /// During a cutover (stages `Draining` and `Holding`), this fails while a proxied transaction is
+    /// committing or aborting and its markers are not written yet. In the `Holding` stage, it also copies the
+    /// transactional ids that so far exist only at the source.
     pub async fn follow_transactional_ids(&self, stage: Stage) -> Result<(), Unfinished> {
         if stage != Stage::Following
             && let Some(id) = self.follow_anchors(self.anchored_ids(None)).await
         {
             return Err(Unfinished::because(format!("the source may have ended the transaction of {id}")));
         }
-        // Read the count of in-flight requests before the transactional ids. A request that is no longer
-        // counted has already updated its id.
+        // Read the number of in-flight proxied requests first, and the state of the transactional ids second.
+        // No request is missed in this order, because a request updates that state before it stops being
+        // counted.
         let is_in_flight = self.transactions_in_flight.load(Ordering::SeqCst) > 0;
         let (image, mut here, mut open) = (self.image(), Producers::new(), OpenTransactions::new());
         self.relay.coordinators.transactions.act_on_each(&mut |coordinator, _, _| {
@@ -96,9 +100,9 @@ impl CoordinatorLink {
             };
             let mut ids: Vec<_> =
                 listed.transaction_states.into_iter().map(|one| one.transactional_id).collect();
-            // In the cutover's `Holding` phase, skip the ids that have an open transaction. The mirror stores
-            // no more transaction markers from the source in that phase, so the partition leaders check those
-            // transactions instead.
+            // In the cutover's `Holding` stage, skip the transactional ids that have an open transaction. In
+            // that stage the mirror no longer copies transaction markers from the source, so the partition
+            // leaders check those transactions instead.
             ids.retain(|id| match open.contains_key(id.as_str()) {
                 true => stage != Stage::Holding,
                 false => here.contains_key(id.as_str()) || (takes_over && is_new_here(id)),
@@ -207,8 +211,8 @@ impl CoordinatorLink {
             || (partitions.contains_key(OFFSETS_TOPIC) && self.owns(image, CoordinatorKind::Transaction, id))
     }
 
-    /// Returns the sorted transactional ids that this broker coordinates, whose transaction delays a failback
-    /// and matches `filter`.
+    /// Returns the transactional ids on this broker whose transaction must end before a failback can
+    /// complete, in sorted order. Only transactions that match `filter` are included.
     pub fn ids_delaying_failback(&self, filter: impl Fn(&Transaction) -> bool) -> Vec<Arc<str>> {
         let (image, mut ids) = (self.image(), Vec::new());
         self.relay.coordinators.transactions.act_on_each(&mut |here, _, _| {

@@ -1,6 +1,7 @@
-//! Proxies the requests of transactional producers. The source decides, and the local coordinator then
-//! applies the same change. The local coordinator writes markers to local groups and topics. In mirrored
-//! partitions, it waits for the source's markers.
+//! Proxies the requests of transactional producers to a mirror's source cluster. The source accepts or
+//! rejects each request, and the local transaction coordinator then applies the same change. The local
+//! coordinator writes commit and abort markers only for local groups and topics. For mirrored partitions, it
+//! waits until the source's markers have been mirrored.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -34,8 +35,8 @@ const RESUMING_INIT: i16 = 3;
 const CLIENT_ADD: i16 = 3;
 /// The last version of EndTxn that does not bump the producer epoch.
 pub const PLAIN_END: i16 = 4;
-/// Time in milliseconds by which the local transaction timeout is postponed after the source is asked to end
-/// the transaction.
+/// Minimum time in milliseconds for which a local transaction does not time out after the source was asked to
+/// end it.
 const END_GRACE_MS: i64 = 30_000;
 
 /// A change to a local transactional id. It delivers its result through the sender.
@@ -49,9 +50,11 @@ pub type TransactionChange<'a> = Box<
         + 'a,
 >;
 
-/// Counts a proxied transaction request that a cutover must wait for. A request increments the count before
-/// it reads the mirror's stage, and the mirror's task reads the count after the stage. So either the cutover
-/// sees the request, or the request sees the cutover.
+/// Counts a proxied transaction request as in flight until the guard is dropped, so that a cutover waits for
+/// it.
+///
+/// A request increments the count and then reads the mirror's stage. The cutover reads the stage and then the
+/// count. So either the cutover sees the request, or the request sees that the cutover has begun.
 struct InFlightGuard(Arc<CoordinatorLink>);
 
 impl InFlightGuard {
@@ -68,9 +71,9 @@ impl Drop for InFlightGuard {
 }
 
 impl CoordinatorProxy {
-    /// Admits a request that may end a transaction at the source. The request waits while a cutover is in
-    /// progress, so that each transaction is either complete or open in all its partitions when the cutover
-    /// is decided.
+    /// Waits until a request that may end a transaction can be proxied to the source, and counts it as in
+    /// flight. Such requests wait while a cutover is in progress. Otherwise a transaction could be complete
+    /// in some partitions and open in others when the cutover is decided.
     async fn admit_ending(&self, id: &str) -> Result<InFlightGuard, NotProxied> {
         let deadline = Instant::now() + MAX_HOLD;
         loop {
@@ -107,9 +110,9 @@ impl CoordinatorProxy {
             Some(producer) if call.version::<InitProducerIdRequest>(version) >= RESUMING_INIT => {
                 (request.producer_id, request.producer_epoch) = (producer.id.into(), producer.epoch);
             }
-            // Before InitProducerId v3, the request does not carry the current epoch, so the source would
-            // give the next epoch even to a fenced producer. First check with EndTxn whether the producer is
-            // fenced.
+            // The source does not support InitProducerId v3, so the request cannot carry the producer's
+            // current epoch. The source would then give a new epoch even to a fenced producer. So first send
+            // EndTxn, which fails if the producer is fenced.
             Some(producer) => {
                 let code = call.ask(&probe(&asked.id, producer), PLAIN_END).await?.error_code;
                 if code != Error::InvalidTxnState.code() {
@@ -122,7 +125,8 @@ impl CoordinatorProxy {
         call.check(answer.error_code)?;
         let producer = Producer { id: answer.producer_id.0, epoch: answer.producer_epoch };
         let last_epoch = asked.producer.map(|last| last.epoch);
-        // Ignore errors, because the adoption waits until an anchored transaction has ended.
+        // End the previous local transaction if the source has ended it. Ignore errors, because `adopt` waits
+        // for that transaction to end anyway.
         let _ = link.follow_anchor(&asked.id).await;
         link.adopt(Adopt { last_epoch, timeout_ms: Some(timeout_ms), ..adoption(&asked.id, producer) })
             .await?;
@@ -133,8 +137,9 @@ impl CoordinatorProxy {
     pub async fn add(&self, version: i16, asked: &Add, group_id: Option<&str>) -> Result<(), NotProxied> {
         self.check_partitions(asked)?;
         let (id, deadline) = (asked.id.as_str(), Instant::now() + MAX_HOLD);
-        // During a failback, handle the request of an open transaction locally instead of delaying it. The
-        // failback waits for the transaction to end, so a delay would deadlock.
+        // During a failback, requests are normally delayed. Handle this one locally instead if its
+        // transaction is already open. The failback waits for that transaction to end, so a delay would
+        // deadlock.
         if let Some((Stage::Returning, Some(link))) = self.stage_of(CoordinatorKind::Transaction, id)
             && link.look_up(id).await?.is_some_and(|here| link.is_open_at_source(&here, asked.producer))
         {
@@ -179,8 +184,9 @@ impl CoordinatorProxy {
             let mut call = link.call(CoordinatorKind::Transaction, id).await?;
             add_partitions(&mut call, version, asked, topics).await?;
         } else if open.is_none() {
-            // The request adds only the offsets topic, so handle it locally. Once the transaction is open
-            // here, the group's coordinator sends AddOffsetsToTxn to the source.
+            // The request adds only `__consumer_offsets` partitions, so handle it locally. The source learns
+            // of the transaction later: once it is open in this cluster, the group's coordinator sends
+            // AddOffsetsToTxn to the source.
             return Err(NotProxied::Here);
         }
         if known != Some(asked.producer) {
@@ -196,8 +202,8 @@ impl CoordinatorProxy {
         link.anchor(asked).await
     }
 
-    /// Rejects mirrored partitions if the transactional id is not mirrored, because the source would not know
-    /// the transaction.
+    /// Rejects a request that adds mirrored partitions to a transaction if the mirror does not include the
+    /// transactional id. The source cluster would receive the records without knowing their transaction.
     fn check_partitions(&self, asked: &Add) -> Result<(), NotProxied> {
         let image = &self.node.view().image;
         for name in asked.partitions.keys().filter(|_| !image.mirrors.is_empty()) {
@@ -234,8 +240,8 @@ impl CoordinatorProxy {
             return Err(NotProxied::Here);
         }
         let (counted, asked) = (self.admit_ending(&asked.id).await?, asked.clone());
-        // Spawn a task, so that the transaction's outcome at the source is recorded locally even if the
-        // client disconnects.
+        // Proxy the request in a separate task, which keeps running if the client disconnects. The outcome of
+        // the transaction at the source is then always recorded in this cluster too.
         tokio::spawn(async move { counted.0.end(version, asked).await }).await.unwrap_or(Err(UNAVAILABLE))
     }
 
@@ -269,9 +275,9 @@ impl PartitionRelay for CoordinatorProxy {
     }
 }
 
-/// Builds an EndTxn request that aborts the producer's transaction. While no transaction is open, an abort
-/// changes nothing. The request therefore also serves to test whether a producer is fenced, on a source that
-/// cannot describe transactions.
+/// Builds an EndTxn request that aborts the producer's transaction. If no transaction is open, the request
+/// changes nothing, and its error code shows whether the producer is fenced. That test is used with source
+/// clusters that do not support DescribeTransactions.
 pub fn probe(id: &str, producer: Producer) -> EndTxnRequest {
     let request = EndTxnRequest::default().with_transactional_id(text(id).into());
     request.with_producer_id(producer.id.into()).with_producer_epoch(producer.epoch)
@@ -335,7 +341,8 @@ impl CoordinatorLink {
         let ending = self.lock_ending(&id)?;
         self.resolve_commit(&ending).await?;
         if !asked.is_commit {
-            // The source would accept this abort for a later transaction, after it committed the anchored one.
+            // First end the local transaction if the source has already ended it. The source may have
+            // committed it, and would then accept this request as the abort of a later transaction.
             self.follow_anchor(&id).await?;
         }
         if self.is_aborting(&id, asked.producer).await? {
@@ -383,7 +390,8 @@ impl CoordinatorLink {
         Ok(next)
     }
 
-    /// Returns whether a transaction with these partitions involves the source.
+    /// Returns whether a transaction with these partitions involves the source cluster, because it includes a
+    /// mirrored topic or group offsets.
     pub fn concerns_source(&self, image: &ClusterImage, partitions: &Topics) -> bool {
         partitions.keys().any(|name| **name == *OFFSETS_TOPIC || self.topic(image, name).is_some())
     }
@@ -395,8 +403,9 @@ impl CoordinatorLink {
     }
 
     /// Returns whether this cluster has fenced the producer, usually after a transaction timeout, and is
-    /// waiting for the source's abort markers. The producer's requests must then not wait for the abort to
-    /// complete, because the source writes the markers only after an EndTxn request or its own timeout.
+    /// waiting for abort markers from the source. If so, the producer's requests must not wait for the abort
+    /// to complete. The source writes the markers only after it gets an EndTxn request or the transaction
+    /// times out there too.
     async fn is_aborting(&self, id: &str, producer: Producer) -> Result<bool, Error> {
         Ok(self.look_up(id).await?.is_some_and(|here| {
             here.state == State::PrepareAbort
@@ -424,8 +433,8 @@ impl CoordinatorLink {
         self.look_up(id).await
     }
 
-    /// Assigns the source's producer to a local transactional id. Retries while the previous producer's
-    /// transaction is ending.
+    /// Gives a local transactional id the producer id and epoch that the source cluster has assigned. Retries
+    /// while the previous producer's transaction is committing or aborting.
     pub async fn adopt(&self, adopt: Adopt) -> Result<Producer, Error> {
         let deadline = Instant::now() + MAX_HOLD / 2;
         loop {

@@ -17,7 +17,8 @@ use super::{
     streams::leave_streams_group,
 };
 
-/// Returns the failback blocker for a group whose offsets the source would reject.
+/// Returns the reason that blocks a failback if a group still has members at the source cluster, which
+/// therefore rejects the group's offsets from this cluster.
 pub fn members_at_source(group_id: &str) -> Blocker {
     let message = "The group's offsets here are ahead of the source's, and cannot be written back while the \
      group has members at the source: stop those members, or wait until they catch up";
@@ -25,8 +26,8 @@ pub fn members_at_source(group_id: &str) -> Blocker {
 }
 
 impl CoordinatorLink {
-    /// Predicts the blockers of [`Self::write_back_offsets`] without writing. `occupied` names the groups
-    /// with members at the source.
+    /// Returns the reasons why [`Self::write_back_offsets`] would block a failback, without writing any
+    /// offsets. `occupied` names the groups that have members at the source cluster.
     pub async fn failback_blockers(
         &self,
         groups: &Groups,
@@ -43,8 +44,8 @@ impl CoordinatorLink {
         outcome.map(|()| blockers)
     }
 
-    /// Commits this cluster's offsets at the source. Returns a failback blocker for each group that would
-    /// consume records again there.
+    /// Commits this cluster's group offsets at the source cluster. Returns a [`Blocker`] for each group whose
+    /// offsets there remain behind, because that group would consume records twice after a failback.
     pub async fn write_back_offsets(&self) -> Result<Vec<Blocker>, Unfinished> {
         let groups = self.locate_groups().await?;
         let (mut outcome, mut blockers) = (Ok(()), self.share_failback_blockers(&groups).await?);
@@ -98,8 +99,9 @@ impl CoordinatorLink {
         if members.iter().any(|member| !member.is_proxied) {
             return Ok(false);
         }
-        // Remove members from before the cutover whose sessions have not expired. Only an empty group accepts
-        // commits from a non-member.
+        // Remove the members that joined at the source before the cutover and whose sessions have not expired
+        // yet. This broker commits the offsets without being a member, which Kafka allows only for an empty
+        // group.
         let connection = self.connect(broker).await?;
         for member in members {
             match member.protocol {

@@ -22,23 +22,23 @@ use super::{
     slot::{Slot, Status},
 };
 
-/// Name of this task in the mirror's report.
+/// Name under which this task contributes its findings to the mirror's status report.
 pub(super) const PART: &str = "records";
 
 /// Interval between reports: normally, and while clients wait for a cutover or failback.
 const INTERVAL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(10));
 /// Delay after a metadata change, so that a burst of changes is handled at once.
 const DEBOUNCE: Duration = Duration::from_millis(2);
-/// Time in milliseconds between the start of a failback attempt and the blocking of all writes. During this
-/// time, open transactions may still add partitions.
+/// Time in milliseconds for which a failback attempt blocks only non-transactional writes, so that open
+/// transactions can still add partitions. After that, it blocks new transactional writes too.
 const ADD_PARTITIONS_GRACE_MS: i64 = 500;
 /// Grace period in milliseconds before reporting a fault that may be caused by a leader election at the
 /// source.
 const GRACE_MS: i64 = 3_000;
 /// Time in milliseconds before a fetch without a response is reported.
 const NO_RESPONSE_GRACE_MS: i64 = 5_000;
-/// Grace period in milliseconds before reporting a lagging partition that gets no records, although the fetch
-/// responses have room for them.
+/// Time in milliseconds after which a lagging partition is reported if the source returns no records for it,
+/// although the fetch responses are not full.
 const NO_RECORDS_GRACE_MS: i64 = 30_000;
 /// How long the status reports records that the source deleted before they were fetched, in milliseconds.
 const MISSED_RECORDS_REPORT_MS: i64 = 3_600_000;
@@ -143,12 +143,13 @@ impl Supervisor {
     }
 
     /// Blocks writes to the mirror's partitions during a failback. Follower replicas block writes too,
-    /// because they may become leaders. Writes stay blocked when the failback phase ends, because this broker
-    /// may learn of the mirror's new phase before it learns that the partition is mirrored from the source
-    /// again.
+    /// because they may become leaders.
+    ///
+    /// After a successful failback, a partition stays blocked until this broker sees that it is mirrored from
+    /// the source again. That update can arrive later than the mirror's new phase.
     fn hold_writes(&mut self, plan: &MirrorPlan, view: &View) {
-        // A topic that leaves the mirror during a failback never starts to follow the source, so nothing else
-        // would unblock its writes.
+        // Unblock the partitions of topics that were removed from the mirror during the failback. They will
+        // never be mirrored from the source again, so nothing else would unblock them.
         self.held.retain(|replica| {
             let stays = is_of_mirror(&self.mirror, view, replica);
             if !stays {
@@ -258,7 +259,8 @@ fn fault_of(slot: &Slot, status: &Status, now: i64) -> Option<Fault> {
     if let Some(since) = status.unverified_since {
         let lasts = now - since > GRACE_MS;
         let shorter = status.lag.source_end().filter(|there| lasts && link.is_some() && *there < end);
-        // A local leader election also makes an append fail, so storage faults get the grace period too.
+        // Report storage faults only after `GRACE_MS` too, because an append also fails during a normal
+        // leader election in this cluster.
         let should_report =
             |fault: &&Fault| lasts || !(fault.is_transient() || matches!(fault, Fault::Storage(_)));
         return (status.loss.clone())
@@ -275,8 +277,8 @@ fn fault_of(slot: &Slot, status: &Status, now: i64) -> Option<Fault> {
     silent.or(undecided.map(|(offset, _)| Fault::Undecided { offset }))
 }
 
-/// Records a transaction that has ended at the source but is still open locally, although the log is caught
-/// up.
+/// Notes in `status` if a transaction has ended at the source but is still open in the local partition,
+/// although the partition has fetched all of the source's records.
 fn note_undecided(replica: &Partition, status: &mut Status, now: i64) {
     let (reader, committed) = (replica.reader(), replica.high_watermark());
     let first = reader.last_stable_offset(committed);

@@ -72,8 +72,8 @@ pub struct Follower {
 pub struct Rotation(Option<Arc<str>>);
 
 impl Rotation {
-    /// Returns the next batch of topics that match `is_wanted`. During the final sync of a cutover or a
-    /// failback, it returns all matching topics at once.
+    /// Returns the next [`TOPICS_PER_REQUEST`] local topics that match `is_wanted`, continuing where the last
+    /// call stopped. During the final sync of a cutover or a failback, returns all matching topics at once.
     pub fn next<'a>(
         &mut self,
         phase: Phase,
@@ -189,8 +189,8 @@ impl Follower {
         Ok(report)
     }
 
-    /// Tracks how long each topic has differed from the source's, and returns an issue for differences that
-    /// persist although no request failed.
+    /// Tracks how long each topic has differed from the source's. Returns an issue for the mirror's status if
+    /// topics have differed for [`OVERDUE`], which can happen even if no request failed.
     fn note_differences(&mut self, differences: &[Difference<'_>]) -> Option<MirrorIssue> {
         let since = |name: &str| self.differing.get(name).copied().unwrap_or_else(Instant::now);
         self.differing = unresolved(differences).map(|name| (name.to_owned(), since(name))).collect();
@@ -203,16 +203,17 @@ impl Follower {
         Some(blocking_trouble("TopicNotFollowed", message))
     }
 
-    /// Compares the logs of existing local topics with the source's, and returns the topics that the
-    /// controller should make follow the source (claim).
+    /// Checks whether the mirror can take over (claim) topics that already exist in this cluster, by
+    /// comparing their logs with the source's. Returns the ids of the topics whose partitions the controller
+    /// should now assign to the mirror.
     async fn claim(
         &mut self,
         pass: &ComparisonContext<'_>,
         unclaimed: &[(&Topic, &SourceTopic)],
     ) -> BTreeSet<Uuid> {
         let (mut refused, mut jobs) = (HashMap::new(), Vec::new());
-        // Skip topics that the mirror is already taking over, because their partition leaders compare the
-        // logs.
+        // Skip topics that the mirror is already taking over. At that stage, each partition's leader compares
+        // its own log with the source's.
         for (here, there) in unclaimed.iter().filter(|(here, _)| !pass.plan.claims.topics.contains(&here.id))
         {
             let known = self.refused.get(&here.id);
@@ -319,8 +320,9 @@ impl Follower {
             let mut described = requests::describe_configs(pass.source, &names, None).await?;
             for &topic in some {
                 let theirs = match described.remove(&*topic.name) {
-                    // Fail instead of skipping the topic's configs. This is the final sync before the
-                    // cutover, so no later sync would copy a changed config.
+                    // A topic whose configs cannot be read is normally skipped until the next sync. This is
+                    // the final sync before the cutover, so fail instead. Otherwise a changed config would
+                    // never be copied.
                     Some(Err(error)) if error.is_retriable() && pass.plan.phase == Phase::Holding => {
                         return Err(error);
                     }
@@ -439,10 +441,12 @@ impl ComparisonContext<'_> {
         })
     }
 
-    /// Checks that the logs of an existing local topic are prefixes of the source's, so that the mirror can
-    /// take the topic over. If the partitions are already assigned to the mirror, clients can no longer write
-    /// to the local logs. This function then completes the takeover by recording which source topic the local
-    /// topic mirrors.
+    /// Checks that the mirror can take over an existing local topic: each local log must be a prefix of the
+    /// source's log.
+    ///
+    /// Once the controller has assigned the topic's partitions to the mirror, clients can no longer write to
+    /// the local logs. If the check passes at that point, this function completes the takeover by recording
+    /// which source topic the local topic mirrors.
     async fn claim(
         &self,
         peers: &Peers,

@@ -1,13 +1,16 @@
-//! Decides whether to commit or abort a local transaction whose commit was sent to the source with an unknown
-//! outcome. This is needed if the source has since fenced the producer, and no mirrored partition has a
-//! marker that shows the outcome. That happens if the transaction has only group offsets at the source.
+//! Decides whether to commit or abort a local transaction after its commit was proxied to the mirror's source
+//! cluster and the outcome there is unknown.
+//!
+//! Normally the transaction's marker in a mirrored partition shows the outcome. A transaction that has only
+//! group offsets at the source leaves no such marker. This module decides the outcome of such a transaction
+//! if the source has fenced its producer since.
 
 use milena_coordinators::transactions::{Generation, Producer, State, Transaction};
 use milena_crds::names;
 
-/// Returns the token with which a user refers to a commit with an unknown outcome in the annotation
-/// `milena.dev/resolve-commits`: the producer id and epoch. The source has fenced that epoch, so a leftover
-/// annotation cannot apply to a later transaction.
+/// Returns the token that identifies a commit with an unknown outcome: `<producer id>-<epoch>`. A user puts
+/// the token in the annotation `milena.dev/resolve-commits` to commit or abort the transaction. A leftover
+/// annotation cannot apply to a later transaction, because the source has fenced that epoch.
 #[must_use]
 pub fn commit_token(producer: Producer) -> String {
     format!("{}-{}", producer.id, producer.epoch)
@@ -27,16 +30,17 @@ pub fn decide_commit(
     if there.is_some_and(|(producer, state)| epoch_proves_commit(here, producer, state)) {
         return Some(true);
     }
-    // Aborting a transaction that has only group offsets is safe, because it discards no records. If the
-    // source did commit those offsets, the mirror copies them again.
+    // If the transaction has only group offsets, abort it. That is safe, because it discards no records. If
+    // the source did commit those offsets, the mirror copies them from there.
     if here.partitions.keys().all(|name| names::is_internal(name)) {
         return Some(false);
     }
     requested_outcome(&commit_token(here.producer), resolutions)
 }
 
-/// Returns whether the annotation `milena.dev/resolve-commits` commits or aborts the transaction with this
-/// token, or `None` if it does neither or both.
+/// Returns the outcome that the annotation `milena.dev/resolve-commits` requests for the transaction that
+/// `token` identifies: true to commit, false to abort. Returns `None` if it requests neither or both.
+/// `resolutions` is the annotation's value.
 #[must_use]
 pub fn requested_outcome(token: &str, resolutions: &str) -> Option<bool> {
     let is_requested = |outcome: &str| {
@@ -47,10 +51,15 @@ pub fn requested_outcome(token: &str, resolutions: &str) -> Option<bool> {
     (is_commit != is_requested("abort")).then_some(is_commit)
 }
 
-/// Returns whether the source's producer epoch rules out an abort. An abort by a timeout or by a new producer
-/// bumps the epoch once and leaves an aborted state. Initializing a new producer bumps the epoch again.
+/// Returns whether the producer epoch and transaction state at the source prove that the transaction was
+/// committed.
 ///
-/// The converse does not hold: after a commit, later producers can reach every state that an abort leads to.
+/// An abort by a timeout or by a new producer bumps the epoch by 1 and leaves an aborted state. To leave that
+/// state, a new producer must initialize, which bumps the epoch again. So an epoch that is exactly 1 higher,
+/// in a state other than aborted, can only follow a commit.
+///
+/// An abort cannot be proven in this way: after a commit, later producers can reach every state that an abort
+/// leads to.
 fn epoch_proves_commit(here: &Transaction, producer: Producer, state: State) -> bool {
     here.generation == Generation::First
         && producer.id == here.producer.id
@@ -104,8 +113,8 @@ mod tests {
                     ],
                     State::PrepareCommit => vec![(epoch, State::CompleteCommit)],
                     State::PrepareAbort => vec![(epoch, State::CompleteAbort)],
-                    // The abort bumped the epoch to fence the producer. No producer has the new epoch, so
-                    // only InitProducerId can follow.
+                    // The coordinator aborted the transaction and bumped the epoch to fence the producer. No
+                    // producer knows the new epoch, so the only possible next step is InitProducerId.
                     State::CompleteAbort if !all.contains(&(epoch, State::Empty)) => {
                         vec![(epoch + 1, State::Empty)]
                     }

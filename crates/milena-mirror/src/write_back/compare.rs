@@ -31,8 +31,9 @@ pub enum LogMatch {
     Unknown,
 }
 
-/// Compares two sequences of batches. Producer ids, compression and batch boundaries may differ, and a marker
-/// may replace a transactional record.
+/// Compares the records in two sequences of batches, offset by offset. Differences in producer ids,
+/// compression and batch boundaries are ignored. A transaction marker in one sequence also matches a
+/// transactional record at the same offset in the other.
 #[must_use]
 pub fn compare_records(ours: &[u8], theirs: &[u8]) -> LogMatch {
     let (theirs, mut likeness) = (by_offset(theirs), LogMatch::Unknown);

@@ -60,7 +60,7 @@ struct Bucket(Mutex<TokenBucket>);
 #[derive(Debug, Default)]
 pub struct QuotaUsage {
     known: ArcSwapOption<ClientBuckets>,
-    /// Throttle time that has not been applied yet.
+    /// Time for which this connection still has to be throttled because it exceeded a quota.
     owed: Mutex<Duration>,
 }
 
@@ -246,7 +246,8 @@ mod tests {
             shared.rate(key, 100.0, now).0.lock().spend(amount, now)
         };
         assert_eq!(spend(&mut shared, 0, 3000.0, NOW), Duration::from_secs(20));
-        // Other clients come and go within their quota.
+        // Many other clients connect briefly and stay within their quota. Their token buckets must be
+        // evicted, but not that of the client that exceeded its quota.
         for key in 1..100_000 {
             spend(&mut shared, key, 1.0, NOW + Duration::from_micros(50 * key));
         }

@@ -90,7 +90,7 @@ impl Lags {
 /// Returns all committed offsets as (group, partition, offset).
 fn committed_offsets(coordinators: &Coordinators) -> Vec<(String, TopicPartition, i64)> {
     let (mut all, mut names) = (Vec::new(), HashMap::<String, Arc<str>>::new());
-    // Groups that are still loading are included in a later refresh.
+    // Ignore coordinators that are still loading. A later refresh of the lag metric includes their groups.
     let _ = coordinators.groups.each(|coordinator| {
         for group in coordinator.list() {
             for topic in coordinator.fetch_all(&group.group_id, false) {

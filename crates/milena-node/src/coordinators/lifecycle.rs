@@ -110,9 +110,9 @@ impl Follower {
         }
         let shards: Vec<Arc<Shard<M>>> = M::all(coordinators).shards.read().values().cloned().collect();
         for shard in shards {
-            // A coordinator that is still loading misses this deletion, and keeps the topic's committed
-            // offsets until they expire. That is harmless, because they carry the old topic id and so do not
-            // apply to a re-created topic.
+            // Ignore the error from a coordinator that is still loading. It misses this deletion and keeps
+            // the topic's committed offsets until they expire. That is harmless, because the offsets are
+            // stored with the old topic id, and so do not apply to a re-created topic.
             let _ = shard.act(|machine, now_ms, effects| machine.topics_deleted(&deleted, now_ms, effects));
         }
     }

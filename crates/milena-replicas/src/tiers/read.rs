@@ -14,7 +14,8 @@ use crate::{
 };
 
 impl Partition {
-    /// Returns the log start offset to report to a fetch from `offset`, or -1 if it is unknown.
+    /// Returns the log start offset for the response to a fetch at `offset`, or -1 if this broker does not
+    /// know the log start offset yet.
     pub(crate) fn start_for_fetch(&self, offset: i64) -> Result<i64, PartitionError> {
         let local_start = self.reader().log_start_offset();
         match self.log_start_with(local_start) {
@@ -34,7 +35,8 @@ impl Partition {
     ) -> Result<Fetched, PartitionError> {
         let Some(archived) = self.archived() else {
             // The requested records may be in the bucket, but this broker was started without object storage.
-            // Let the consumer wait, as during an outage of the bucket.
+            // Return no records and no error, so that the consumer waits as it would during an outage of the
+            // bucket.
             if from.offset < self.reader().log_start_offset() && self.may_have_remote_records() {
                 return Ok(Fetched { is_from_bucket: true, ..self.check_fetch(from)? });
             }

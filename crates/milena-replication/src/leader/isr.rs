@@ -35,13 +35,14 @@ pub enum PeerHealth {
     /// There is no sign of a failure.
     #[default]
     Well,
-    /// The broker has been silent for some time, so shorter lag limits apply to it.
+    /// The leader has not heard from the broker for some time. If the broker also lags, it can be removed
+    /// from the ISR sooner than `replica.lag.time.max.ms` allows.
     Silent {
-        /// Time for which the silent broker may lag before it is removed from the ISR, in milliseconds.
+        /// Time in milliseconds for which the unresponsive broker may lag before it is removed from the ISR.
         patience_ms: i64,
-        /// The lag limit that applies instead of `patience_ms` if the broker has not fetched since this
-        /// leadership began, in milliseconds. It is shorter for a broker that was connected earlier and then
-        /// fell silent.
+        /// Time in milliseconds that replaces `patience_ms` if the broker has not fetched the partition since
+        /// this replica became its leader. It can be shorter than `patience_ms` if the broker was connected
+        /// before it stopped responding.
         unheard_ms: i64,
     },
     /// The broker is down, or cannot serve its replica.
@@ -164,7 +165,8 @@ impl Leader {
         false
     }
 
-    /// Applies a newer stored state of the same leader epoch. Returns whether the high watermark advanced.
+    /// Applies a partition state that the control plane has stored, if it has the current leader epoch and a
+    /// higher partition epoch. Returns whether the high watermark advanced.
     pub fn committed(&mut self, state: &PartitionState) -> bool {
         if state.leader_epoch != self.epoch() || state.partition_epoch <= self.state.partition_epoch {
             return false;
@@ -201,8 +203,9 @@ impl Leader {
             && (log_end >= self.start || !is_enabled(Rule::JoinsAtStart))
     }
 
-    /// Returns the ISR entry to add for a follower, if its log generation is not in the ISR yet and a fetch
-    /// in this epoch has reached the high watermark and the epoch's start offset (safety rule 5).
+    /// Returns the ISR entry for a follower that may join the ISR. The follower must have fetched in this
+    /// leader epoch, up to both the high watermark and the epoch's start offset (safety rule 5). Returns
+    /// `None` if the ISR already lists the follower with the current generation of its data directory.
     pub(super) fn may_join(&self, broker: i32) -> Option<Member> {
         let position = self.follower(broker).filter(|position| position.fresh && !position.stuck)?;
         let reached = self.has_reached(position.log_end);
@@ -211,8 +214,8 @@ impl Leader {
         joins.then_some(Member { broker, generation: position.generation })
     }
 
-    /// Returns whether an ISR member blocks the high watermark because it cannot append, or is silent and
-    /// lagging.
+    /// Returns whether an ISR member keeps the high watermark from advancing. That is the case if it has
+    /// reported that it cannot append, or if it is both unresponsive and lagging.
     fn blocks_watermark(&self, member: Member, now_ms: i64, belief: PeerHealth) -> bool {
         if member.broker == self.me {
             return false;

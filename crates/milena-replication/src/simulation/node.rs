@@ -17,13 +17,14 @@ use crate::{Change, Conditions, Follower, FollowerFetch, Leader, Learned, LogVie
 pub struct Disk {
     /// The disk id and the number of unclean starts.
     pub generation: Generation,
-    /// The machine boot in which the disk was last opened.
+    /// The value of [`Node::boot`] when the disk was last opened. A different value means that the machine
+    /// has rebooted since.
     pub opened_in: u32,
     /// Whether the clean shutdown marker exists.
     pub marker: bool,
     pub logs: Vec<Log>,
-    /// The last known state of each partition. `memory_of` is the log generation that the disk had when these
-    /// states were saved (safety rules 10 and 13).
+    /// The last known state of each partition. `memory_of` is the disk's `generation` at the time these
+    /// states were saved, which shows whether records may have been lost since (safety rules 10 and 13).
     pub memory: Vec<Option<PartitionState>>,
     pub memory_of: Generation,
     /// The periodically checkpointed high watermarks.
@@ -53,21 +54,24 @@ pub struct Process {
     /// The last version of the KafkaPartitions object that the watch delivered, or `None` before the initial
     /// list.
     pub seen: Option<usize>,
-    /// The latest version of the KafkaPartitions object when the process started.
+    /// The version that the KafkaPartitions object had in the API server when this process started.
     pub born: usize,
-    /// Whether the process must do an uncached read before it acts on any state (safety rule 3).
+    /// Whether the process must read the partition states from the API server, bypassing all caches, before
+    /// it acts on them (safety rule 3).
     pub needs_read: bool,
     pub draining: bool,
     /// This broker's view of `min.insync.replicas`.
     pub min_in_sync: usize,
     pub patches: Vec<Patch>,
     pub next_patch: u32,
-    /// Partitions whose state in the API server is older than this broker's last known state.
+    /// Partitions for which the API server has an older state than this broker remembers, as after an etcd
+    /// restore.
     pub older: BTreeSet<usize>,
-    /// Partitions that are on hold after an etcd restore, as of the last delivered version. No broker may act
-    /// on them.
+    /// Partitions whose state is still being recovered after an etcd restore, according to the last
+    /// KafkaPartitions version that this broker received. No broker may serve them.
     pub held: BTreeSet<usize>,
-    /// By partition: whether a write response has delivered a state that the watch has not delivered yet.
+    /// For each partition, whether the broker knows a newer state from the response to its own write than the
+    /// watch has delivered so far.
     pub ahead: Vec<bool>,
 }
 
@@ -177,7 +181,8 @@ impl World {
         self.trace(|| format!("broker {broker} starts as {me}"));
     }
 
-    /// Starts a broker that is already registered in its Lease, as at the start of a run.
+    /// Starts a broker and treats it as already registered in its Lease, as brokers are when a simulation
+    /// begins.
     pub fn start_registered(&mut self, broker: usize) {
         self.start(broker);
         self.process(broker).registered = true;
@@ -232,9 +237,9 @@ impl World {
         }
         let process = self.nodes[broker].process.as_mut().unwrap();
         if process.seen.is_none() {
-            // Do not register before the watch has delivered the partition states. The operator can elect a
-            // registered broker, so by then the broker must be able to report an outdated state in the API
-            // server.
+            // Do not register in the Lease before the watch has delivered the partition states. The operator
+            // can elect a broker as soon as it is registered. By then, the broker must have been able to
+            // report in its Lease that the API server's states are outdated.
             return;
         }
         let (generation, draining, older) = (process.me.generation, process.draining, process.older.clone());
@@ -278,10 +283,11 @@ impl World {
         let version = match process.seen {
             Some(seen) if seen == newest => newest,
             Some(seen) => seen + 1 + self.rng.below(newest - seen),
-            // A real broker's initial list bypasses caches. The simulation is harsher and may return a stale
-            // version. After an etcd restore, however, it never returns a version from before this process
-            // started. Such a version could show an already recovered partition as waiting for recovery, and
-            // the broker would then respond to late recovery requests.
+            // This is the watch's initial list. A real broker bypasses caches for it, but the simulation is
+            // harsher and may return a stale version. After an etcd restore, however, it never returns a
+            // version from before this process started. Such a version could show an already recovered
+            // partition as waiting for recovery, and the broker would then respond to delayed recovery
+            // requests.
             None => {
                 let floor = self.store.floor;
                 let oldest = if floor > 0 { floor.max(process.born) } else { floor };
@@ -309,8 +315,9 @@ impl World {
         }
     }
 
-    /// Starts from the last known states while the API server is unreachable, if the log generation is
-    /// unchanged (safety rule 10).
+    /// Lets a restarted broker use the partition states that it saved on disk while the API server is
+    /// unreachable. This is allowed only if the broker cannot have lost records since it saved them (safety
+    /// rule 10).
     fn resume(&mut self, broker: usize) {
         let node = &self.nodes[broker];
         let process = node.process.as_ref().unwrap();
@@ -327,8 +334,8 @@ impl World {
         }
     }
 
-    /// Delivers a version of the KafkaPartitions object. The broker saves and applies each partition state
-    /// that is not older than its last known state.
+    /// Delivers a version of the KafkaPartitions object to a broker. The broker saves and applies each
+    /// partition's state, unless it already knows a newer state of that partition.
     pub fn see(&mut self, broker: usize, version: usize, source: Source) {
         let shown = self.store.version(version);
         let process = self.nodes[broker].process.as_mut().unwrap();
@@ -423,8 +430,8 @@ impl World {
         self.publish(broker, partition);
     }
 
-    /// Makes the leader count follower positions from an earlier leader epoch, by replaying them as fetches.
-    /// This breaks the rule [`Broken::ThisEpoch`] on purpose.
+    /// Makes the leader use the follower log end offsets that it knew in an earlier leader epoch, by
+    /// replaying them as fetches. This violates safety rule 4 on purpose ([`Broken::ThisEpoch`]).
     pub fn count_former_positions(&mut self, broker: usize, partition: usize) {
         let node = &mut self.nodes[broker];
         let log = &node.disk.logs[partition];

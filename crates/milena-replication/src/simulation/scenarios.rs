@@ -1,5 +1,5 @@
-//! Scripted first steps of simulation runs, for safety rules whose absence shows only after a long, specific
-//! sequence of steps. The rest of the run is random.
+//! Scripted openings for simulation runs. Some safety rules matter only after a long, specific sequence of
+//! steps. Each scenario plays such a sequence, and the simulation then continues with random steps.
 
 use milena_crds::partition::PartitionState;
 
@@ -88,8 +88,9 @@ pub fn late_proposal(world: &mut World) {
     world.cut_between(leader, third);
 }
 
-/// Like [`late_proposal`], but the leader is then killed and resumes in the same epoch, because the operator
-/// is paused.
+/// The leader's proposal to add an ISR member is delayed, as in [`late_proposal`], and the leader is then
+/// killed and restarted. The operator is paused and holds no election, so the leader resumes in the same
+/// leader epoch.
 pub fn late_proposal_before_restart(world: &mut World) {
     let [leader, _, third] = world.replicas_leader_first()[..] else { return };
     world.fetch(third, 1);
@@ -245,8 +246,8 @@ pub fn disk_lost_before_a_recovery_lands(world: &mut World) {
     }
 }
 
-/// During a reassignment, the new leader loses power before it starts to lead, and no operator has noticed
-/// yet.
+/// A reassignment moves leadership to another broker, which loses power before it starts to lead. The
+/// operator has not noticed the power loss yet.
 pub fn power_lost_after_a_hand_over(world: &mut World) {
     let [leader, other] = [0, 1].map(|at| {
         let first = usize::try_from(world.store.state(0).replicas[0]).unwrap();

@@ -24,13 +24,15 @@ impl ParentDir {
         self.checkpoints.lower(&self.tp, offset)
     }
 
-    /// Records the log end offset in the witness, the shared-memory file that reveals a rolled-back volume.
-    /// Call this after an append and before readers can see it.
+    /// Records the log end offset in the witness file. That file is in shared memory, so the next startup can
+    /// use it to detect a volume that was rolled back to a snapshot. Call this after an append, before
+    /// readers can see the new records.
     pub(crate) fn witness_end(&self, offset: i64) {
         self.witness.record(&self.tp, offset);
     }
 
-    /// Removes the log's end offset from the shared-memory witness file until its next append.
+    /// Removes this log's end offset from the witness file, which is used to detect a rolled-back volume. The
+    /// next append records the offset again.
     pub(crate) fn release_witness(&self) {
         self.witness.release();
     }
@@ -42,7 +44,8 @@ impl ParentDir {
         }
     }
 
-    /// Records a failed sync, so that the next startup does not trust the page cache.
+    /// Records that an `fsync` failed in this directory. The next startup then verifies the logs, because the
+    /// page cache may hold data that never reached the disk.
     pub(crate) fn note_failed_sync(&self) {
         sync_failed::note(&self.dir);
     }

@@ -129,7 +129,7 @@ fn sequences_reused_after_an_abort_are_not_duplicates() {
             }
         };
         refuse_all(&state);
-        // The reused sequence numbers are still rejected after the next transaction has started.
+        // Start the next transaction. Batches that reuse the earlier sequence numbers must still be rejected.
         assert_eq!(state.check(&sent(3, 1), Origin::Client), Ok(Check::New));
         state.update(&sent(3, 1), 104);
         refuse_all(&state);

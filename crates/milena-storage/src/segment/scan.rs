@@ -47,8 +47,8 @@ pub(crate) enum ScanEnd {
     Corrupt(String),
 }
 
-/// The path of the scanned file. For a segment, it is only built on an error, because every lookup starts a
-/// scan.
+/// The path of the scanned file, for error messages. A segment's path is built only when an error occurs,
+/// because building it for every scan would slow down every lookup.
 #[derive(Debug)]
 pub(crate) enum ScanPath {
     Path(PathBuf),
@@ -73,7 +73,7 @@ pub(crate) struct Scan {
     end: u64,
     /// Lowest base offset that the next batch may have. A lower one means that the data is corrupt.
     next_offset: i64,
-    /// End position of the last legacy message found.
+    /// File position just after the last legacy message (magic 0 or 1) that the scan has found.
     messages_to: Option<u64>,
     chunk: u32,
     buffer: Vec<u8>,

@@ -323,8 +323,8 @@ fn canceled_run_or_deleted_log_changes_nothing() {
     assert_eq!(names(&at, ".cleaned").len(), 0);
     assert_eq!(records(&log), before);
 
-    // With a map too small for any key, the error names the config. With a tiny map, compaction takes several
-    // runs.
+    // If the cleaner's offset map cannot hold any key, the error names the config that sets the map's size.
+    // If the map holds only a few keys, compaction takes several passes.
     let limits = |keys: usize| CleanerLimits { map_bytes: keys * 24, ..CleanerLimits::default() };
     let no_room = task(&log).run(&limits(1), &()).unwrap_err();
     assert!(no_room.to_string().contains("log.cleaner.dedupe.buffer.size"), "{no_room}");

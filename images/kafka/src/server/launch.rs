@@ -34,9 +34,11 @@ const DEFAULT_UID: u32 = 1000;
 const END_OF_BANNER: &str = "Stop with Ctrl-C";
 /// Prefixes of banner lines that are meant for interactive use and are hidden in a container.
 const INTERACTIVE_HINTS: [&str; 5] = ["Try ", "or ", "and ", "Watch ", "Listener "];
-/// Environment variables for the web console and schema registry addresses, each with the prefix of its line
-/// in the startup banner. If a variable is unset, the broker does not bind the default port, because the
-/// container may share its network namespace.
+/// The environment variables that set the addresses of the web console and the schema registry, each with the
+/// prefix of its line in the startup banner.
+///
+/// If a variable is unset, the broker binds a free loopback port instead of the default port, and the banner
+/// line is hidden. The default port may be in use, because the container may share its network namespace.
 const OTHER_PORTS: [(&str, &str); 2] =
     [("MILENA_HTTP_LISTEN", "See how"), ("MILENA_SCHEMAS_LISTEN", "Schema registry")];
 

@@ -41,9 +41,9 @@ use crate::{
 /// starts.
 pub type Routes = Option<BTreeMap<i32, BTreeMap<String, u16>>>;
 
-/// The value that a controller or ZooKeeper container reports instead of an address if it is itself the host,
-/// the container that runs all brokers. It then rejects the `claim` requests by which other containers try to
-/// become the host.
+/// Stands in for the address of the host, the container that runs all brokers, if the controller or ZooKeeper
+/// container that is asked for that address is the host itself. That container then rejects the `claim`
+/// requests by which other containers try to become the host.
 pub const HERE: &str = "here";
 
 /// The address of the host container, which runs all brokers, with a version number. Updates use
@@ -77,8 +77,9 @@ pub struct PeerPort {
     pub routes: watch::Sender<Routes>,
     /// Whether this container is the host, which runs all brokers, or is about to try to become the host.
     pub is_host: AtomicBool,
-    /// This container's response to a `hello` request while it is the host. The response identifies the
-    /// container. An IP address could not, because a container may have several addresses.
+    /// This container's response to a `hello` request while it runs all brokers. The response is unique, so
+    /// the container can recognize when it has connected to itself. Comparing IP addresses would not work,
+    /// because a container may have several.
     pub greeting: String,
     record: HostRecord,
     data_dirs: Vec<String>,
@@ -147,8 +148,9 @@ impl PeerPort {
         }
     }
 
-    /// Returns the `directory.id` of each data directory. The cluster ID could not identify this container's
-    /// data, because a Compose file sets the same cluster ID for an empty volume too.
+    /// Returns the `directory.id` of each data directory, which identifies the data that this container has.
+    /// The cluster ID cannot serve for that, because a Compose file gives an empty volume the same cluster
+    /// ID.
     fn directory_ids(&self) -> impl Iterator<Item = String> {
         self.data_dirs.iter().filter_map(|dir| {
             let text = fs::read_to_string(format!("{dir}/meta.properties")).ok()?;

@@ -83,9 +83,9 @@ pub fn zookeeper_service(cluster: &ResolvedCluster, asked: &ZooKeeper) -> Servic
     }
 }
 
-/// Builds the PodDisruptionBudget. It allows one eviction at a time, and none while the partitions need every
-/// ready broker. An unready broker only blocks a node drain if the partitions need it too, which is the case
-/// while it is catching up.
+/// Builds the PodDisruptionBudget. It allows one eviction at a time, or none if evicting a ready broker would
+/// leave a partition with too few in-sync replicas. Unready brokers can be evicted, unless one of them is
+/// catching up and already has an in-sync replica that a partition needs.
 pub fn disruption_budget(cluster: &ResolvedCluster, evictable: Evictable) -> PodDisruptionBudget {
     let (at_once, unready) = match evictable {
         Evictable::Any => (1, "AlwaysAllow"),

@@ -115,7 +115,8 @@ fn shared_certificate_is_reused_until_renewal() {
     assert_eq!(status.certificates, [fixture.authority.certificates()]);
     assert_eq!(status.token_endpoint.as_deref(), Some("https://demo-bootstrap.ns.svc:9093/token"));
     assert_eq!((&first.statuses[0].token_endpoint, &first.statuses[2].token_endpoint), (&None, &None));
-    // Nothing changes for most of a year, and the certificate is renewed long before it expires.
+    // The listener config stays the same until the certificate is due for renewal. That is after most of a
+    // year, but long before the certificate expires.
     fixture.now = first.renewal - 1;
     assert_eq!(fixture.plan().served, first.served);
     fixture.now = first.renewal;

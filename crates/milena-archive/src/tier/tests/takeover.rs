@@ -1,5 +1,5 @@
-//! Two clusters each have a copy of a partition and write to it in the same leader epoch. The second cluster
-//! then takes over the bucket prefix.
+//! Tests what happens when one cluster takes ownership of a bucket prefix from another, after both have
+//! written to their own copy of a partition in the same leader epoch.
 
 use std::sync::Arc;
 
@@ -12,8 +12,8 @@ use crate::{
     tier::{LocalLog as _, Policy, TierError},
 };
 
-/// A store for the tokens that prove ownership of a bucket prefix. It persists nothing, so it recognizes only
-/// the tokens that this process has written.
+/// A [`TokenStore`] that saves nothing. The tokens prove ownership of a bucket prefix, so a cluster with this
+/// store recognizes only the tokens that it wrote in this process.
 struct Volatile;
 
 impl TokenStore for Volatile {

@@ -52,8 +52,9 @@ impl Step<'_> {
             MemberState::UnrevokedPartitions if self.may_own(&member.revoking) => {
                 self.without_unsubscribed(member)
             }
-            // The revocation is complete. Cap the next member epoch at the target epoch, because a member
-            // that revoked unsubscribed topics may be in the target epoch already.
+            // The revocation is complete, so bump the member epoch, but not beyond the target epoch. The
+            // member may be in the target epoch already if it revoked partitions because it unsubscribed from
+            // their topics.
             MemberState::UnrevokedPartitions => {
                 self.towards_target(member, member.epoch.saturating_add(1).min(self.target_epoch))
             }

@@ -102,14 +102,14 @@ impl<R> Coordinator<R> {
         self.run_share(&group_id, now_ms, effects, |group, cx| group.assigned(done, cx));
     }
 
-    /// Takes the share partition state changes that the broker must send to the share coordinators, as
-    /// announced by [`crate::groups::Event::ShareJobsDue`]. Each job is returned once.
+    /// Removes and returns the pending jobs. Each job is a change of share partition state that the broker
+    /// must send to the share coordinators. Call this after [`crate::groups::Event::ShareJobsDue`].
     pub fn take_share_jobs(&mut self) -> Vec<Arc<StateJob>> {
         std::mem::take(&mut self.share_jobs)
     }
 
-    /// Reports that a job for the share coordinators has finished. `failures` lists the partitions for which
-    /// it failed.
+    /// Reports that a job from [`Self::take_share_jobs`] has finished. `failures` lists the partitions for
+    /// which the request to the share coordinator failed.
     pub fn share_job_done(
         &mut self,
         job: &Arc<StateJob>,

@@ -45,7 +45,8 @@ pub struct GroupEpoch {
     pub epoch: i32,
     /// A hash that detects changes to the topology's topics.
     pub metadata_hash: i64,
-    /// The topology epoch, if all of the topology's topics exist and have consistent partition counts.
+    /// The epoch of the Streams topology if it passed validation: all of its topics exist and have consistent
+    /// partition counts. Otherwise `None`.
     pub validated_topology: Option<i32>,
     /// The assignor's configuration.
     pub settings: Pairs,

@@ -15,7 +15,8 @@ pub struct CommitRequest {
     pub group_instance_id: Option<String>,
     /// The client's retention time for the offsets, in milliseconds (versions 2 to 4).
     pub retention_time_ms: Option<i64>,
-    /// Whether the client understands GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH: OffsetCommit from 9, TxnOffsetCommit from 6.
+    /// Whether the client understands the errors GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH. That is the case
+    /// for OffsetCommit v9 or later, and for TxnOffsetCommit v6 or later.
     pub knows_group_id_not_found: bool,
     /// The offsets to commit, by topic.
     pub topics: Vec<CommitTopic>,

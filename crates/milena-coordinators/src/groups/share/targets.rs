@@ -68,8 +68,9 @@ impl<R> Group<R> {
         self.assigned_at_ms.map_or(i64::MIN, |at_ms| at_ms.saturating_add(interval_ms))
     }
 
-    /// Builds the assignor's input. If all subscriptions are identical, all partitions are assigned together.
-    /// Otherwise each topic is assigned separately.
+    /// Builds the assignor's input. If all members have the same subscription, the partitions of all topics
+    /// form one [`Pool`] and are balanced together. Otherwise each topic is balanced separately among its
+    /// subscribers.
     fn for_assignor(&self, topics: &dyn Topics) -> Assigning {
         let is_uniform = self.state.subscriptions().count() == 1;
         let mut pools: Vec<Pool> = Vec::new();
@@ -91,13 +92,14 @@ impl<R> Group<R> {
         Assigning { group_id: self.group_id.clone(), epoch: self.state.epoch(), members, pools }
     }
 
-    /// Applies the assignor's result. Ignores a result from a discarded job or an earlier instance of the group.
+    /// Applies the assignor's result. Ignores the result if the group is no longer waiting for it, because
+    /// the assignment was discarded or the group was re-created.
     pub(crate) fn assigned(&mut self, done: Assigned, cx: &mut Context<'_, R>) {
         if self.assigning.take_if(|assigning| Arc::ptr_eq(assigning, &done.work)).is_none() {
             return;
         }
-        // Start the assignment interval only if a member got partitions. If none did, the next assignment
-        // cannot disrupt any member, so it need not wait.
+        // The minimum interval until the next assignment applies only if this one gave partitions to a
+        // member. If no member has partitions, the next assignment cannot disrupt anyone and may run at once.
         if done.targets.iter().any(|target| !target.is_empty()) {
             self.assigned_at_ms = Some(cx.now_ms);
         }

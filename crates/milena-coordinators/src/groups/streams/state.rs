@@ -56,7 +56,8 @@ impl State {
                 self.members.remove(&id);
             }
             StreamsRecord::Current(id, Some(current)) => {
-                // After compaction, the member's metadata record may come after its assignment record.
+                // Create the member if needed. In a compacted log, its assignment record may come before its
+                // metadata record.
                 self.members.entry(id.clone()).or_default();
                 self.set_current(&id, current);
             }
@@ -81,7 +82,7 @@ impl State {
         }
     }
 
-    /// Returns whether the log has no state for this group.
+    /// Returns whether `__consumer_offsets` holds no Streams state for this group.
     pub(crate) fn is_gone(&self) -> bool {
         self.epoch.is_none()
             && self.topology.is_none()
@@ -110,8 +111,9 @@ impl State {
         found.map(|(id, member)| (id, &**member))
     }
 
-    /// Returns whether a member must wait for a task, because another member runs it or another thread of its
-    /// process holds its state.
+    /// Returns whether the member `id` must wait before it takes `task` in `role`. It must wait if it wants
+    /// the active role and another member still has that role. It must also wait if another member in the
+    /// same Streams process has the task in any role, because that member holds the task's state.
     pub(super) fn is_held_by_other(&self, id: &str, role: Role, task: &Task) -> bool {
         let process = |id: &str| self.members.get(id).map(|member| &member.metadata.process_id);
         let mut others = self.holders.get(task).into_iter().flatten().filter(|(_, holder)| **holder != *id);

@@ -55,7 +55,7 @@ pub type Reviewer =
 pub struct RbacAuthorizer {
     reviewer: Reviewer,
     users: Mutex<HashMap<Arc<str>, Arc<RbacGrants>>>,
-    /// Access review results that are saved on disk, for use while the API server is unavailable.
+    /// The last known RBAC grants, which are saved on disk for use while the API server is unavailable.
     memory: SavedGrantsFile,
     begun: Instant,
     /// End of the backoff after a failed access review.

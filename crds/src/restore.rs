@@ -58,8 +58,8 @@ impl DeclaredRestore {
     }
 }
 
-/// Returns the cluster id in `annotations`, which may be in Kafka's format or a UUID. Returns `None` for
-/// anything else.
+/// Returns the Kafka cluster id from the cluster id annotation, in Kafka's Base64 format. The annotation may
+/// use that format or a UUID. Returns `None` if it is missing or has any other format.
 #[must_use]
 pub fn named_cluster_id(annotations: &BTreeMap<String, String>) -> Option<String> {
     let id = annotations.get(names::CLUSTER_ID)?.trim();
@@ -109,8 +109,8 @@ impl KafkaPartitions {
 
 impl KafkaPartitionsSpec {
     /// Marks the partition states of soft-deleted topics as possibly outdated after a restore from a backup,
-    /// because a topic may have been undeleted and used after the backup was taken. If the time `restored` is
-    /// given, the period for which the topics stay soft-deleted starts over then.
+    /// because a topic may have been undeleted and used after the backup was taken. If `restored` is given,
+    /// it replaces each topic's deletion time, which restarts the period in which the topic can be undeleted.
     pub fn hold_deleted(&mut self, restored: Option<&Time>, is_copy: bool) {
         for text in self.restorable.values_mut() {
             let Some(mut topic) = DeletedTopic::read(text) else { continue };

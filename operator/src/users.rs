@@ -49,7 +49,8 @@ const CONCURRENT_USERS: usize = 16;
 const BATCH_SIZE: usize = 64;
 /// Longest wait for the initial list of Secrets.
 const SECRETS_LIST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Polling interval for a user that is blocked by something that is not watched.
+/// Interval at which a KafkaUser is reconciled again after a failure. Polling is needed because no watch may
+/// report that the cause was fixed.
 const BLOCKED_POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// Polling interval for user-provided passwords and certificate renewals.
 const POLL_INTERVAL: Duration = Duration::from_secs(300);
@@ -64,7 +65,7 @@ struct UsersState {
     next_checks: BTreeMap<String, Instant>,
 }
 
-/// A snapshot of the cached state for one reconcile.
+/// The cached KafkaCluster, KafkaUsers and Secret metadata that one reconcile works from.
 struct Observed {
     cluster: Option<Owner>,
     users: Vec<Arc<KafkaUser>>,
@@ -94,7 +95,8 @@ pub fn start(
 struct UsersReconciler {
     clusters: Arc<Clusters>,
     context: Context,
-    /// A guard that makes the operator keep renewing the Lease that lets it manage this namespace.
+    /// While this guard exists, the operator keeps renewing the Lease with which it claims this namespace
+    /// against other operator installations.
     _claim: Arc<()>,
     /// The namespaces whose Secrets have been listed. The first reconcile waits for its namespace and sets
     /// this to None.

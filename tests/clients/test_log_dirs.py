@@ -116,7 +116,8 @@ def test_failed_disk_affects_only_its_partitions(three_disks, admin_of, name):
     disks[1].fail()
     lost = at[paths[1]]
     wait.until(lambda: {part for part, (code, _) in produce(b"after").items() if code} == lost, "two offline")
-    # While its log is being closed, a partition reports that this broker is not the leader.
+    # While its log is being closed, a partition returns a not-leader error. Wait until only storage errors
+    # remain.
     wait.until(lambda: {code for code, _ in produce(b"after").values()} == {0, STORAGE_ERROR}, "storage errors")
     found = describe(broker)
     assert found[paths[1]] == ("KafkaStorageException", set(), set())

@@ -176,8 +176,9 @@ impl Client {
         self.answer_request(frame, timer).await
     }
 
-    /// Handles a Produce request whose batches cannot be appended at once, because of a KafkaMirror or
-    /// because the schema registry cache needs a refresh. Meanwhile, sends the responses to earlier requests.
+    /// Completes a Produce request whose batches cannot be appended at once: they must wait for a KafkaMirror
+    /// or go to its source cluster, or the schema registry cache needs a refresh. Meanwhile, sends the
+    /// responses to earlier requests.
     async fn divert(&mut self, request: &mut api::Appended) -> io::Result<()> {
         let (broker, mut relay) = (self.broker.clone(), self.relay.take().unwrap_or_default());
         {

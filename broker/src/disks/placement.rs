@@ -119,9 +119,9 @@ fn finish_move(holding: &[&Arc<LogDir>], tp: &TopicPartition) -> Option<Arc<LogD
 /// Returns whether this broker is expected to have the partition's records, because it is in the ISR or ELR
 /// of a partition that is not new. If so, a missing log must not be replaced with an empty log.
 ///
-/// All directories of a broker share one log generation, so losing one directory does not invalidate the
-/// broker's ISR entry, and the empty log would count as in sync. After leaving the ISR and ELR, the broker
-/// re-creates the log as a follower.
+/// The empty log would count as in sync. An ISR entry is invalidated when the broker's log generation
+/// changes, but all directories share one generation, and losing one directory does not change it. Once the
+/// broker has left the ISR and ELR, it re-creates the log as a follower.
 fn is_expected_to_have_log(me: i32, state: &PartitionState) -> bool {
     state.partition_epoch > 0 && (state.in_isr(me).is_some() || state.in_elr(me).is_some())
 }

@@ -37,7 +37,7 @@ pub struct PartitionParams {
 pub struct FetchParams {
     /// Version of the request.
     pub version: i16,
-    /// The offset up to which the client may read.
+    /// How far the client may read: to the high watermark, the last stable offset or the log end.
     pub reach: Reach,
     /// Maximum number of bytes for all partitions together.
     pub max_bytes: usize,
@@ -121,8 +121,8 @@ impl Entry {
         }
     }
 
-    /// Authorizes the read, and caches the result until permissions change. An unknown topic ID passes here
-    /// and fails at the lookup.
+    /// Checks that the client may read the topic, and caches the result until permissions change. An unknown
+    /// topic ID passes this check, and fails later when the replica is looked up.
     fn check_rights(&mut self, view: &View, rights: &Permissions) -> Result<(), PartitionError> {
         if self.may_read.is_none()
             && let Some(topic) = self.topic_name(view)

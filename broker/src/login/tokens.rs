@@ -156,7 +156,8 @@ impl Tokens {
         if known.len() >= MAX_CACHED_TOKENS {
             let now = Instant::now();
             known.retain(|_, known| now < known.until);
-            // Nothing has expired. Clear the cache to bound its size; valid tokens are reviewed again.
+            // If no entry has expired, clear the cache to bound its size. Tokens that are still in use are
+            // then validated again.
             if known.len() >= MAX_CACHED_TOKENS {
                 known.clear();
             }

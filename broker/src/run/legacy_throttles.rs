@@ -53,8 +53,9 @@ impl LegacyThrottles {
         self.values.clone()
     }
 
-    /// Copies the throttle rates from the file to this broker's dynamic configuration, except rates that are
-    /// already set there. Never completes if there is nothing to migrate.
+    /// Copies the throttle rates from an earlier release's file to this broker's dynamic configuration. Rates
+    /// that the configuration already has are kept. The future never completes if there is no file to
+    /// migrate.
     pub async fn hand_over(&mut self, node: &Node) {
         let Some(path) = &self.path else { return std::future::pending().await };
         loop {

@@ -103,7 +103,8 @@ impl Scene {
         assert_eq!((served.name.as_str(), served.partitions, &served.logs), ("served", 1, &[0].into()));
         assert_eq!((answer.broker, served.in_sync.keys().copied().collect()), (1, vec![1]));
         assert!(topics[&later].logs.is_empty() && topics[&later].in_sync.contains_key(&0), "{topics:?}");
-        // A topic that gets its old ID back is served from the existing log.
+        // If the KafkaTopic is re-created with the topic's old ID, the broker serves the log that is on its
+        // disk.
         let lease = wait_for("it registers in the new cluster", async || {
             self.api::<Lease>().get_opt("demo-1").await.unwrap().ok_or("no Lease")
         })
@@ -176,7 +177,8 @@ impl Scene {
         self.registered_in("demo-1", epoch).await.annotations()[names::LOG_GENERATION].clone()
     }
 
-    /// Blocks the rewrite of `last-known-state`. The broker must not act on state that it could not persist.
+    /// Checks that the broker does not act on a partition state that it could not save to its
+    /// `last-known-state` file. A directory in place of the temporary file makes saving fail.
     async fn unpersisted_state_is_not_acted_on(&self, process: &mut Process, generation: &str, id: Uuid) {
         let in_the_way = process.data.path().join("last-known-state.new");
         wait_for("the broker's temporary file is gone", async || std::fs::create_dir(&in_the_way)).await;

@@ -183,7 +183,8 @@ fn streams_internal_topics_are_created_with_the_members_acls() {
     let broker = Guarded::start();
     let mut admin = broker.connect(ADMIN_HOST);
     let ((seen, _), host) = (topic(&mut admin, "seen"), RESTRICTED_HOST.to_string());
-    // The group and its changelog are named after the topic.
+    // The Streams group has the same name as the topic (`seen`), and its changelog topic starts with that
+    // name.
     let changelog = format!("{seen}-changelog");
     assert_eq!(commit(&mut admin, &seen, &seen), 0);
     broker.allow(&[acl(TOPIC, &seen, PREFIXED, DESCRIBE, &host), acl(GROUP, &seen, LITERAL, READ, &host)]);

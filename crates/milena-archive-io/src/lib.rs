@@ -82,21 +82,24 @@ pub struct Services {
 pub struct Storage {
     /// The bucket. Writes succeed only while this cluster owns the prefix.
     pub bucket: Bucket,
-    /// The same bucket without the ownership check on writes. Used to read and write the claim
-    /// (`cluster.json`).
+    /// The same bucket without the ownership check on writes. Used to read and write `cluster.json`, the
+    /// object with which a cluster claims its bucket prefix.
     ungated: Bucket,
     gate: Gate,
-    /// This process's ownership of the prefix. The brokers of a standalone process share it.
+    /// Tracks whether this process owns the cluster's bucket prefix. The brokers of a standalone process
+    /// share it.
     ownership: Arc<Ownership>,
     /// Whether the bucket has been reached, and found to be this cluster's.
     was_open: AtomicBool,
-    /// Whether this process has done its startup wait, which lets the original cluster replace the ownership
-    /// token if this cluster is a restored backup.
+    /// Whether this process is past the startup wait before it takes the bucket prefix. If this cluster was
+    /// restored from a backup, the wait gives the original cluster time to replace the ownership token, which
+    /// fences this cluster.
     has_yielded: AtomicBool,
     args: ObjectStorageArgs,
     /// The Kubernetes identity with which the cluster claims its prefix. `None` in standalone mode.
     claimant: Option<Arc<Claimant>>,
-    /// This cluster's claim to its prefix (`cluster.json`), once it is known.
+    /// The content of `cluster.json`, with which this cluster claims its bucket prefix. `None` until it is
+    /// known.
     claimed: watch::Sender<Option<Arc<Claimed>>>,
     /// The error that keeps this cluster from claiming its bucket prefix or from completing its restore.
     obstacle: Mutex<Option<String>>,
@@ -117,7 +120,8 @@ pub struct Storage {
     archive: OnceLock<Arc<Archive>>,
 }
 
-/// The cluster's claim to its prefix, and the bucket that the cluster was restored or copied from.
+/// The content of `cluster.json`, with which the cluster claims its bucket prefix, and the bucket that the
+/// cluster was restored or copied from.
 struct Claimed {
     claim: Claim,
     origin: Option<Bucket>,
@@ -206,8 +210,8 @@ impl Storage {
         self.gate
             .set(Err(BucketError::Denied("this disposable cluster (--copy-of) is being deleted".to_owned())));
         let url = self.bucket.location();
-        // Take the custom resource UIDs from Kubernetes, because the `cluster.json` that is cached on disk
-        // may come from a restored volume and list the original cluster's UIDs.
+        // Identify this cluster by the UIDs that its custom resources have in Kubernetes. The `cluster.json`
+        // that is cached on disk may come from a restored volume, and then lists the original cluster's UIDs.
         let uids = self.claimant.as_ref().map(|claimant| claimant.known_uids()).unwrap_or_default();
         let deletion = async {
             // Go on with the deletion if the ownership token is missing from the bucket, because another
@@ -234,7 +238,7 @@ impl Storage {
         }
     }
 
-    /// Returns the condition ObjectStorage if it is false for this broker.
+    /// Returns this broker's `ObjectStorage` condition if it reports a problem (status `False`).
     pub fn condition(&self) -> Option<BrokerCondition> {
         self.outlook.lock().condition.clone()
     }
@@ -249,8 +253,8 @@ impl Storage {
 
 /// Attaches the configured bucket, if any, to a broker. Call this before its logs are opened.
 ///
-/// Only a cluster that still has to be restored waits for the bucket. In Kubernetes, where `claimant` is set,
-/// it retries indefinitely.
+/// Waits for the bucket only if the cluster still has to be restored from a restore point. In Kubernetes,
+/// where `claimant` is set, that wait retries indefinitely. In standalone mode, it fails on the first error.
 ///
 /// # Errors
 /// A message that describes the misconfiguration.

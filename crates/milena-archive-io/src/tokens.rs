@@ -23,11 +23,12 @@ use super::Claimant;
 const FILE: &str = "object-storage-owner";
 /// Maximum size of the ownership token file, in bytes.
 const MAX_FILE: u64 = 64 << 10;
-/// Interval at which a running cluster replaces the token that proves its ownership of the prefix.
+/// Interval at which a running cluster replaces the token that proves its ownership of its bucket prefix.
 pub(super) const RENEW_INTERVAL: Duration = Duration::from_secs(10);
 /// Time that a broker waits before it takes the bucket prefix, if its data directory was copied from a
 /// running broker. If the original broker still runs, it replaces the ownership token during the wait, which
-/// fences the copy. The wait only favors the original: without it, one of the two would still be fenced.
+/// fences the copy. Safety does not depend on the wait, because one of the two brokers is always fenced. The
+/// wait only lets the original win.
 pub(super) const COPY_DELAY: Duration = Duration::from_secs(15);
 
 fn read_file(dir: &Path) -> Option<TokenFile> {
@@ -40,7 +41,8 @@ fn read_copied_file(dir: &Path) -> Option<TokenFile> {
     read_file(dir).filter(|file| file.directory.identity != identity)
 }
 
-/// Returns whether the data directories come from a broker that owned a bucket prefix and stopped cleanly.
+/// Returns whether the broker that last used these data directories owned a bucket prefix and shut down
+/// cleanly.
 pub(super) fn was_stopped_owner(dirs: &LogDirs) -> bool {
     dirs.in_service().all(|dir| dir.open_mode() == OpenMode::Clean) && has_tokens(dirs)
 }
@@ -50,8 +52,8 @@ pub(super) fn has_tokens(dirs: &LogDirs) -> bool {
     dirs.in_service().any(|dir| dir.path().join(FILE).exists())
 }
 
-/// Returns whether any data directory was copied from a directory that has used a bucket, and has not used
-/// the bucket itself since.
+/// Returns whether any data directory has a bucket ownership token file that was written in another
+/// directory. Such a directory is a copy of a bucket owner's, and has not used the bucket itself yet.
 pub fn is_copy_of_bucket_owner(dirs: &LogDirs) -> bool {
     dirs.in_service().any(|dir| read_copied_file(dir.path()).is_some())
 }
@@ -82,8 +84,9 @@ impl ClusterTokens {
         }
     }
 
-    /// Returns the path of the original data directory from which this broker's directory was copied, if the
-    /// original still exists and could take the bucket prefix with the ownership token `token`.
+    /// Returns the path of the data directory that this broker's directory was copied from. Returns `None`
+    /// unless that original still exists and also has the ownership token `token`, with which it could take
+    /// the bucket prefix.
     fn find_original(&self, token: Token) -> Option<String> {
         let is_original = |path: &String| {
             let path = Path::new(path);

@@ -44,8 +44,8 @@ pub struct ImageBuilder {
     /// This broker's internal port and public key.
     endpoint: Endpoint,
     assembler: Assembler,
-    /// Whether the operator detects dead brokers. Renewals are then not watched, and a broker is alive unless
-    /// it is in `gone`.
+    /// Whether the operator detects dead brokers. If so, this broker does not watch the other brokers' Lease
+    /// renewals, and considers a broker alive unless it is in `gone`.
     operator_detects_failures: bool,
     /// Brokers whose Lease is released or marked as dead.
     gone: BTreeSet<i32>,
@@ -204,8 +204,8 @@ impl ImageBuilder {
                 self.assembler.change_users(|users| users.set_credentials(credentials(&secret)));
                 mirror_plans::read(&secret).into_iter().for_each(|plans| self.assembler.set_mirrors(plans));
             }
-            // The deleted Secret also held the brokers' instructions for KafkaMirrors. Keep following them
-            // until the operator re-creates the Secret.
+            // The credentials Secret also holds the brokers' instructions for KafkaMirrors. Clear only the
+            // credentials, and keep following those instructions until the operator re-creates the Secret.
             Change::Credentials(ObjectChange::Gone(_)) => {
                 self.assembler.change_users(|users| users.set_credentials(std::iter::empty()));
             }
@@ -233,8 +233,8 @@ impl ImageBuilder {
         self.update_brokers();
     }
 
-    /// Derives liveness from Lease renewals. If this broker's own renewals are late, the API server is at
-    /// fault, so no further broker is declared dead.
+    /// Decides which brokers are alive from their Lease renewals. If this broker's own renewals are late too,
+    /// the API server is at fault, so an expired Lease does not make a broker count as dead.
     fn update_liveness_from_renewals(&mut self, now: Instant) {
         let is_held_up = self.leases.is_held_up(self.place.broker, now);
         match self.leases.judge(now) {
@@ -271,8 +271,8 @@ impl ImageBuilder {
 
     fn apply_cluster(&mut self, cluster: &KafkaCluster, now: Instant) {
         if std::mem::replace(&mut self.operator_detects_failures, operator_detects_failures(cluster)) {
-            // Lease renewals were not watched while the operator detected failures, so the observed renewal
-            // times are stale.
+            // The operator has been detecting dead brokers until now, so this broker has not watched Lease
+            // renewals. Treat that like a broken watch, because the last seen renewal times are stale.
             self.leases.watch_broken(now);
         }
         let takes_over = cluster.annotations().get(names::TAKES_OVER).map(|uid| uid.trim().to_owned());
@@ -293,17 +293,17 @@ impl ImageBuilder {
 
     fn apply_topic(&mut self, topic: &KafkaTopic) {
         if topic.cluster_name() != self.place.cluster {
-            // The KafkaTopic belongs to another cluster. Remove it from the index, because a KafkaTopic can
-            // change clusters until it has partitions.
+            // The KafkaTopic belongs to another cluster. It may still be in this cluster's index, because a
+            // KafkaTopic's cluster can be changed until the topic has partitions.
             let former = self.topics.write().remove(&topic.name_any());
             return self.forget_topic(former);
         }
         let difference = self.topics.write().apply(topic);
         self.forget_topic(difference.former);
         if difference.changed {
-            // Hide a topic from clients until all its partitions have a state. The exception is a
-            // non-internal topic from the watch's initial list: it already existed, so it is served even if
-            // its last partitions have no state.
+            // Hide a new topic from clients until all its partitions have a state. A topic from the watch's
+            // initial list is not new, so it is served even if its last partitions have no state. Internal
+            // topics must always be complete.
             let must_be_whole = self.listed.topics || names::is_internal(topic.topic_name());
             let min_partitions = if must_be_whole { expected_partitions(topic) } else { 0 };
             self.assembler.apply_topic_expecting(topic, min_partitions);
@@ -345,8 +345,8 @@ impl ImageBuilder {
         let stamp = spec.renew_time.map(|time| time.0.to_string()).unwrap_or_default();
         let seconds = spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
         let duration = seconds.map_or(record::DURATION, Duration::from_secs);
-        // The first time a Lease is seen, it may come from a list, which does not prove that it is still
-        // being renewed.
+        // Pass `live = false`, because a Lease that is seen for the first time may come from a list request,
+        // which does not prove that the Lease is still being renewed.
         self.leases.observe(id, &LeaseSnapshot { epoch, stamp: &stamp, duration }, false, now);
         let gone = record::is_holder_gone(lease);
         if gone {

@@ -137,7 +137,8 @@ impl Registration {
         self.state.clone()
     }
 
-    /// Returns a handle for reporting stale partition states.
+    /// Returns a handle for reporting, through the Lease, the partitions whose state in the API server is
+    /// older than this broker's cached state.
     pub fn reporter(&self) -> Reporter {
         Reporter(self.report.clone())
     }
@@ -192,7 +193,7 @@ impl Registration {
     pub async fn release(&self) {
         self.report.send_modify(|report| report.phase = Phase::Stopped);
         let mut state = self.state.clone();
-        // The sender is dropped when the thread exits.
+        // Wait until the Lease thread exits, which closes this channel.
         while state.changed().await.is_ok() {}
     }
 }
@@ -388,8 +389,9 @@ impl LeaseRenewer {
         self.replace(lease, epoch, report).await
     }
 
-    /// Records the broker epoch in the log directories. This precedes the Lease write, because a Lease with a
-    /// later epoch than the directories would make the data look restored from a snapshot.
+    /// Records the broker epoch in the log directories. Call this before writing the epoch to the Lease: if
+    /// the Lease had a later epoch than the directories, the next start would assume that they were restored
+    /// from a snapshot.
     fn note_epoch(&self, epoch: i32) {
         for dir in self.dirs.iter().filter(|dir| dir.failure().is_none()) {
             if let Err(error) = dir.note_broker_epoch(epoch) {
@@ -482,9 +484,9 @@ impl LeaseRenewer {
             Ok(Err(error)) => {
                 warn!(%error, "failed to release the Lease; leaving it to expire");
                 if !matches!(api_error::Failure::from(error), api_error::Failure::Unknown(_)) {
-                    // Releasing the Lease certainly failed, so this process still holds it. The next start
-                    // then needs the witness files to verify the data, so write the log end offsets to them
-                    // again.
+                    // The API server did not apply the write, so this process still holds the Lease. Without
+                    // a released Lease, the next start needs the witness files (copies of the log end
+                    // offsets, kept outside the volume) to verify the data, so write them again.
                     self.dirs.iter().for_each(|dir| dir.start_witness(false));
                 }
             }
@@ -509,7 +511,8 @@ impl LeaseRenewer {
     }
 }
 
-/// Runs a read with a fixed timeout, because admission webhooks do not delay reads.
+/// Runs an API server read with a fixed timeout. Only writes need a timeout that adapts, because slow
+/// admission webhooks do not delay reads.
 async fn read<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, Failure> {
     Ok(timeout(ATTEMPT_TIMEOUT, request).await.map_err(|_| Failure::Timeout)??)
 }

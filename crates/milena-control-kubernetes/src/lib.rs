@@ -188,9 +188,9 @@ impl Kubernetes {
             ..api_server
         };
         let client = milena_kubeclient::client(&api_server, AGENT)?;
-        // A second client makes the writes that must succeed however slow admission webhooks are. It has no
-        // idle timeout, because that would count from the connection's previous response and could cut a slow
-        // write short. Each write has its own timeout instead.
+        // Use a second client for the writes that must succeed even if admission webhooks are very slow. This
+        // client has no idle timeout, because idle time counts from the connection's previous response, so
+        // the timeout could abort a slow write. Each write has its own timeout instead.
         let api_server = Access { answer: Some(LONGEST_WRITE), silence: None, ..api_server };
         let patient = milena_kubeclient::client(&api_server, AGENT)?;
         let (memory, found) = (
@@ -300,7 +300,8 @@ impl Kubernetes {
         self.registration.state()
     }
 
-    /// Subscribes to the UIDs of the objects that make up the cluster.
+    /// Subscribes to the object UIDs and bucket ownership tokens that distinguish this cluster from a copy
+    /// restored from its backup.
     pub fn lineage(&self) -> watch::Receiver<Lineage> {
         self.lineage.clone()
     }

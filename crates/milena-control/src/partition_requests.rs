@@ -1,4 +1,5 @@
-//! Translates clients' partition requests into the KafkaTopic annotations that the operator acts on.
+//! Translates clients' requests to change a topic's partitions, such as adding or reassigning them, into the
+//! KafkaTopic annotations that the operator acts on.
 
 use std::collections::BTreeMap;
 

@@ -54,7 +54,8 @@ pub struct Controller {
     pub(crate) min_in_sync: MinInSync,
     pub(crate) chunks: Chunks,
     pub(crate) brokers: Brokers,
-    /// Brokers that have just confirmed that they are running, with their log generations.
+    /// Brokers that have just confirmed that they are running, each with its log generation, which shows
+    /// whether it may have lost records. Cleared after the next elections.
     pub(crate) confirmed: BTreeMap<i32, Generation>,
     pub(crate) dirty: BTreeSet<String>,
     pub(crate) dirty_chunks: BTreeSet<u32>,
@@ -85,7 +86,8 @@ pub struct Controller {
     pub(crate) obstacles: DrainBlockers,
     /// The state of load-based balancing.
     pub(crate) load_balancer: LoadBalancer,
-    /// Brokers that have received their share of partitions, as of the last call to [`Controller::plan`].
+    /// Brokers that are no longer new, because their share of the partitions has been moved onto them, as of
+    /// the last call to [`Controller::plan`].
     pub(crate) settled: BTreeSet<i32>,
     /// Number of reassignments completed since the last time that none was running or pending.
     pub(crate) moved: usize,
@@ -179,8 +181,8 @@ impl Controller {
                     .map(|cluster| (cluster.config.clone(), cluster.usual.clone(), cluster.restored.clone()))
             };
             if counts(&self.cluster) != counts(&cluster) {
-                // Check all partitions for elections again, because elections depend on the cluster config
-                // and on whether an etcd restore is declared.
+                // The cluster config or the declaration of an etcd restore has changed. Elections depend on
+                // both, so check again whether any partition needs one.
                 self.dirty_chunks.extend(self.chunks.objects().keys());
             }
         }
@@ -196,8 +198,8 @@ impl Controller {
         }
     }
 
-    /// Sets the brokers that have received their share of partitions. Only standalone mode needs this; the
-    /// operator keeps them in the KafkaCluster's status.
+    /// Sets the brokers that are no longer new, because their share of the partitions has been moved onto
+    /// them. Only standalone mode needs this; the operator keeps the list in the KafkaCluster's status.
     pub fn settle(&mut self, settled: BTreeSet<i32>) {
         if let Some(cluster) = &mut self.cluster {
             cluster.settled = Some(settled);
@@ -210,8 +212,8 @@ impl Controller {
         self.moved = moved;
         self.chunks.take_completed_moves();
         self.load_balancer = LoadBalancer::default();
-        // Discard the brokers' lists of topics on disk, because the previous operator may have adopted and
-        // then deleted some of those topics.
+        // Forget which unserved topics the brokers have reported on their disks. The reports may be outdated,
+        // because the previous operator may have adopted and then deleted some of those topics.
         self.disks = DiskTopics::default();
     }
 
@@ -240,7 +242,8 @@ impl Controller {
         self.dirty.extend(self.waiting.iter().cloned());
     }
 
-    /// Applies a KafkaTopic from the response to a write, unless it has since been deleted or re-created.
+    /// Applies the KafkaTopic that the API server returned for a write. Does nothing if the KafkaTopic has
+    /// since been deleted or re-created.
     pub fn take_topic_answer(&mut self, object: Arc<KafkaTopic>) {
         let known = object.metadata.name.as_ref().and_then(|name| self.topics.get(name));
         if known.is_some_and(|known| known.object.metadata.uid == object.metadata.uid) {
@@ -298,8 +301,8 @@ impl Controller {
         let Some(entry) = self.forget(name) else { return };
         self.dirty.remove(name);
         self.waiting.remove(name);
-        // Reconcile the other KafkaTopics that ask for the same topic name or id, because one of them may get
-        // it now.
+        // Reconcile the other KafkaTopics that ask for the same topic name or id. The removed KafkaTopic no
+        // longer conflicts with them, so one of them may now get the name or id.
         let heirs = self.claims.get(entry.object.topic_name()).cloned().unwrap_or_default();
         self.dirty.extend(heirs);
         let Some(id) = entry.object.topic_id() else { return };
@@ -346,8 +349,9 @@ impl Controller {
         }
     }
 
-    /// Handles the topic that a KafkaTopic leaves behind when its topic id changes. That topic is
-    /// soft-deleted if possible. Otherwise its data is kept and reported as having no KafkaTopic.
+    /// Handles a change of a KafkaTopic's topic id, which leaves the topic with the old id without a
+    /// KafkaTopic. The old topic is soft-deleted if possible. Otherwise its data is kept and it is reported
+    /// as having no KafkaTopic.
     fn leave(&mut self, former: &Arc<KafkaTopic>) {
         let Some(id) = former.topic_id() else { return };
         let has_data = self.chunks.chunks_of(id).next().is_some();
@@ -384,8 +388,8 @@ impl Controller {
         }
     }
 
-    /// Reports that the annotation of a handled one-time request could not be removed from a KafkaTopic, so
-    /// that the topic is reconciled again.
+    /// Schedules a KafkaTopic to be reconciled again after a failed attempt to remove an annotation from it.
+    /// The annotation held a request, such as for a leader election, that has been carried out.
     pub fn answer_failed(&mut self, name: &str) {
         self.dirty.insert(name.to_owned());
     }
@@ -475,9 +479,9 @@ impl Controller {
             self.pending_deletions.remove(&id);
             self.deleted_objects.remove(&id);
         } else if self.ids.contains_key(&id) {
-            // A KafkaTopic has this topic id. If an earlier KafkaTopic with the id was deleted and the
-            // deletion is not recorded yet, let it proceed. Otherwise the topic was restored, so forget any
-            // earlier deletion.
+            // A KafkaTopic has this topic id. If the deletion of an earlier KafkaTopic with the same id is
+            // still pending, that deletion goes ahead. Otherwise the current KafkaTopic has restored the
+            // topic, so forget any earlier deletion.
             self.orphans.remove(&id);
             if !self.pending_deletions.contains(&id) {
                 self.forget_deletion(id);

@@ -38,7 +38,8 @@ pub struct Election<'a> {
     pub state: &'a PartitionState,
     /// All brokers.
     pub brokers: &'a Brokers,
-    /// The broker epoch in which the leader was elected, if known.
+    /// The broker epoch that the leader's broker had when it was elected, if known. A different current epoch
+    /// means that the leader has restarted since.
     pub elected_in: Option<i64>,
 }
 
@@ -63,8 +64,8 @@ impl Election<'_> {
         {
             return self.elect(other, ElectionReason::Elected);
         }
-        // A leader that is being removed hands over once all target replicas are in sync. The new leader
-        // completes the reassignment.
+        // If a reassignment removes the leader's replica, move the leadership once all target replicas are in
+        // sync. The new leader completes the reassignment.
         if self.state.removing.contains(&leader) && self.state.is_target_in_sync() {
             let stays = |member: &&Member| !self.state.removing.contains(&member.broker);
             let staying: Vec<Member> = self.state.isr.iter().filter(stays).copied().collect();
@@ -103,8 +104,8 @@ impl Election<'_> {
         Some((state.offline().ok()?, ElectionReason::Offline))
     }
 
-    /// Runs a requested election (KIP-460), for use when [`Self::decide`] changes nothing. Returns `None` if
-    /// the election is not needed or not possible.
+    /// Runs an election that an administrator requested (KIP-460). Call this only if [`Self::decide`] returns
+    /// `None`. Returns `None` if the election is not needed or not possible.
     #[must_use]
     pub fn hold(&self, kind: ElectionType) -> Option<(PartitionState, ElectionReason)> {
         match kind {
@@ -124,8 +125,8 @@ impl Election<'_> {
         self.elect(*first, ElectionReason::Preferred)
     }
 
-    /// Runs an unclean election for an offline partition with `unclean.leader.election.enable`. Returns
-    /// `None` while an eligible replica may still turn out to be alive.
+    /// Runs an unclean election for an offline partition whose topic sets `unclean.leader.election.enable`.
+    /// Returns `None` while it is unknown whether one of the ISR or ELR members is alive.
     #[must_use]
     pub fn last_resort(&self) -> Option<(PartitionState, ElectionReason)> {
         let members = || self.state.isr.iter().chain(&self.state.elr);

@@ -25,9 +25,9 @@ pub(crate) struct Report {
 }
 
 impl Controller {
-    /// Returns the partitions of one KafkaPartitions object for which a broker has confirmed a newer state,
-    /// each with that broker. Returns `None` while a response is outstanding; no election may happen in the
-    /// object until then.
+    /// Returns the partitions of one KafkaPartitions object whose stored state is outdated, each with a
+    /// broker that has confirmed knowing a newer state. Returns `None` while a broker's response is
+    /// outstanding. No partition of the object may have an election until then.
     pub(crate) fn find_stale_states(
         &mut self,
         chunk: u32,

@@ -20,7 +20,7 @@ pub struct Listener<'a> {
     pub field: Field<'a>,
     pub name: String,
     pub port: u16,
-    /// The Milena listener `type`, or `None` for `internal`.
+    /// The `type` of the converted listener in `spec.listeners`, or `None` for the type `internal`.
     pub outside: Option<&'static str>,
     pub tls: bool,
     /// The Milena `authentication` value, or null for no authentication.

@@ -1,6 +1,7 @@
-//! Mirrors groups and transactions. While the source serves, this broker's coordinators proxy requests to the
-//! source's coordinators, and write each result to their own logs before they respond to the client. A
-//! cutover then needs little more than the latest offsets.
+//! Mirrors groups and transactions. While a mirror's source cluster serves the topics, this broker's
+//! coordinators proxy requests to the source's coordinators, and write each result to their own logs before
+//! they respond to the client. They thus already have most of the state, and a cutover has little more to
+//! copy than the latest offsets.
 //!
 //! | module | subject |
 //! |---|---|
@@ -64,7 +65,8 @@ pub struct CoordinatorProxy {
     /// The connections to each source's coordinators, by mirror name. The references are weak because each
     /// mirror's task owns its connections.
     links: Mutex<BTreeMap<String, Weak<CoordinatorLink>>>,
-    /// The cached result of `followed_by_mirror`, with the metadata image that it was computed from.
+    /// Caches which mirrors still have partitions that follow their source, together with the metadata image
+    /// that this was computed from.
     followed: Mutex<(Weak<ClusterImage>, FollowingByMirror)>,
 }
 
@@ -185,9 +187,9 @@ impl CoordinatorProxy {
         if let Some(plan) = plan_of(image, kind, key) {
             return Some((self.stage(image, plan), self.link(&plan.name)));
         }
-        // A broker that started while the control plane was unreachable may know which partitions are
-        // mirrored, but not which groups and transactional ids are. Requests must then wait, because they may
-        // belong to the source.
+        // A broker that started from its cached metadata, while the control plane was unreachable, may know
+        // which partitions are mirrored but not which groups and transactional ids are. Requests must then
+        // wait, because the mirror's source cluster may be coordinating their group or transaction.
         let lacks_plans = image.from_memory && image.mirrors.is_empty();
         let is_unsure =
             lacks_plans && self.with_partition_states(image, |all| all.values().any(|follows| *follows));
@@ -202,8 +204,8 @@ impl CoordinatorProxy {
         Stage::of(plan.phase, self.with_partition_states(image, |all| all.get(&*plan.name) == Some(&false)))
     }
 
-    /// Calls `look` with the cached map of which mirrors have partitions that follow their source. The topics
-    /// are scanned once per metadata image.
+    /// Calls `look` with a map that says, for each mirror, whether any of its partitions still follows the
+    /// source. Building the map scans all topics, so it is cached until the metadata image changes.
     fn with_partition_states(
         &self,
         image: &Arc<ClusterImage>,

@@ -23,7 +23,7 @@ use link::WriteBackLink;
 use writer::Writer;
 
 const PART: &str = "write-back";
-/// Interval between reports, and between checks of which partitions this broker leads.
+/// Interval between write-back progress reports, and between checks of which partitions this broker leads.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 /// Interval between write-back reports and leadership checks while a failback blocks writes.
 const REPORT_INTERVAL_RETURNING: Duration = Duration::from_millis(10);

@@ -55,7 +55,7 @@ pub struct Metrics {
     pub set_aside_bytes: Gauge,
     /// Log directories that are out of service.
     pub offline_log_directories: Gauge,
-    /// Log directories with only the reserved space left.
+    /// Log directories that reject writes, because at most `log.dir.reserved.bytes` are free.
     pub full_log_directories: Gauge,
     /// 1 if the broker's log directories were, or may have been, restored from a snapshot before this start.
     pub restored_from_snapshot: Gauge,
@@ -80,8 +80,8 @@ pub struct Metrics {
     pub replication_lag: Gauge,
     /// ISR shrinks.
     pub isr_shrinks: Counter,
-    /// ISR expansions. A change that only updates a member's entry, after the member may have lost records,
-    /// also counts.
+    /// ISR expansions. Also counts when an existing member's ISR entry is renewed after that broker may have
+    /// lost records.
     pub isr_expands: Counter,
     /// Cached fetch sessions.
     pub fetch_sessions: Gauge,
@@ -101,7 +101,7 @@ pub struct Metrics {
     pub failed_handshakes: Counter,
     /// Seconds that clients had to wait because of their quotas.
     pub throttled_seconds: Counter<f64, AtomicU64>,
-    /// Listeners whose desired config could not be applied.
+    /// Listeners whose new config in the KafkaCluster was rejected, so that the previous config stays in use.
     pub refused_listeners: Gauge,
     /// Successful authentications.
     pub successful_logins: Counter,

@@ -59,8 +59,8 @@ impl Partition {
         }
         let reader = self.reader();
         let mut replica = self.replica.lock();
-        // Update the leader state machine's log end offset first. The follower may already have fetched
-        // records of a concurrent append that has not updated it yet.
+        // Before handling the fetch, tell the replication state machine the current log end offset. A
+        // concurrent append may not have done so yet, although the follower has already fetched its records.
         let moved = self.report_end_offsets(&mut replica, &reader);
         let served = replica.fetch(fetch, &DiskLogView(&reader), clock::steady_ms());
         self.publish(&replica, moved || served.moved);
@@ -147,8 +147,8 @@ impl Partition {
         }
         self.flush_waiters.add(waiter);
         self.with_log(|log| {
-            // Records from before a restart may be unflushed. No append has requested a flush for them, so
-            // request it here.
+            // Appends normally request the flush. Request it here too, because records from before a restart
+            // may be unflushed, and no append has requested a flush for them.
             log.request_flush();
             is_behind(log)
         })
@@ -238,7 +238,8 @@ impl Partition {
         }
     }
 
-    /// Returns the ISR change that is due, if any (safety rules 1, 5 and 7).
+    /// Returns the ISR shrink or expansion that this leader should propose now, if any (safety rules 1, 5 and
+    /// 7). `belief` returns the presumed health of a broker.
     pub fn propose(&self, max_lag_ms: i64, belief: impl Fn(i32) -> PeerHealth) -> Option<Change> {
         self.isr_queued.store(false, Ordering::Release);
         let change = self.replica.lock().leader_mut()?.propose(clock::steady_ms(), max_lag_ms, belief)?;
@@ -291,7 +292,7 @@ impl Partition {
             behind.map(|id| leader.follower_end(*id)).collect()
         };
         let reader = self.reader();
-        // A replica that has not fetched yet lacks everything.
+        // Count the whole log for a new replica that has not fetched yet.
         ends.into_iter().map(|end| reader.bytes_from(end.unwrap_or(0))).sum()
     }
 
@@ -310,8 +311,9 @@ fn copy_from_leader(
 ) -> Result<(), StorageError> {
     if !records.is_empty() {
         match log.append_as_follower(records, now_ms) {
-            // The first batch begins below this empty log's end, because the leader's log start offset is in
-            // the middle of that batch. Restart the log at the batch's base offset.
+            // This follower's log is empty and starts at the leader's log start offset, but that offset is in
+            // the middle of the first batch. Restart the log at the batch's base offset, so that the whole
+            // batch fits.
             Err(StorageError::UnexpectedOffset { expected, got })
                 if got < expected && log.log_start_offset() == log.log_end_offset() =>
             {

@@ -23,7 +23,8 @@ use tokio::{
     task::block_in_place,
 };
 
-/// Interval between watchdog checks while threads are busy. Work that spans two checks counts as slow.
+/// Interval between watchdog checks while threads are busy. A waiting thread counts as blocked if two
+/// consecutive checks find it in the same call of [`watched`].
 const INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between watchdog checks while threads are idle.
 const IDLE_INTERVAL: Duration = Duration::from_millis(100);
@@ -41,12 +42,12 @@ thread_local! {
     };
 }
 
-/// A thread's progress counter. It is incremented before and after watched work, so it is odd during the
-/// work.
+/// A thread's progress through calls of [`watched`]. The counter `now` is incremented before and after each
+/// call's work, so it is odd while the work runs.
 struct Progress {
     thread: Thread,
     now: AtomicU64,
-    /// The value of `now` at the watchdog's last check.
+    /// The value of the counter `now` when the watchdog last checked this thread.
     seen: AtomicU64,
 }
 

@@ -173,8 +173,9 @@ impl Schema {
         }
     }
 
-    /// Applies the checks that a new schema has to pass: [`Self::check_defaults`], and the patterns and keyword types of a
-    /// JSON Schema. [`Self::parse`] skips them so that stored schemas stay readable.
+    /// Runs the checks that a schema must pass before it is registered: [`Self::check_defaults`] for Avro,
+    /// and valid patterns and keyword types for JSON Schema. [`Self::parse`] skips these checks, so that
+    /// schemas that are already stored stay readable.
     pub fn check_new(&self) -> Result<(), Error> {
         match &self.parsed {
             Parsed::Json(schema) => schema.check_keywords(),
@@ -183,8 +184,8 @@ impl Schema {
     }
 
     /// Returns whether user input such as `hello` or `42` should be encoded as a string although it has no
-    /// JSON quotes. That requires a schema that describes strings. If `text` is valid JSON, the schema must
-    /// also not describe its JSON type.
+    /// JSON quotes. The schema must allow strings. If `text` is itself valid JSON, the schema must also not
+    /// allow that JSON type: `42` is taken as a string only if the schema does not allow numbers.
     pub fn accepts_unquoted(&self, text: &str) -> bool {
         let types = match &self.parsed {
             Parsed::Avro(schema) => schema.root_types(),

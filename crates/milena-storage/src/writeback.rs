@@ -49,7 +49,8 @@ const DEFAULT_IN_FLIGHT: u64 = 1 << 20;
 pub(crate) struct WriteBack {
     queue: Mutex<Queue>,
     wake: Condvar,
-    /// Limit on bytes in flight. 0 leaves write-back to the kernel.
+    /// Maximum number of bytes whose write-back to disk has started but not finished. 0 leaves all write-back
+    /// to the kernel.
     in_flight: AtomicU64,
 }
 
@@ -226,7 +227,8 @@ impl InFlight {
         Ok(())
     }
 
-    /// Waits for the oldest requests until at most `limit` bytes are in flight.
+    /// Waits for started disk writes to finish, oldest first, until at most `limit` bytes are still being
+    /// written.
     fn wait_until_below(&mut self, limit: u64) {
         while self.bytes > limit {
             let Some(range) = self.started.pop_front() else { return };

@@ -88,14 +88,15 @@ pub struct Blocker {
     pub check: String,
     /// The problem and its remedy.
     pub message: String,
-    /// Id of a topic whose data failed the check. Such a blocker lasts until the topic is deleted.
+    /// Id of the topic whose data failed the check, if any. The check then blocks the cutover or failback
+    /// until that topic is deleted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topic_id: Option<Uuid>,
 }
 
 impl Blocker {
-    /// Creates a failed check without a `topic_id`. Such a check stops blocking the cutover or failback once
-    /// no broker reports it.
+    /// Creates a failed check that is not tied to a topic's data (`topic_id` is `None`). It blocks the
+    /// cutover or failback only for as long as a broker reports it.
     #[must_use]
     pub fn new(reason: &str, check: &str, message: String) -> Self {
         Self { reason: reason.to_owned(), check: check.to_owned(), message, topic_id: None }

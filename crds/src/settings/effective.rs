@@ -41,7 +41,8 @@ pub struct Layer<'a> {
 pub struct Effective<'a> {
     /// Key of the config that supplies the value: the requested config or one of its synonyms.
     pub name: &'static str,
-    /// The value, in the unit of the requested config.
+    /// The value. For a topic or group config, a synonym's value is converted to the unit of that config, for
+    /// example from hours to milliseconds.
     pub value: Cow<'a, str>,
     /// Where the value was set.
     pub source: Source,

@@ -26,8 +26,8 @@ pub async fn delete_backup_secrets(context: &Context, handle: &Handle) -> Result
     let api: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
     let found = match with_timeout(api.list_metadata(&selector(cluster))).await {
         Ok(found) => found.items,
-        // The operator keeps its access to Secrets as long as backup Secrets exist. If access is denied, no
-        // backup Secrets are left.
+        // The operator keeps its access to this namespace's Secrets for as long as backup Secrets exist.
+        // Being denied therefore means that none are left.
         Err(Error::Refused(_)) => Vec::new(),
         Err(error) => return Err(error),
     };
@@ -80,17 +80,18 @@ pub async fn delete_backup_secrets(context: &Context, handle: &Handle) -> Result
     Ok(())
 }
 
-/// Returns whether the KafkaCluster was deleted with `--cascade=orphan`. The check looks for the membership
-/// object, which lists the brokers' keys. The KafkaCluster is its only owner, so it survives only such a
-/// deletion. This also works if the operator was down during the deletion.
+/// Returns whether the KafkaCluster was deleted with `--cascade=orphan`. In that case the KafkaPartitions
+/// object `<cluster>-members`, which lists the brokers' keys, still exists without an owner. Any other
+/// deletion removes it, because the KafkaCluster is its only owner. This check also works if the operator was
+/// down during the deletion.
 async fn was_orphaned(context: &Context, handle: &Handle) -> Result<bool, Error> {
     let api: Api<KafkaPartitions> = Api::namespaced(context.client.clone(), &handle.name.0);
     let found = with_timeout(api.get_metadata_opt(&members::object_name(&handle.name.1))).await?;
     Ok(found.is_some_and(|found| found.owner_references().is_empty()))
 }
 
-/// Returns whether every StatefulSet deletes its PVCs with it. The StatefulSets decide this, not the last
-/// spec of the KafkaCluster.
+/// Returns whether deleting the StatefulSets also deletes all their PVCs. This reads the StatefulSets' own
+/// PVC retention policy, because Kubernetes follows that policy even if the KafkaCluster's last spec differs.
 fn are_volumes_deleted(handle: &Handle) -> bool {
     let state = handle.state();
     let mut sets = state.owned.iter().filter(|((plural, _), _)| plural == "statefulsets").peekable();

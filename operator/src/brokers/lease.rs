@@ -46,7 +46,8 @@ pub struct PublishedState {
     /// The zone of the broker's node, as the operator wrote it to the Lease.
     pub zone: Option<String>,
     pub pod_ip: Option<String>,
-    /// Internal port and public key. None for brokers of the first release.
+    /// The broker's internal port and public key. None if the broker runs Milena's first release, which has
+    /// neither.
     pub internal: Option<Endpoint>,
     /// Whether the broker forwards the operator's requests to its schema registry.
     pub serves_schemas: bool,
@@ -69,8 +70,8 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
     let id = names::broker_of_lease(cluster, lease.metadata.name.as_deref()?)?;
     let spec = lease.spec.as_ref()?;
     let note = |name: &str| lease.annotations().get(name).filter(|text| !text.is_empty());
-    // A Lease restored from another namespace describes a broker in that namespace, which may still be
-    // running.
+    // Ignore a Lease that was restored from a backup of another namespace. It describes a broker in that
+    // namespace, which may still be running.
     let namespace = note(names::ENDPOINT).and_then(|host| host.split_once(".svc:")?.0.rsplit('.').next());
     if namespace.zip(lease.metadata.namespace.as_deref()).is_some_and(|(named, own)| named != own) {
         return None;
@@ -78,8 +79,8 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
     let incarnation = spec.lease_transitions?;
     let epoch = i64::from(incarnation);
     let internal = note(names::INTERNAL_ENDPOINT).and_then(|text| Endpoint::read(text, incarnation));
-    // A broker of the first release does not write the protocol version annotation, so in its Lease the
-    // annotation would be left over from an earlier process.
+    // A broker that runs Milena's first release writes neither an internal endpoint nor a protocol version.
+    // Any protocol version in its Lease is left over from before a downgrade, so ignore it.
     let protocol_version = note(names::INTERNAL_VERSION).filter(|_| internal.is_some());
     let protocol_version = protocol_version.and_then(|text| text.parse::<u32>().ok()).unwrap_or(1);
     let broker = Broker {

@@ -54,7 +54,7 @@ fn liveness(brokers: &Brokers, broker: i32, now: Duration) -> Liveness {
     brokers.evaluate(now).get(&broker).map_or(Liveness::Dead, |broker| broker.liveness)
 }
 
-/// Returns one broker that has just renewed its Lease.
+/// Returns the state of a cluster whose only broker has just renewed its Lease.
 fn running() -> Brokers {
     let mut brokers = Brokers::default();
     assert!(brokers.apply_lease("demo", &lease(0, 1, 0), true, Duration::ZERO));
@@ -134,8 +134,8 @@ fn connected_broker_survives_foreign_lease_release_or_deletion() {
         assert!(brokers.next_expiry(SECOND).is_some());
         drop(connection);
         assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Dead, "the process has disconnected");
-        // If the broker does not re-acquire its released or deleted Lease in time, it counts as dead even
-        // though it is connected.
+        // A broker whose Lease was released or deleted must acquire it again in time. Otherwise it counts as
+        // dead, even if it is still connected to the operator.
         let _connection = brokers.connected().hold(0);
         assert_eq!(liveness(&brokers, 0, SECOND * 4), Liveness::Dead);
     }
@@ -241,6 +241,7 @@ fn dead_broker_is_marked_once_per_epoch() {
     assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Dead, "an annotation is not a renewal");
     assert!(brokers.unmarked(SECOND).is_empty());
     // After the broker restarts, its Lease briefly keeps the `believed-dead` annotation of the old process.
+    // That annotation must not apply to the new process.
     let mut next = lease(0, 2, 1);
     next.metadata.annotations.clone_from(&noted.metadata.annotations);
     brokers.apply_lease("demo", &next, true, SECOND);

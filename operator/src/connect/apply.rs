@@ -72,8 +72,9 @@ fn api_of(context: &Context, desired: &DesiredObject) -> Api<DynamicObject> {
     Api::namespaced_with(context.client.clone(), &namespace, &desired.resource)
 }
 
-/// Returns whether an object belongs to the KafkaConnect. Labels also count, because backups do not preserve
-/// owner UIDs.
+/// Returns whether an object belongs to the KafkaConnect, by its owner references or by its labels. Labels
+/// count because a KafkaConnect that is restored from a backup has a new UID, which the owner references do
+/// not match.
 fn is_ours(live: &DynamicObject, desired: &DesiredObject) -> bool {
     let wanted = &desired.object;
     let is_owner = |uid: &str| wanted.owner_references().iter().any(|owner| owner.uid == uid);

@@ -61,8 +61,8 @@ pub fn value_of(secret: Option<&Secret>, reference: &Reference) -> Result<Secret
     // another namespace.
     let is_of_user =
         [Some(Component::User.name()), Some(CONNECTION_COMPONENT)].contains(&label(names::COMPONENT));
-    // Refuse the operator's own Secrets, except those of users. With the key of the cluster CA, a connector
-    // could impersonate any user.
+    // Of the Secrets that the operator manages, only those of KafkaUsers may be passed to workers. The others
+    // include the cluster CA's key, with which a connector could impersonate any user.
     if label(names::MANAGED_BY) == Some(MANAGER) && !is_of_user {
         return Err(format!("the Secret {name} is internal to the operator and cannot be passed to workers"));
     }

@@ -32,8 +32,8 @@ const LEASE_READ_TIMEOUT: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Delay before the same broker is probed again.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
-/// Maximum interval between checks for overdue Lease renewals. A new Lease takes at least this long to become
-/// overdue, so the next check is never too late for it.
+/// Maximum interval between checks for overdue Lease renewals. A Lease that appears just after a check takes
+/// at least this long to become overdue, so the next check still catches it in time.
 const LONGEST_WAIT: Duration = Duration::from_millis(1500);
 /// A Kafka ApiVersions v0 request without a client id.
 const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 0, 0xff, 0xff];

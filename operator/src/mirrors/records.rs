@@ -66,9 +66,9 @@ impl Records {
         (self.version, self.is_read) = (found.and_then(Secret::resource_version), true);
     }
 
-    /// Replaces the mirrors' persisted state. Set `confirm` if partitions are about to switch between
-    /// mirrored and local. Then, even if the state is unchanged, this verifies that it is still the latest
-    /// version (safety rule 15).
+    /// Replaces the mirrors' persisted state. An unchanged state is normally not written. With `confirm`,
+    /// this still verifies that nobody else has changed the stored state. Set it before partitions start or
+    /// stop following the source (safety rule 15).
     ///
     /// # Errors
     /// [`Error::Conflict`] if the Secret has changed since it was read.

@@ -19,7 +19,8 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::ownership::Owner;
 
-/// Number of checks whether a new RoleBinding is in effect, which takes a moment.
+/// Maximum number of times that the operator checks its access to Secrets after it creates a RoleBinding,
+/// which takes a moment to become effective.
 const ACCESS_CHECKS: u32 = 40;
 const ACCESS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Back-off between checks whether the operator may read a namespace's Secrets yet. Another replica may be
@@ -45,7 +46,8 @@ pub async fn obtain(context: &Context, cluster: &Owner) -> Result<(), Error> {
         Ok(_) => {
             tracing::info!(namespace, name, "granted the operator access to the Secrets of this namespace")
         }
-        // The binding is forbidden, or an earlier chart version did not create the ClusterRole.
+        // The operator may not create the RoleBinding, or the ClusterRole is missing because an earlier chart
+        // version did not create it.
         Err(error @ (Error::Refused(_) | Error::NotFound)) => {
             tracing::warn!(namespace, %error, "no permission to read Secrets in this namespace, or to grant that permission");
             return Ok(());
@@ -61,7 +63,8 @@ pub async fn obtain(context: &Context, cluster: &Owner) -> Result<(), Error> {
     Ok(())
 }
 
-/// Deletes a restored binding that refers to the role of a differently named installation, because `roleRef`
+/// Deletes the RoleBinding if it refers to the ClusterRole of a differently named operator installation, as
+/// after a restore from that installation's backup. The binding cannot be updated instead, because `roleRef`
 /// is immutable.
 async fn delete_if_of_another_installation(
     api: &Api<RoleBinding>,
@@ -95,7 +98,8 @@ pub async fn add_backup_owner(context: &Context, copies: &Owner) -> Result<(), E
     context.may_write()?;
     let Some(binding) = binding(&context.client, copies).await? else { return Ok(()) };
     let api = Api::<RoleBinding>::namespaced(context.client.clone(), &copies.namespace);
-    // Use a different field manager, so that this owner is added and does not replace the first.
+    // Use a different field manager, so that server-side apply adds the backup Secret as an owner instead of
+    // replacing the KafkaCluster.
     let parameters = PatchParams::apply(&format!("{MANAGER}-copies")).force();
     match with_timeout(api.patch(&name_of(copies), &parameters, &Patch::Apply(&binding))).await {
         // The chart's ClusterRole is missing or cannot be bound, so the operator's access to Secrets comes
@@ -135,8 +139,8 @@ fn role_of(namespace: &str, account: &str) -> String {
     format!("{namespace}-{account}-secrets")
 }
 
-/// Builds the RoleBinding. Returns None if the operator does not run as a ServiceAccount, because the role is
-/// named after it.
+/// Builds the RoleBinding that gives the operator access to Secrets. Returns None if the operator does not
+/// run as a ServiceAccount, because the ClusterRole's name is derived from that account.
 async fn binding(client: &Client, cluster: &Owner) -> Result<Option<RoleBinding>, Error> {
     let review = SelfSubjectReview::default();
     let response = with_timeout(Api::all(client.clone()).create(&PostParams::default(), &review)).await?;

@@ -25,7 +25,8 @@ pub type Name = (String, String);
 /// The state of one cluster's backup Secrets.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    /// Whether this replica writes the backup Secrets. Changes are not tracked otherwise.
+    /// Whether this operator replica writes the Secrets that back up the custom resources. Changes are not
+    /// tracked otherwise.
     is_open: bool,
     stored: BTreeMap<String, StoredEntry>,
     due: Changes,
@@ -35,7 +36,8 @@ pub struct Ledger {
     owned: BTreeMap<Name, Owned>,
     /// Whether the task that maintains the backup Secrets must be woken, because something has changed.
     pub has_changes: bool,
-    /// Whether this process has seen the KafkaCluster and has not deleted its backup Secrets since.
+    /// Whether this operator process has seen the KafkaCluster exist. Reset when it deletes the cluster's
+    /// backup Secrets.
     pub had_cluster: bool,
 }
 
@@ -57,25 +59,30 @@ pub struct Owned {
     pub owners: Vec<String>,
 }
 
-/// The owners that an object should have.
+/// The owner references that an object should have. The first of the Secrets that back up the custom
+/// resources is an extra owner of most objects, so that deleting the CRDs does not garbage collect them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OwnerPolicy {
-    /// For most objects: the owners are the KafkaCluster and the first backup Secret.
+    /// The object is owned by the KafkaCluster and the first backup Secret. This applies to most objects.
     Ordinary,
-    /// For the Secrets with the CA and credentials. If the volumes are deleted with the cluster, the owners
-    /// are the KafkaCluster and the first backup Secret. Otherwise these Secrets have no owner.
+    /// The object is kept as long as the brokers' volumes. If they are deleted with the cluster, it is owned
+    /// by the KafkaCluster and the first backup Secret. Otherwise it has no owner. This applies to the
+    /// Secrets with the CA and credentials.
     WithVolumes,
-    /// For the membership object, which lists the brokers' keys: only the KafkaCluster.
+    /// The object is owned only by the KafkaCluster. This applies to the KafkaPartitions object
+    /// `<cluster>-members`, which lists the brokers' keys.
     Members,
-    /// For a user's Secret: the owners are the KafkaUser and the first backup Secret.
+    /// The object is owned by its KafkaUser and the first backup Secret. This applies to a KafkaUser's
+    /// Secret.
     Users,
 }
 
 impl Owned {
-    /// Reads an object's current owners and its owner policy from its metadata. Returns None if the object
-    /// does not clearly belong to the cluster.
+    /// Reads an object's current owners from its metadata, and determines which owners it should have.
+    /// Returns None if another controller owns the object, or if nothing shows that the operator created it.
     fn of(plural: &str, metadata: &ObjectMeta) -> Option<Self> {
         let owners = metadata.owner_references.as_deref().unwrap_or_default();
+        // Leave objects of other controllers alone even if they have the cluster's labels. For example,
         // Kubernetes copies a Service's labels to its EndpointSlices, which must stay owned by the Service.
         let is_anothers = owners.iter().any(|one| one.controller == Some(true) && !is_set_by_operator(one));
         if is_anothers || !owners.iter().any(is_set_by_operator) && !is_optional_part(plural, metadata) {
@@ -111,12 +118,13 @@ impl Ledger {
         self.watched = None;
     }
 
-    /// Returns whether this replica writes the backup Secrets.
+    /// Returns whether this operator replica writes the backup Secrets.
     pub fn is_open(&self) -> bool {
         self.is_open
     }
 
-    /// Records a resource's current content, or None if it was deleted.
+    /// Queues a custom resource's current content for the backup Secrets, unless they already have it. `text`
+    /// is None if the resource was deleted.
     pub fn record(&mut self, key: String, text: Option<String>) {
         if !self.is_open {
             return;
@@ -200,7 +208,8 @@ impl Ledger {
         }
     }
 
-    /// Records the current metadata of an object of the cluster or a user, or None if it was deleted.
+    /// Tracks the owners of an object that was created for the cluster or for a KafkaUser. `metadata` is None
+    /// if the object was deleted.
     pub fn record_metadata(&mut self, plural: &str, name: &str, metadata: Option<&ObjectMeta>) {
         let key = (plural.to_owned(), name.to_owned());
         let owned = metadata.and_then(|metadata| Owned::of(plural, metadata));
@@ -220,7 +229,8 @@ impl Ledger {
         sets.any(|(_, set)| set.owners.iter().any(|owner| owner == uid))
     }
 
-    /// Iterates over the objects whose owners are tracked.
+    /// Iterates over the objects that were created for the cluster or its KafkaUsers, with their current and
+    /// desired owners.
     pub fn owned(&self) -> impl Iterator<Item = (&Name, &Owned)> {
         self.owned.iter()
     }

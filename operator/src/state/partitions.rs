@@ -43,7 +43,8 @@ impl ChunkIndex {
     }
 }
 
-/// The resourceVersion preconditions of the controller's KafkaPartitions writes, in the order of the writes.
+/// For each KafkaPartitions write that the controller has planned, in order: the resourceVersion that the
+/// object must still have, or None if the object is not known to exist.
 pub type Versions = Vec<Option<String>>;
 
 impl State {
@@ -63,8 +64,9 @@ impl State {
         (plan, versions)
     }
 
-    /// Returns the cluster id: from the KafkaCluster's annotation, else from the partitions that an earlier
-    /// cluster left, else the KafkaCluster's default id.
+    /// Returns the Kafka cluster id. The first of these applies: the KafkaCluster's annotation, the id
+    /// recorded in KafkaPartitions objects (which an earlier KafkaCluster may have left), or the
+    /// KafkaCluster's default id.
     pub fn cluster_id(&self) -> Option<String> {
         let cluster = self.cluster.as_ref()?;
         let left = || self.objects.known.values().find_map(|known| known.cluster_id.clone());
@@ -142,8 +144,8 @@ impl State {
         let foreign: Vec<u32> =
             known.iter().filter(|(_, known)| self.is_foreign(known)).map(|(id, _)| *id).collect();
         if !foreign.is_empty() {
-            // The cluster was re-created before the old one was fully deleted. The old partitions go with the
-            // old cluster.
+            // The KafkaCluster was re-created before its predecessor was fully deleted. Forget the
+            // predecessor's KafkaPartitions objects, which Kubernetes is about to garbage collect.
             self.controller.apply_cluster(None);
             for chunk in foreign {
                 self.objects.known.remove(&chunk);

@@ -232,7 +232,8 @@ async fn users_get_secrets_and_restricted_acls(fixture: &Fixture) -> String {
     fixture.wait_for_password("alice", &new, true).await;
     let new = a_secret_is_deleted_while_the_operator_reads_it(fixture).await;
 
-    // A user cannot refer to a Secret of the same name in the cluster's namespace.
+    // A KafkaUser's `secretKeyRef` is resolved in the user's own namespace, so it cannot read a Secret in the
+    // cluster's namespace.
     let brought = json!({ "type": "scram-sha-512", "password": { "valueFrom": { "secretKeyRef": { "name": "given", "key": "word" } } } });
     fixture.create("Secret", "kafka/given", json!({ "stringData": { "word": "the cluster's" } })).await;
     fixture.user("shop/nosy", json!({ "authentication": brought })).await;

@@ -29,7 +29,8 @@ CONFIG = {
     "log.cleaner.backoff.ms": 1000,
     "log.flush.offset.checkpoint.interval.ms": 5000,
 }
-# Allowed memory growth from the first third of the run to the last, and allowed excess disk usage.
+# GROWTH: bytes by which memory may grow from the first third of the run to the last. SLACK: bytes by which
+# disk usage may exceed the expected size of the topics.
 GROWTH, SLACK = 8 * MIB, 512 * MIB
 # Bounds on the probe's end-to-end latency while another producer saturates the machine.
 P999_MS, MAX_MS = 250, 1000

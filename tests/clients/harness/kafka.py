@@ -9,7 +9,8 @@ from pathlib import Path
 
 from . import tools, wait
 
-# Transactions that a test leaves open must not time out, even on a slow machine.
+# Kafka's server.properties. It checks for timed-out transactions only once an hour, so that a transaction
+# that a test leaves open is not aborted, even on a slow machine.
 SETTINGS = """
 process.roles=broker,controller
 node.id={node}

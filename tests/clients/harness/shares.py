@@ -10,7 +10,8 @@ from . import clients, messages, tools, venvs, wait, wire
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
 TOPIC, GROUP = 2, 32
-# Members get their assignment quickly, and tests may use short lock durations.
+# Broker configs for share group tests. With them, members get their assignment quickly, and tests may use
+# short record lock durations.
 SETTINGS = {
     "group.share.min.heartbeat.interval.ms": 200,
     "group.share.heartbeat.interval.ms": 200,

@@ -11,7 +11,8 @@ from harness.kube import Refused, kubectl
 from harness.wait import until
 
 DATA = machine.STATE / "etcd"
-# API server clients cannot handle resource versions that go backward, so a restore restarts them all.
+# The components that watch the API server. An etcd restore restarts them, because they cannot handle resource
+# versions that go backward.
 WATCHERS = ("kube-controller-manager", "kube-scheduler", "kube-proxy", "kubelet-1", "kubelet-2", "kubelet-3")
 
 

@@ -27,8 +27,8 @@ def install():
         if not Namespace().get("namespace", SYSTEM):
             kubectl("create", "namespace", SYSTEM)
         kubectl("label", "namespace", SYSTEM, "default", "pod-security.kubernetes.io/enforce=restricted", "--overwrite")
-        # A reused cluster may already have the release. The annotation restarts the operator with the new
-        # image.
+        # A Kubernetes cluster from an earlier test run may already have the Helm release. The changed pod
+        # annotation then restarts the operator with the new image.
         upgrade("--install", *VALUES, "--set-string", f"operator.podAnnotations.run={time.time()}")
         brokers_image.result()
 
@@ -68,9 +68,9 @@ def holder(operator):
 
 
 def logged(operator):
-    """Returns the leader's recent log entries.
+    """Returns the leading operator replica's recent log entries.
 
-    Kubelets that share a machine delete each other's logs once a minute. Until the file is re-created, kubectl
+    Kubelets that share a machine delete each other's log files once a minute. Until a file is re-created, kubectl
     prints an error instead of log lines.
     """
     text = operator.run("logs", holder(operator))

@@ -93,8 +93,8 @@ async fn create_all(
         }
         outcomes.extend(join_all(jobs).await);
     }
-    // A timeout is expected, because this does not wait for leaders. Another member may have created the
-    // topic first.
+    // Two errors are harmless. A timeout is expected, because the creation does not wait for partition
+    // leaders. A topic may already exist because another group member created it first.
     let harmless = [ResponseError::RequestTimedOut, ResponseError::TopicAlreadyExists];
     let mut failures = Vec::new();
     for (outcome, topic) in outcomes.into_iter().zip(&topics) {

@@ -28,7 +28,7 @@ use crate::{
     zookeeper::Serving,
 };
 
-/// Maximum time for a stopped broker to release its directory locks.
+/// Maximum time that restarting a broker waits for its previous run to unlock the log directories.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// All brokers of this process.
@@ -46,7 +46,7 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Creates the set of this process's brokers from the brokers that are already running.
+    /// Takes ownership of the brokers in `running`, which this process has already started.
     pub fn new(cli: Cli, embedded: Arc<Embedded>, values: Arc<Values>, running: Vec<Running>) -> Fleet {
         let ids: Vec<i32> = running.iter().map(|running| running.broker().node.id).collect();
         let running = ids.iter().copied().zip(running).collect();

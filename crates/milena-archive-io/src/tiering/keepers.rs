@@ -62,9 +62,9 @@ struct WatchedReplica {
     sealed: (i64, bool),
     /// Base offset of the active segment, and the time at which that segment was first seen to be non-empty.
     filled: Option<(i64, Instant)>,
-    /// The task that loads the state of earlier producers from the bucket, if one is needed, and the log's
-    /// truncation count when it started. A truncation discards the loaded state, so the task then starts
-    /// again.
+    /// The log's truncation count, and the task that was started at that count to load producer state from
+    /// the bucket. There is no task if the log lacks no producer state. A truncation discards the loaded
+    /// state, so the task starts again when the count changes.
     producers: Option<(u64, Option<Task>)>,
 }
 
@@ -117,12 +117,13 @@ fn follow_view(node: &Arc<Node>, storage: &Storage, all: &mut HashMap<PartitionK
     for replica in view.hosted.replicas() {
         let Some(archived) = replica.archived() else { continue };
         if find_origin(storage, replica) {
-            // The replica has just learned which cluster it is restored from. Restart its tiering task, which
-            // started without knowing that.
+            // The cluster that this partition is restored from has only now become known. Restart the
+            // partition's tiering task, which started without that information.
             all.remove(&replica.key());
         }
-        // A topic that is no longer tiered may still have objects in the bucket: they may be waiting for
-        // deletion, or an earlier Milena release may have uploaded them without recording it.
+        // A topic that is no longer tiered may still have objects in the bucket. They may be waiting for
+        // deletion, or an earlier Milena release may have uploaded them without noting that in the control
+        // plane.
         let may_have_objects = replica.remote().recorded().is_some()
             || (replica.remote().is_unverified() && replica.config().log.cleanup_compact)
             || replica.reader().log_start_offset() > 0

@@ -119,8 +119,9 @@ impl Keeper {
         Ok(())
     }
 
-    /// Rewrites a group of segments as one object, and compacts it if `compaction` is given. Returns `None`
-    /// if nothing would change. The upload starts only at the first change.
+    /// Rewrites a group of segments as one object, and compacts the records if `compaction` is given. Returns
+    /// `None` if the result would equal the input. To avoid a needless upload, a single segment is only
+    /// uploaded once compaction has changed something in it.
     pub(super) async fn rewrite_group(
         &self,
         mut compaction: Option<&mut Compaction>,
@@ -133,8 +134,8 @@ impl Keeper {
         let (mut writer, mut aborted) = ((group.len() > 1 || compaction.is_none()).then(begin), Vec::new());
         for segment in group {
             let (object, index) = log.open(manifest, segment).await?;
-            // Keep the list of aborted transactions when segments are only merged or copied. Compaction does
-            // not need to keep it, because it removes all aborted records.
+            // If the segments are only merged or copied, the new object needs their list of aborted
+            // transactions. A compacted object does not, because compaction removes all aborted records.
             if compaction.is_none() {
                 aborted.extend_from_slice(&index.aborted);
             }

@@ -17,8 +17,8 @@ use crate::{
     layout::ObjectId,
 };
 
-/// The state through which restore points keep a partition's [`Keeper`] from deleting or compacting records
-/// that they need.
+/// The state that keeps a partition's tiering task ([`Keeper`]) from deleting or compacting records that
+/// restore points need.
 #[derive(Default)]
 pub(super) struct Pins {
     /// Number of restore points in progress that have noted the partition's end offset but have not saved its
@@ -35,22 +35,23 @@ pub(super) struct Pins {
 /// A cached summary of `restore-points.json`. It shows whether the file has entries that only expired restore
 /// points need, without a request to the bucket.
 struct SeenHistory {
-    /// The leader epoch in which `restore-points.json` was read, and the file's revision.
+    /// The leader epoch and the file revision at which `restore-points.json` was last read or written.
     version: (i32, u64),
     past_ranges: BTreeSet<(u64, u64)>,
 }
 
 impl Archive {
-    /// Sets the sorted sequence numbers of the retained restore points. Leaders then release the objects of
-    /// all other restore points that are older than the last of these.
+    /// Sets the sequence numbers of the restore points that are still retained, in ascending order. Any other
+    /// restore point with a number below the highest has expired, so partition leaders stop keeping objects
+    /// for it.
     pub fn set_retained(&self, sequences: &[u64]) {
         *self.retained.lock() = sequences.into();
     }
 }
 
 impl ArchivedLog {
-    /// Returns whether a restore point has noted this partition's end but not saved its records yet. They
-    /// must not be compacted meanwhile.
+    /// Returns whether a restore point in progress has noted this partition's end offset but has not saved
+    /// the records up to that offset yet. Those records must not be compacted meanwhile.
     pub fn is_marked(&self) -> bool {
         self.pins.holds.load(Ordering::SeqCst) > 0
     }
@@ -117,15 +118,16 @@ impl ArchivedLog {
 
 impl Keeper {
     /// Returns the objects that restore points need, or `None` while a restore point in progress may add
-    /// more. An object that had left the manifest before this call and is not in the result will never be
-    /// needed.
+    /// more. If an object was removed from the manifest before this call and is not in the result, no future
+    /// restore point will need it either.
     pub(super) async fn pinned_objects(&self) -> Result<Option<BTreeSet<ObjectId>>, TierError> {
         if self.log.waits_for_restore_point() {
             return Ok(None);
         }
         let (history, version) = self.log.read_history(self.leader_epoch).await?;
         let pinned = history.pinned_objects();
-        // This write fences an earlier leader that is still saving a restore point.
+        // Write `restore-points.json` with this leader's epoch, to fence an earlier leader that is still
+        // saving a restore point.
         if version.is_none() || history.leader_epoch < self.leader_epoch {
             self.log.write_history(history, version.as_ref(), self.leader_epoch).await?;
         }
@@ -155,8 +157,8 @@ impl Keeper {
         Ok(Some(known))
     }
 
-    /// Releases the objects that only expired restore points needed. If this is interrupted, the next search
-    /// for orphaned objects finds them.
+    /// Deletes, at once or after a delay, the objects that were kept only for restore points that have
+    /// expired. If this is interrupted, the next search for orphaned objects finds them.
     pub(super) async fn release_pins(&mut self, policy: &Policy) -> Result<(), TierError> {
         let log = Arc::clone(&self.log);
         if log.pins.has_orphans.swap(false, Ordering::SeqCst) {
@@ -178,8 +180,8 @@ impl Keeper {
         segments.retain(|id| !known.contains(id));
         self.change(|next| next.retired.extend(segments.iter().map(|id| (*id, delete_at_ms(policy)))))
             .await?;
-        // Objects uploaded for restore points (tails) are deleted at once. They are never in this cluster's
-        // manifest, so they have no readers here.
+        // Delete the objects that were uploaded only for restore points (`tails`) without the usual delay. No
+        // fetch in this cluster can be reading them, because its manifest never lists them.
         self.delete_objects(tails).await
     }
 

@@ -13,7 +13,8 @@ const MIN_SEGMENTS_TO_MERGE: usize = 8;
 /// Maximum size of a merged segment, in bytes.
 const MERGED_BYTES: u64 = 64 << 20;
 
-/// The configuration and the current time for one call of [`Keeper::run_round`](super::Keeper::run_round).
+/// The configuration and the current time for one pass of a partition's tiering work
+/// ([`Keeper::run_round`](super::Keeper::run_round)).
 #[derive(Clone, Debug)]
 pub struct Policy {
     /// The topic's retention and compaction config.
@@ -54,8 +55,7 @@ impl Backlog {
     /// segment.
     pub fn of(waiting: &[SealedSegment], active_bytes: u64, tier: &TierConfig, now_ms: i64) -> Backlog {
         let due = next_to_copy(waiting, active_bytes, i64::MAX, tier, now_ms);
-        // Subtract `remote.copy.lag.ms` from the reported waiting time, because the upload is delayed that
-        // long on purpose.
+        // `remote.copy.lag.ms` delays the upload on purpose, so that time does not count toward `waited_ms`.
         let delay_ms = tier.copy_lag_ms.max(0);
         let waited =
             |first: SealedSegment| now_ms.saturating_sub(first.written_ms).saturating_sub(delay_ms).max(0);
@@ -219,8 +219,9 @@ pub(super) fn restart_baseline(
 ) {
     manifest.baseline_end = Some(log.end);
     if log.end < manifest.end() {
-        // Keep the uploaded segments, because they have records beyond the end of the local log. The leader
-        // is about to discard its local log and continue at the manifest's end offset.
+        // The local log ends before the manifest does, so keep the uploaded segments: they have records that
+        // the log lacks. The leader is about to discard its local log and continue at the manifest's end
+        // offset.
         return;
     }
     let from = log.start.max(manifest.start);
@@ -232,20 +233,22 @@ pub(super) fn restart_baseline(
     }
 }
 
-/// The relation between a leader's log and the manifest that it finds (safety rule 20).
+/// How a leader's local log compares with the partition's manifest, which lists the segments in the bucket
+/// (safety rule 20).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lineage {
-    /// The log matches the manifest or continues after it.
+    /// The log does not diverge from the manifest, and ends at or after the manifest's end offset.
     Same,
     /// The log ends before the manifest does, because it lost records and has had no appends since. The
-    /// leader restarts the log at the manifest's end.
+    /// leader discards the log and continues at the manifest's end offset.
     Shorter,
     /// The log diverges from the manifest at this offset. The log's records replace the manifest's, because
     /// producers may have received acknowledgments for them.
     DiffersFrom(i64),
 }
 
-/// Compares the manifest with the offsets and epochs of a log whose leader is in `leader_epoch`.
+/// Compares a leader's local log with the manifest. `log` is the log's offset range, `epochs` is its leader
+/// epoch history, and `leader_epoch` is the current leader epoch.
 pub(super) fn lineage(
     manifest: &Manifest,
     log: Range<i64>,
@@ -274,7 +277,8 @@ pub(super) fn lineage(
             _ => Lineage::DiffersFrom(log.start),
         };
     }
-    // Two logs with the same epoch at an offset are identical up to that offset.
+    // Comparing the last common offset is enough: two logs with the same leader epoch at an offset are
+    // identical up to that offset.
     if differs(both.end - 1) {
         let changes =
             epochs.iter().map(|one| one.start_offset).chain(manifest.epochs.iter().map(|(_, at)| *at));

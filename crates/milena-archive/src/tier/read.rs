@@ -97,7 +97,8 @@ impl ArchivedLog {
                 cached.locate(offsets.clone(), wanted.max_bytes, wanted.whole_batch).map_err(cache_failed)?;
             let span = match span {
                 Some(span) if !span.bytes.is_empty() => span,
-                // Compaction has removed all remaining records of this segment, so try the next segment.
+                // This segment has no records from the requested offset on, because compaction removed them.
+                // Try the next segment.
                 None if segment.end <= wanted.up_to => continue,
                 _ => return Ok(Located::Later),
             };
@@ -165,8 +166,8 @@ impl ArchivedLog {
             most.saturating_sub(chunks.len())
         };
         let mut left = load(object, chunks, PREFETCH_CHUNKS);
-        // Prefetch segment indexes further ahead than record data, because a segment's chunks are located
-        // through its index.
+        // Prefetch segment indexes further ahead than record data, because a segment's records can only be
+        // prefetched once its index is loaded.
         let mut indexes = left + PREFETCH_CHUNKS / 2;
         for segment in next {
             let Ok(object) = self.archive.object(self.folder, manifest, segment) else { return };
@@ -224,8 +225,9 @@ impl ArchivedLog {
         self.wake_readers();
     }
 
-    /// Returns whether the error means that a segment is missing from the bucket of the cluster that this one
-    /// was restored or copied from. If so, the partition's tiering task reloads that cluster's manifest.
+    /// Returns whether `error` means that `segment` is missing from the original cluster's bucket prefix,
+    /// from which a restored or copied cluster reads it. If so, also wakes the partition's tiering task,
+    /// which reloads the original cluster's manifest.
     pub(super) fn note_missing(&self, segment: &Segment, error: &TierError) -> bool {
         let is_gone = matches!(error, TierError::Missing(_)) && segment.origin.is_some();
         if is_gone {

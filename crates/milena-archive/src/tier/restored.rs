@@ -36,9 +36,10 @@ impl Keeper {
     /// Returns whether there may be more.
     pub(super) async fn copy_borrowed(&mut self, policy: &Policy) -> Result<bool, TierError> {
         let manifest = self.manifest()?;
-        // A restored cluster copies every object. A disposable copy (`--copy-of`) copies only the objects
-        // whose records it may not find again through the original cluster's manifest: segments of compacted
-        // topics, and objects that were uploaded for a restore point.
+        // A restored cluster copies every object. A disposable copy (`--copy-of`) keeps reading most records
+        // through the original cluster's manifest. It copies only the objects whose records may be missing
+        // from that manifest: segments of compacted topics, and objects that were uploaded for a restore
+        // point.
         let is_due = |segment: &&Segment| {
             segment.origin.is_some()
                 && segment.start < self.borrowed_below

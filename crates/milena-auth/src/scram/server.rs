@@ -44,7 +44,7 @@ impl Decoys {
         Decoys(hmac::Key::new(hmac::HMAC_SHA256, secret))
     }
 
-    /// Returns a credential for a nonexistent user. No password matches it.
+    /// Returns a fake credential for a user that does not exist. No password matches it.
     fn credential(&self, mechanism: ScramMechanism, user: &str) -> ScramCredential {
         let mut random = [0; 17];
         let bytes = hmac::sign(&self.0, user.as_bytes());

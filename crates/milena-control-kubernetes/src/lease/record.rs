@@ -76,7 +76,7 @@ pub struct LeaseReport {
     pub compared: Option<u32>,
 }
 
-/// The holder of a Lease, from the perspective of one incarnation.
+/// Who holds this broker's Lease: this process, another process, or nobody.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Holder {
     /// This process.
@@ -206,8 +206,8 @@ fn is_believed_dead(lease: &Lease) -> bool {
 }
 
 /// Returns the Lease's broker epoch if it is later than `last_epoch`, the last epoch recorded in the data
-/// directories. A later process has then run, and the directories lack the records that it acknowledged.
-/// Returns `None` if the directories have no recorded epoch.
+/// directories. In that case another process has run as this broker since the directories were last used, and
+/// they lack the records that it acknowledged. Returns `None` if the directories have no recorded epoch.
 pub fn later_incarnation(lease: &Lease, last_epoch: i32) -> Option<i32> {
     let epoch = epoch(lease);
     (last_epoch > 0 && epoch > last_epoch).then_some(epoch)

@@ -168,17 +168,17 @@ impl StartupEvidence {
         let later = lease.and_then(|lease| later_incarnation(lease, last_epoch));
         let is_older = later.is_some() || (is_of_last_life && mark > Some(last_mark));
         let own = lease.filter(|_| !noted.as_ref().is_some_and(|noted| noted.is_restored));
-        // The Lease confirms that the data is current if the Lease belongs to the last process that used
-        // these directories. After a clean shutdown, its `log-mark` counter must also equal the counter on
-        // disk. After a kill they may differ, because the process may have raised the counter on disk without
-        // publishing it.
+        // The Lease confirms that the data is current if it was written by the last process that used these
+        // directories. After a clean shutdown, the `log-mark` counter in the Lease must also equal the
+        // counter on disk. After a kill the counters may differ, because the process raises the counter on
+        // disk before it publishes the new value in the Lease.
         let vouches =
             own.is_some() && is_of_last_life && (!clean || mark.is_none_or(|mark| mark == last_mark));
         let is_doubtful = match whereabouts {
             VolumeContinuity::Stayed => false,
             VolumeContinuity::Unknown => !vouches,
-            // If the files were copied and the broker did not shut down cleanly, the copy may lack writes
-            // made after the last Lease renewal. The Lease cannot reveal that.
+            // A copied volume is only trusted after a clean shutdown. Otherwise the copy may lack writes made
+            // after the last Lease renewal, and comparing it with the Lease cannot reveal that.
             VolumeContinuity::Copied => !vouches || !clean,
         };
         let named =
@@ -251,8 +251,9 @@ mod tests {
         StartupEvidence { last, generation, is_distrusted: false, witness: WitnessCheck::Complete }
     }
 
-    /// Returns `None` if the data is trusted. Otherwise returns whether it is certainly stale, and the
-    /// unclean start count that its new log generation must exceed.
+    /// Returns `None` if the data directories are trusted to be current. Otherwise returns two values:
+    /// whether the data is certainly stale, and the unclean start count that the broker's new log generation
+    /// must exceed.
     fn judge(found: StartupEvidence, lease: Option<&Lease>) -> Option<(bool, u32)> {
         let now = Timestamp::from_second(COUNTED_FROM + i64::from(SECONDS)).unwrap();
         found

@@ -9,7 +9,7 @@ use crate::plan::Note;
 
 const LEADER_MOVES: &str = "LeaderMoves";
 const REPLICA_MOVES: &str = "ReplicaMoves";
-/// Reasons of the Events that each describe one move.
+/// The `reason` values of the Kubernetes Events that each report one leader or replica move.
 pub const MOVE_REASONS: [&str; 2] = [LEADER_MOVES, REPLICA_MOVES];
 const MEASURING: &str = "Measuring";
 
@@ -26,7 +26,7 @@ pub struct BalanceStatus {
     about: Option<(Resource, i32)>,
 }
 
-/// The reason why load balancing neither measures nor moves anything, with the brokers that cause it.
+/// The reason why load balancing is inactive. Some variants list the ids of the brokers that cause it.
 pub(super) enum Blocker {
     Off,
     Paused,
@@ -47,7 +47,8 @@ impl BalanceStatus {
         Self { is_even, reason, message, about: None }
     }
 
-    /// Returns whether this status is transient because the first broker reports are about to arrive.
+    /// Returns whether this status only says that the brokers have not reported their load yet, which lasts
+    /// only briefly.
     #[must_use]
     pub fn is_passing(&self) -> bool {
         self.reason == MEASURING

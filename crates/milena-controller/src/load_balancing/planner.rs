@@ -1,7 +1,8 @@
-//! Finds overloaded brokers and selects the moves that relieve them.
+//! Finds overloaded brokers, and selects the leader and replica moves that relieve them.
 //!
-//! A move changes the load of either broker by at most two thirds of the gap between them. Every move
-//! therefore reduces the sum of the squared loads, and reversing it is never worthwhile.
+//! A move from one broker to another changes the load of each by at most two thirds of the difference between
+//! their loads. Every move therefore makes the loads more even (it reduces the sum of their squares), so
+//! moving the partition back is never an improvement.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -91,7 +92,7 @@ pub(super) struct SelectedMove {
 /// The ways to relieve a broker.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum MoveKind {
-    /// Reduces disk usage by moving the replica to another broker.
+    /// Reduces disk usage by moving one of the broker's replicas to another broker.
     Replica,
     /// Reduces traffic by moving leadership to an existing replica.
     Leader,

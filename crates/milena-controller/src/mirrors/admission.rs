@@ -6,8 +6,8 @@ use milena_crds::names;
 use super::snapshot::MirrorSnapshot;
 use super::{Obstacle, WantedMirror, name_of};
 
-/// Returns the mirror's persisted record updated from its spec, and the reason if the spec is rejected. A
-/// running mirror with a rejected spec keeps its previous record.
+/// Validates a KafkaMirror's spec and applies it to the mirror's persisted state. Returns that state, and the
+/// reason if the spec is rejected. A running mirror with a rejected spec keeps its previous state.
 pub(super) fn admit(
     mirror: &WantedMirror,
     snapshot: &MirrorSnapshot<'_>,
@@ -48,9 +48,9 @@ pub(super) fn admit(
     }
     let mut record = known.cloned().unwrap_or_else(|| first_record(mirror, snapshot));
     let uid = mirror.object.metadata.uid.clone().unwrap_or_default();
-    // A re-created KafkaMirror (new uid) inherits the persisted state of its predecessor. If the cutover
-    // already happened or can no longer be aborted, the new spec's `serving: Source` is probably an old
-    // manifest, and must not start a failback.
+    // A re-created KafkaMirror (new uid) inherits the persisted state of its predecessor. If the cutover has
+    // already happened or can no longer be aborted, `serving: Source` in the new spec probably comes from an
+    // old manifest. Mark the spec as stale, so that it does not start a failback.
     record.has_stale_spec |= record.plan.uid != uid && (record.decided || record.plan.phase == Phase::Here);
     let annotations = mirror.object.metadata.annotations.as_ref();
     let annotation = |key: &str| annotations.and_then(|all| all.get(key)).map_or("", |value| value.trim());
@@ -72,8 +72,9 @@ pub(super) fn admit(
     (Some(record), None)
 }
 
-/// Creates a mirror's persisted state. Topics that were already cut over must not follow the source again,
-/// even if the previous state was lost or the KafkaMirror was re-created.
+/// Creates the persisted state of a mirror that has none. If its topics were already cut over, the mirror
+/// starts in the phase after the cutover, so that losing the state or re-creating the KafkaMirror does not
+/// make them follow the source again.
 fn first_record(mirror: &WantedMirror, snapshot: &MirrorSnapshot<'_>) -> MirrorRecord {
     let status = mirror.object.status.as_ref();
     let was_cut = match snapshot.partitions.is_empty() {

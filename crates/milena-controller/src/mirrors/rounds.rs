@@ -24,8 +24,8 @@ const WAITING_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Time after the start of a cutover or failback attempt during which the operator defers status updates,
 /// because clients are waiting for the attempt to finish.
 const STATUS_DELAY: Duration = Duration::from_secs(1);
-/// Timeout of a phase in the first cutover or failback attempt. It grows by the same amount with each further
-/// attempt.
+/// Timeout of each phase in the first cutover or failback attempt. Each retry adds this amount to the
+/// timeout, up to [`MAX_PHASE_TIMEOUT`].
 const PHASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum timeout of a cutover or failback phase. Clients time out after 30 s, and a broker may hold a
 /// request for a whole phase.
@@ -142,10 +142,12 @@ impl Round<'_> {
             (Phase::Holding, true) | (Phase::Here, _) => {
                 snapshot.following().map(|one| one.switch(None)).collect()
             }
-            // A broker from an older release could not parse a partition state with `mirror=`.
+            // Make no partition follow the source while a broker runs an older release, because that broker
+            // could not parse a partition state with `mirror=`.
             _ if !snapshot.too_old.is_empty() => Vec::new(),
-            // Switch only the partitions that their current leader reports ready. A leader that was elected
-            // after the failback was decided may have accepted records before it saw the mirror plan.
+            // Failback: a partition follows the source again only once its current leader reports it ready. A
+            // leader that was elected after the failback was decided may have accepted records before it
+            // learned of the failback.
             (Phase::Returning, true) => {
                 let ready = snapshot.ready(plan);
                 snapshot
@@ -154,8 +156,8 @@ impl Round<'_> {
                     .map(|one| one.switch(Some(&name)))
                     .collect()
             }
-            // In the other phases, partitions start following the source only when the mirror takes over an
-            // existing topic. The `claims` module handles that.
+            // In the other phases, no partition is switched here. If the mirror takes over an existing topic,
+            // the `claims` module makes its partitions follow the source.
             _ => Vec::new(),
         }
     }
@@ -197,8 +199,8 @@ impl Round<'_> {
         all.into_iter().next().filter(|_| !is_forced)
     }
 
-    /// Starts a cutover. A normal cutover is tried first if it can succeed, so that a leftover annotation for
-    /// a forced cutover loses no records.
+    /// Starts a cutover. Even if an annotation allows a forced cutover, a normal cutover is used whenever it
+    /// can succeed, so that a forgotten annotation does not cause records to be lost.
     fn begin_cutover(&mut self) -> Option<Obstacle> {
         let Some(obstacle) = self.start_blocker(true) else {
             return self.blocker().or_else(|| self.begin_round(Phase::Draining));

@@ -234,8 +234,8 @@ fn earlier_client_deletion_does_not_make_kubectl_deletion_permanent() {
     let id = delete(&mut world, "a");
     world.create_with("a", three_replicas(2), Some(id));
     world.settle();
-    // A broker still requests the permanent deletion of the previous KafkaTopic. The restored KafkaTopic has
-    // another uid, so it is unaffected.
+    // A broker still reports that a Kafka client deleted the previous KafkaTopic, which makes that deletion
+    // permanent. The restored KafkaTopic has another uid, so it is unaffected.
     deletes_for_a_client(&mut world, id, id);
     world.settle();
     assert_eq!(world.states("a").len(), 2);

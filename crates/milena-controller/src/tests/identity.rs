@@ -7,8 +7,8 @@ use milena_crds::{KafkaTopicSpec, names};
 use super::World;
 use crate::{Cluster, Removal};
 
-/// Returns three brokers and a topic `a` on all of them. As in Kubernetes, topic ids are written to
-/// annotations.
+/// Returns a cluster of three brokers with a topic `a` that has a replica on each. As in Kubernetes, the
+/// controller writes each topic's id to an annotation of its KafkaTopic.
 fn world() -> World {
     let mut world = World::new(3);
     let cluster = world.cluster.clone().unwrap();

@@ -275,8 +275,8 @@ fn topic_soft_deleted_in_old_backup_is_restored_with_latest_state() {
     let id = soft_delete(&mut world);
     restore_old_backup(&mut world);
     assert_eq!(world.controller.summary().deleted, 1);
-    // The partition keeps waiting for the brokers to report its latest state, even if its topic is repeatedly
-    // restored and soft-deleted meanwhile.
+    // After the etcd restore, the partition waits for the brokers to report its latest state. It keeps
+    // waiting even if its topic is repeatedly undeleted and soft-deleted meanwhile.
     for _ in 0..3 {
         undelete(&mut world, id);
         assert_eq!(world.reason("a"), "Restoring");

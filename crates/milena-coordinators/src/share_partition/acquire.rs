@@ -36,8 +36,8 @@ pub struct Acquired {
 }
 
 impl SharePartition {
-    /// Returns the first offset that can be acquired, which may not be in the log yet. Returns `None` at the
-    /// in-flight limit.
+    /// Returns the first offset that a consumer can acquire, which may not be in the log yet. Returns `None`
+    /// if no record awaits redelivery and the limit on in-flight records is reached.
     #[must_use]
     pub fn next_offset(&self, limits: &Limits) -> Option<i64> {
         let again = self.runs.iter().find(|run| run.is_available()).map(|run| run.offsets.start);
@@ -98,7 +98,8 @@ impl SharePartition {
         limits.max_in_flight - (self.end_offset - self.start_offset())
     }
 
-    /// Puts the records up to `end` in flight, in ranges that end at batch boundaries.
+    /// Starts tracking the records up to `end` as in flight. Unless the fetch has a strict record limit, they
+    /// are split at batch boundaries into ranges of about `fetch.batch_size` records.
     fn put_in_flight(&mut self, end: i64, fetch: &FetchLimits, batches: &[LogBatch]) {
         let starts = batches.iter().map(|batch| batch.offsets.start);
         for start in starts.filter(|start| !fetch.is_strict && *start < end) {

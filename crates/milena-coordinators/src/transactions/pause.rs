@@ -10,7 +10,7 @@ use super::transaction::State;
 /// A pause of commit markers while a restore point is taken.
 #[derive(Debug)]
 pub(super) struct Pause {
-    /// The restore point attempt that requested the pause.
+    /// Sequence number of the attempt to take a restore point that requested the pause.
     sequence: u64,
     /// The time at which the pause ends on its own, in case the broker that takes the restore point fails.
     pub(super) until_ms: i64,

@@ -34,7 +34,8 @@ enum Op {
     Advance(i64),
     Written,
     WriteFails,
-    /// The coordinator moves after this many pending writes have reached the log.
+    /// The coordinator moves to another broker and reloads its log. Only this many of the pending writes have
+    /// reached the log.
     Move(usize),
 }
 
@@ -77,8 +78,8 @@ struct Client {
     /// The time until which the coordinator must keep this member. `None` while the member waits for a
     /// response.
     alive_until_ms: Option<i64>,
-    /// Whether UNKNOWN_MEMBER_ID is acceptable within the session, because the membership may not be in the
-    /// log.
+    /// Whether the client may get UNKNOWN_MEMBER_ID although its session has not timed out. That is the case
+    /// before it has joined, and after a coordinator reload, which forgets members that are not in the log.
     may_be_unknown: bool,
 }
 
@@ -126,8 +127,8 @@ struct Sim {
     /// The index of the waiting client for each reply token.
     tokens: HashMap<u64, usize>,
     next_token: u64,
-    /// How many times the coordinator has reloaded its log. After a reload, generation ids that never reached
-    /// the log can be used again.
+    /// How many times the coordinator has reloaded its log. It is part of the key of `leaders`, because after
+    /// a reload the coordinator can reuse generation ids that never reached the log.
     loads: usize,
     /// The leader and protocol of each generation.
     leaders: HashMap<(usize, i32), (String, String)>,

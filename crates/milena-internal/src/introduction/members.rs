@@ -61,8 +61,8 @@ pub struct Registration {
     pub epoch: i32,
     /// The pod's IP address, or `None` if the pod has no address of its own.
     pub address: Option<IpAddr>,
-    /// The internal port and public key. `None` for a broker of the first release, which is identified by its
-    /// address.
+    /// The internal port and public key. `None` for a broker that runs Milena's first release, which has no
+    /// key and is identified by its IP address.
     pub endpoint: Option<Endpoint>,
 }
 
@@ -85,8 +85,8 @@ impl Members {
 }
 
 impl Registration {
-    /// Returns whether this registration should replace `other`. A process from an older broker epoch never
-    /// replaces a newer registration.
+    /// Returns whether this registration should replace `other`, the broker's stored registration. It does if
+    /// it differs from `other` and its broker epoch is not older.
     #[must_use]
     pub fn replaces(&self, other: Option<&Self>) -> bool {
         other.is_none_or(|other| other != self && other.epoch <= self.epoch)

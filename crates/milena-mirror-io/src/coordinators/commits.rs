@@ -1,8 +1,9 @@
-//! Gives a transaction the same outcome in this cluster as at the source.
+//! Gives a transaction the same outcome in this cluster as in the mirror's source cluster.
 //!
-//! The source decides the outcome for mirrored topics, and the coordinator here applies it to this cluster's own topics and
-//! groups. A commit is recorded here as in doubt before the source is asked. Whichever broker coordinates next repeats the
-//! request until the source responds, so no failure between the two commits can split the transaction.
+//! The source decides the outcome for mirrored topics, and this cluster's coordinator applies the same
+//! outcome to its own topics and groups. Before it sends a commit to the source, the coordinator records the
+//! commit as in doubt. If it then fails, the next coordinator repeats the request until the source responds.
+//! A failure between the two commits therefore cannot leave the transaction committed in only one cluster.
 
 use std::sync::Arc;
 
@@ -29,8 +30,9 @@ const NOT_OPEN: [ResponseError; 5] = [
     ResponseError::TransactionAbortable,
 ];
 
-/// An exclusive lock on ending the transaction of an id. Without it, a repeated commit could reach the source
-/// after the producer has begun its next transaction.
+/// An exclusive lock that a task holds while it commits or aborts the transaction of a transactional id.
+/// Without the lock, a retried commit could reach the source after the producer has begun its next
+/// transaction.
 pub struct EndingLock<'a> {
     link: &'a CoordinatorLink,
     id: &'a str,
@@ -77,7 +79,9 @@ impl CoordinatorLink {
         match self.commit_at_source(asked).await {
             Ok(next) => self.commit_here(asked.clone(), next).await.map(|()| next),
             Err(error) if is_not_open(error) => {
-                // The producer may have committed an anchored transaction directly at the source.
+                // The transaction is no longer open at the source. If it writes to both clusters (it has an
+                // anchor), the producer may have committed it directly at the source, so find out the outcome
+                // instead of aborting.
                 let is_anchored = self.look_up(lock.id).await?.is_some_and(|here| here.anchor.is_some());
                 if is_anchored {
                     Box::pin(self.resolve_commit(lock)).await?;
@@ -92,8 +96,8 @@ impl CoordinatorLink {
 
     /// Completes an earlier commit of this transactional id if the commit's outcome at the source is unknown.
     pub async fn resolve_commit(&self, lock: &EndingLock<'_>) -> Result<(), NotProxied> {
-        // Do not wait for a transaction whose outcome is already decided. Its markers may depend on the
-        // request that the caller is about to proxy.
+        // If the transaction's outcome is already decided, return without waiting for its markers to be
+        // written. Writing them may depend on the request that the caller is about to proxy.
         if self.look_up(lock.id).await?.is_some_and(|here| here.state.is_ending()) {
             return Ok(());
         }
@@ -103,8 +107,9 @@ impl CoordinatorLink {
         let end = commit_request(lock.id, here.producer, here.generation);
         match self.commit_at_source(&end).await {
             Ok(next) => self.commit_here(end, next).await,
-            // The earlier commit request may have succeeded before a new producer initialized the
-            // transactional id at the source.
+            // The transaction is no longer open at the source, but that does not prove an abort. The earlier
+            // commit request may have succeeded, and a new producer may then have initialized the
+            // transactional id there.
             Err(error) if is_not_open(error) => {
                 match self.was_committed_at_source(lock.id, &here, error).await? {
                     true => self.commit_here(end, None).await,
@@ -117,8 +122,8 @@ impl CoordinatorLink {
 
     /// Sends the commit to the source. Returns the producer's next epoch, if the source gave it one.
     async fn commit_at_source(&self, end: &End) -> Result<Option<Producer>, NotProxied> {
-        // The source recognizes a retried EndTxn only if its version has the same effect on the producer
-        // epoch as the original's.
+        // Newer EndTxn versions bump the producer epoch (KIP-890), and older ones do not. Use the same kind
+        // as the original request, because otherwise the source would not recognize a retry.
         let version = if end.generation == Generation::First { PLAIN_END } else { END_WITH_NEW_EPOCH };
         let mut call = self.call(CoordinatorKind::Transaction, &end.id).await?;
         let response = call.ask(&probe(&end.id, end.producer).with_committed(true), version).await?;
@@ -140,8 +145,9 @@ impl CoordinatorLink {
         Ok(transactions.with(lock.id, |here, now_ms, effects| here.abort(&id, now_ms, effects)).await?)
     }
 
-    /// Aborts a transaction at the source, unless it has ended there. Call this only when the producer has asked to end the
-    /// transaction: the abort may keep the epoch, so it would not fence records that are still in flight.
+    /// Aborts a transaction at the source, unless it has already ended there. Call this only after the
+    /// producer has asked to end the transaction. The abort may leave the producer epoch unchanged, so it
+    /// would not fence the in-flight records of a producer that is still writing.
     pub async fn abort_at_source(
         &self,
         lock: &EndingLock<'_>,
@@ -154,8 +160,9 @@ impl CoordinatorLink {
     }
 
     /// Completes a commit whose outcome at the source is unknown and whose producer may be gone. After a
-    /// cutover without the source, the commit takes effect in this cluster: the producer asked for it, and
-    /// all its acknowledged records are here.
+    /// forced cutover, which did not wait for the source, the transaction is committed in this cluster
+    /// without asking the source. That is safe because the producer requested the commit, and all its
+    /// acknowledged records are here.
     pub async fn recover_commit(&self, id: &str) -> Result<(), NotProxied> {
         let lock = self.lock_ending(id)?;
         if self.stage().accepts_source_state() {
@@ -172,8 +179,10 @@ impl CoordinatorLink {
         Ok(())
     }
 
-    /// Ends a transaction here that the source has ended without a request from this cluster: it timed out, or a client that is
-    /// connected to the source committed or fenced it. `before` is the transaction as it was here before the source was asked.
+    /// Ends a transaction in this cluster if the source has ended it without a request from this cluster.
+    /// That happens if it timed out at the source, or if a client that is connected to the source committed
+    /// it or fenced its producer. `before` is the local transaction as it was before the source's state was
+    /// queried.
     pub async fn follow_outcome(
         &self,
         id: &str,
@@ -190,9 +199,9 @@ impl CoordinatorLink {
         let is_committed = matches!(source_state, Some(State::PrepareCommit | State::CompleteCommit));
         let is_aborted = matches!(source_state, Some(State::PrepareAbort | State::CompleteAbort));
         let is_same = source_producer == before.producer;
-        // A transaction that has only offsets may begin here before it does at the source. The source's state
-        // then describes the previous transaction, so it counts only if this transaction has a mirrored
-        // partition.
+        // A transaction that so far only commits offsets may begin here before it begins at the source. The
+        // state that the source reports then belongs to the producer's previous transaction. So trust that
+        // state only if this transaction includes a mirrored partition.
         let image = self.image();
         let began_at_source = before.partitions.keys().any(|name| self.topic(&image, name).is_some());
         let has_ended = if is_same { began_at_source && (is_committed || is_aborted) } else { true };
@@ -210,7 +219,8 @@ impl CoordinatorLink {
                         false => {}
                     }
                 });
-            // The next comparison with the source shows whether the transaction has ended here.
+            // Ignore the result. The next comparison of transactions with the source shows whether this one
+            // has ended here.
             let _ = ended.await;
         }
         Err(Unfinished::because(format!("the source has ended the transaction of {id}")))

@@ -29,8 +29,8 @@ use super::{
     text,
 };
 
-/// The JoinGroup version that is sent to the source on behalf of older clients, which would not understand
-/// the responses of newer versions.
+/// The JoinGroup version that is sent to the source on behalf of clients that use a lower version. Such
+/// clients would not understand the responses that the source sends from version 4 on.
 const PLAIN_JOIN: i16 = 3;
 /// The first JoinGroup version with static membership. An older source treats static members as dynamic ones.
 const STATIC_JOIN: i16 = 5;
@@ -377,8 +377,8 @@ impl CoordinatorLink {
                 group_id,
                 Box::new(|coordinator, token, now_ms, effects| match coordinator.is_copy(group_id) {
                     true => coordinator.write_copy(group_id, token, now_ms, effects),
-                    // The coordinator was reloaded during `WRITE_DELAY` and lost its copy of the source's
-                    // group. `NOT_COORDINATOR` makes the member retry.
+                    // The coordinator reloaded its log during `WRITE_DELAY`, and so lost its unwritten copy
+                    // of the group that the source coordinates. `NOT_COORDINATOR` makes the member retry.
                     false => effects.replies.push((token, Response::Copied(Err(Error::NotCoordinator)))),
                 }),
             )

@@ -50,7 +50,8 @@ const SLOW_RESPONSE_MS: i64 = 2_000;
 /// Maximum time between fetch responses, in milliseconds, for which the source's topic is assumed to be
 /// unchanged. In a longer gap, the topic could have been deleted, re-created and refilled beyond its old end.
 const MAX_RESPONSE_GAP_MS: i64 = 2_000;
-/// Delay after an immediate response without new records.
+/// Delay before the next fetch if the source responded without new records in less than this time. It
+/// prevents a busy loop.
 const IDLE_BACKOFF: Duration = Duration::from_millis(10);
 /// Sentinel for an unset time.
 const NEVER: i64 = -1;
@@ -121,7 +122,8 @@ impl FetchLink {
         Some(self.requested_at.load(Ordering::Relaxed)).filter(|at| *at != NEVER).map_or(0, |at| now - at)
     }
 
-    /// Returns the last time at which a fetch response from this source broker was well below its size limit.
+    /// Returns when this source broker last sent an unthrottled fetch response of at most half the size
+    /// limit, in milliseconds of the monotonic clock.
     pub fn had_spare_capacity_at(&self) -> i64 {
         self.had_spare_capacity_at.load(Ordering::Relaxed)
     }
@@ -333,12 +335,13 @@ impl Fetcher {
         if status.ticket != *ticket {
             return false;
         }
-        // Do not store a transaction marker that arrives during the cutover. The transaction's other
+        // During the cutover, do not store a marker that ends an open transaction. The transaction's other
         // partitions may already have been reported ready for cutover without their markers, so this cluster
         // could give them a different outcome (safety rule 15).
         //
-        // The mirror's phase is read under the partition's status lock. A marker that passes this check is
-        // therefore included in the source's end offset before the partition can be reported ready.
+        // There is no race with the start of the cutover, because the mirror's phase is read under the
+        // partition's status lock. A marker that passes this check is included in the source's end offset
+        // before the partition can be reported ready.
         if let Some((records, _)) = &taken
             && let plan = self.mirror.plan()
             && plan.phase == Phase::Holding
@@ -441,7 +444,8 @@ fn skip(entry: &mut Entry, start: i64, end: i64) -> Result<(), Fault> {
         Step::SkipTo(start) => {
             let skipped = replica.skip_mirrored(start, own_end, replica.state().leader_epoch);
             skipped.map_err(|error| Fault::Storage(error.to_string()))?;
-            // Report the skipped offsets as missed, unless the mirror is only starting on a new, empty log.
+            // The source deleted these offsets before they were fetched. Report that, unless the local log is
+            // new and empty: a new mirror is expected to start at the source's log start offset.
             if own_end > 0 {
                 entry.slot.note_missed(own_end, start);
             }

@@ -49,7 +49,8 @@ pub struct WriteBackLink {
     listing: tokio::sync::Mutex<Option<(Instant, Arc<Listing>)>>,
     /// For each topic, whether the source mirrors it from this cluster, and the time of that check.
     loops: Mutex<HashMap<String, LoopCheck>>,
-    /// Job queues by source broker and delivery mode. A queue's task ends when the queue is dropped.
+    /// Queues of batches to send, by source broker and by how the batches are kept in order. One task drains
+    /// each queue, and ends when the queue is dropped.
     queues: Mutex<HashMap<(i32, Delivery), mpsc::UnboundedSender<Job>>>,
 }
 
@@ -58,7 +59,8 @@ type LoopCheck = (Instant, Arc<OnceCell<bool>>);
 /// How the batches of one partition are kept in order on their way to the source.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Delivery {
-    /// The batches' sequence numbers keep them in order. The source acknowledges each batch.
+    /// The idempotent producer's sequence numbers keep the batches in order. The source acknowledges each
+    /// batch.
     Sequenced,
     /// The connection keeps the batches in order. All but the last use `acks=0`, and a broker that rejects an
     /// `acks=0` batch closes the connection without reading the next request.
@@ -98,7 +100,8 @@ impl WriteBackLink {
         Ok(listing)
     }
 
-    /// Returns whether the source syncs a topic with this cluster through its own mirror.
+    /// Returns whether the source cluster has its own mirror that syncs `topic` with this cluster. Writing
+    /// records back would then create a loop.
     pub async fn is_loop(&self, source: &Cluster, topic: &str) -> Result<bool> {
         let answer = {
             let mut loops = self.loops.lock();
@@ -185,8 +188,8 @@ async fn send_jobs(
             bytes += size(&job);
             jobs.push(job);
         }
-        // Drop the batches of writers that have stopped. A partition's new writer may have queued batches for
-        // the same Produce request.
+        // Drop the batches whose write-back task has stopped. The partition may already have a new task,
+        // whose batches would otherwise share a Produce request with the old task's.
         jobs.retain(|job| !job.answer.is_closed());
         let responses = match delivery {
             Delivery::Sequenced => send_round(&mirror, broker, &jobs).await,
@@ -201,8 +204,8 @@ async fn send_jobs(
     }
 }
 
-/// Sends the first batch of each job in one request, the second in the next, and so on, without waiting
-/// between requests.
+/// Sends the batches of several partitions (one job each) in pipelined Produce requests. The first request
+/// has each partition's first batch, the next request has each partition's second batch, and so on.
 async fn send_round(mirror: &Mirror, broker: i32, jobs: &[Job]) -> Vec<Result<ProduceResponse>> {
     let connection = match async { mirror.source().await?.broker(broker).await }.await {
         Ok(connection) => connection,

@@ -72,13 +72,14 @@ pub enum Blocker {
     EndedAtSource(String),
 }
 
-/// Checks whether a partition's open transactions can stay open across a cutover. Returns a [`Placeholder`],
-/// which reserves an offset for the source's marker, for each transaction that is open in the partition at
-/// the source.
+/// Checks whether a partition's open transactions can stay open across a cutover. Returns a [`Placeholder`]
+/// for each transaction that is open in the partition at the source. A placeholder reserves an offset for the
+/// source's transaction marker.
 ///
-/// `log` must be read before the coordinators are queried. `source` is `None` if the source was not queried,
-/// or is too old to list transactions. The epochs in the log then still reveal a timeout or a fenced
-/// producer.
+/// `log` has the producers in the partition's log, and must be read before the coordinators are queried.
+/// `here` and `source` have the open transactions according to each cluster's coordinators. `source` is
+/// `None` if the source was not queried, or is too old to list transactions. Even then, the producer epochs
+/// in `log` reveal a transaction timeout or a fenced producer.
 ///
 /// # Errors
 /// Returns the transactions that cannot stay open across the cutover.

@@ -45,8 +45,9 @@ async fn committed<M: HostedMachine>(shard: &Shard<M>, end: i64) -> bool {
         // between.
         shard.partition.wake_on_advance(&waiter);
         let is_reached = shard.partition.high_watermark() >= end;
-        // Check leadership only after reading the high watermark. If this broker had lost leadership before
-        // the read, the value could refer to the next leader's log.
+        // Check leadership after reading the high watermark, not before. If this broker had lost leadership
+        // before the read, the high watermark could refer to the next leader's records instead of those that
+        // this broker replayed.
         if !shard.is_current() {
             return false;
         }

@@ -40,7 +40,8 @@ struct SendResult {
     leader: i32,
     /// Markers that were written.
     done: Vec<PendingMarkers>,
-    /// Markers that were sent but got no response.
+    /// Transaction markers that were sent to the leader but got no response, so they may or may not be
+    /// written.
     lost: Vec<PendingMarkers>,
 }
 
@@ -71,8 +72,8 @@ pub async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionC
     }
 }
 
-/// Tells the coordinator about markers that got no response and may still be written late. They are resent
-/// with a higher coordinator epoch.
+/// Tells the coordinator about transaction markers that got no response, and that a leader may still write
+/// later. The coordinator resends them with a higher coordinator epoch, which fences the late markers.
 fn mark_markers_lost(shard: &Shard<TransactionCoordinator>, lost: &[PendingMarkers]) {
     if lost.is_empty() {
         return;

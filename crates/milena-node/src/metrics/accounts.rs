@@ -49,7 +49,7 @@ pub enum Crossing {
     Unknown,
 }
 
-/// Values of labels, in the order of [`Direction`] and of [`Crossing`].
+/// Prometheus label values, in the order of the variants of [`Direction`] and, below, of [`Crossing`].
 const DIRECTION_LABELS: [&str; 2] = ["in", "out"];
 const CROSSING_LABELS: [&str; 3] = ["no", "yes", "unknown"];
 

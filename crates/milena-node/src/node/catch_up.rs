@@ -46,9 +46,9 @@ impl Node {
         })
     }
 
-    /// Waits for current topic and partition metadata, unless `has_all` returns true for the metadata that
-    /// this broker already has. After `Ok`, a topic or partition that `has_all` needs and that is still
-    /// missing did not exist when the request arrived.
+    /// Waits for current topic and partition metadata, unless `has_all` finds all the topics and partitions
+    /// that the request needs in the metadata that this broker already has. If one of them is still missing
+    /// after `Ok`, it did not exist when the request arrived.
     ///
     /// # Errors
     /// As [`Node::catch_up`].

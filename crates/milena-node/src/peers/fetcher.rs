@@ -88,8 +88,8 @@ pub struct Fetcher {
 struct Followed {
     partition: Arc<Partition>,
     asked: Option<FollowerFetch>,
-    /// Whether records arrived after a gap, so that the leader must restart this partition from the
-    /// follower's offset.
+    /// Whether the leader sent records that start beyond this follower's fetch offset, and must be asked to
+    /// resend from that offset.
     needs_reset: bool,
 }
 

@@ -39,7 +39,8 @@ impl Schema {
             if let Some(message) = schema.messages.get_mut(id) {
                 (message.fields, message.scope.extensions) = (fields, extensions);
             }
-            // Errors in a referenced schema are ignored, because it was checked when it was registered.
+            // Fail only for this schema's own messages. The earlier messages come from referenced schemas,
+            // which were checked when they were registered.
             if id >= first_own {
                 linked?;
             }
@@ -87,8 +88,9 @@ impl Schema {
             if let Kind::Message(id) = field.kind
                 && let Some(group) = self.messages.get_mut(id).filter(|_| field.is_group)
             {
-                // A proto2 group is printed with its message inside the field. Keep the field as a group only
-                // if its message is declared in this scope and no other group has claimed it.
+                // In a `.proto` file, a proto2 group declares its message type inside the field. The field
+                // can therefore be printed as a group only if that message is declared in this scope and no
+                // other group field already declares it.
                 field.is_group =
                     !group.is_implied && group.name == qualify(scope, super::short_name(&field.type_name));
                 group.is_implied |= field.is_group;

@@ -24,7 +24,8 @@ const WIDTH: usize = 160;
 /// copy. This is judged from the inode number, subvolume and mount that its `log-mark` file records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum VolumeContinuity {
-    /// The same files on a file system that stayed mounted. Nothing was restored.
+    /// The directory has its original files, and its file system has stayed mounted since the broker last
+    /// ran. It cannot have been restored.
     Stayed,
     /// The directory may be the original volume or a block-level snapshot of it. The two look the same after
     /// a remount.
@@ -76,8 +77,9 @@ impl LogMark {
         let number = words.next().and_then(|number| number.parse().ok()).unwrap_or(0);
         let whereabouts = match (words.next(), std::fs::metadata(&path)) {
             (Some(stored), Ok(file)) => {
-                // A copy of the file can get the same inode number, so check its times too. A copy that
-                // preserves the mtime has a later ctime.
+                // A copy of the file can get the same inode number, so check the file's times too. The
+                // broker's own writes leave mtime and ctime equal, whereas a copy that preserves the mtime
+                // has a later ctime.
                 let is_touched = (file.mtime(), file.mtime_nsec()) != (file.ctime(), file.ctime_nsec());
                 if is_touched || stored != identity(file.ino(), disk) {
                     VolumeContinuity::Copied
@@ -135,7 +137,8 @@ impl LogDir {
 }
 
 impl LogDirs {
-    /// Returns the state left by the previous incarnation, as found at startup. New directories are ignored.
+    /// Returns what the broker's previous process left in the data directories, as found at startup.
+    /// Directories that no process has used yet are ignored.
     pub fn last_incarnation(&self) -> LastIncarnation {
         let used = || self.opened().iter().filter(|dir| dir.last_epoch > 0);
         LastIncarnation {

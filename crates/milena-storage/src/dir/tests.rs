@@ -104,7 +104,8 @@ fn partitions_are_found_again_with_their_topic_ids_and_checkpoints() {
     let path = dir.path().join("sample.v1-2-0");
     assert_eq!(found, [PartitionDir { topic_partition: tp.clone(), topic_id: Some(id), path }]);
     let start = second.log_start(&tp);
-    // The high watermark is 0, because a startup that must recover the logs drops the checkpointed one.
+    // The high watermark is 0, because a startup that must recover the logs discards the checkpointed high
+    // watermark.
     assert_eq!((start.recovery_point, start.log_start_offset, second.high_watermark(&tp)), (17, 5, 0));
     let (log, report) = second.open_log(&tp, config, 0).unwrap();
     assert_eq!((log.log_start_offset(), log.topic_id()), (5, Some(id)));

@@ -9,9 +9,9 @@ impl Log {
     /// Deletes the segments that exceed `retention.ms` or `retention.bytes` or lie below the log start
     /// offset. Also deletes expired `.cut` files, which hold data that recovery truncated.
     ///
-    /// Segments that the high watermark has not passed are kept. No segment is deleted while the log is being
-    /// compacted. Compaction would then skip the segments that it had merged with the deleted one, and no
-    /// later run would remove their superseded records.
+    /// Segments that the high watermark has not passed are kept. Nothing is deleted while the log is being
+    /// compacted. If a segment were deleted then, compaction would skip the other segments that it had merged
+    /// with that segment, and no later compaction would remove their superseded records.
     ///
     /// # Errors
     /// Files cannot be renamed, or the log is not writable.
@@ -85,9 +85,9 @@ impl Log {
         let trusted_now_ms = clock::trusted_now_ms(now_ms);
         let mut count = count_older(&segments, trusted_now_ms, age_ms)?;
         if trusted_now_ms < now_ms {
-            // The clock recently jumped ahead and may be wrong. Still delete segments that have been on disk
-            // for the full retention time without counting the jump, so that the disk does not fill up in the
-            // meantime.
+            // The clock recently jumped ahead and may be wrong, so `count` ignores the jump. To keep the disk
+            // from filling up meanwhile, also delete segments that have expired by the new time, if their
+            // files have been on disk for the full retention time without counting the jump.
             let written_before_ms = clock::before(now_ms, age_ms);
             for segment in segments.iter().take(count_older(&segments, now_ms, age_ms)?).skip(count) {
                 if segment.modified_ms()? >= written_before_ms {
@@ -156,8 +156,9 @@ fn count_older(segments: &[Arc<Segment>], now_ms: i64, age_ms: i64) -> Result<us
     for (count, segment) in segments.iter().enumerate() {
         let all_are = match segment.max_timestamp()?.timestamp {
             -1 => is_older(segment.modified_ms()?),
-            // The time index may understate the newest timestamp, because older releases did not validate
-            // batch headers. Check the records too, unless the file's modification time has itself expired.
+            // The time index may understate the newest timestamp, because older Milena releases did not
+            // validate batch headers. So also check the records' own timestamps, unless the file was last
+            // modified more than `age_ms` ago.
             newest => {
                 is_older(newest) && (is_older(segment.modified_ms()?) || is_older(segment.newest_record()?))
             }

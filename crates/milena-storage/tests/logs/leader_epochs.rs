@@ -103,8 +103,9 @@ fn lost_sector_never_corrupts_only_the_leader_epoch() {
             let zeros = fs::read(segment(&path)).unwrap()[gone.clone()].iter().all(|byte| *byte == 0);
             change(&path, gone.start, &vec![0; gone.len()]);
             let (end, reason) = reopened(&path, OpenMode::Recover);
-            // Losing fewer than the first 8 bytes of the header changes nothing, because they are the zero
-            // high bytes of a small base offset.
+            // If only the part of the header in the first sector is zeroed and it has fewer than 8 bytes, the
+            // batch is unchanged. Those bytes are the high bytes of a small base offset, so they were already
+            // zero.
             assert_eq!(zeros, lost == 0 && before < 8);
             assert_eq!(
                 (end, reason.is_some()),

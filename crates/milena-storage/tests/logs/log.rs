@@ -299,8 +299,8 @@ fn follower_keeps_the_leaders_offsets_and_epochs() {
     assert_eq!(log.log_end_offset(), 10);
 }
 
-/// Appending many replicated batches at once yields the same segments as appending them one by one, even if a
-/// corrupt batch follows.
+/// A follower that appends many batches in one call gets the same segments as one that appends them one by
+/// one. This holds even if the valid batches in that call are followed by a corrupt batch.
 #[test]
 fn bulk_follower_append_equals_single_appends() {
     let old = NOW - 10_000_000;

@@ -15,7 +15,8 @@ use crate::{
 };
 
 impl<C: Cluster> Server<C> {
-    /// Returns the data and `Stat` of a client-created or generated node.
+    /// Returns the data and `Stat` of a znode, whether a client created it or it is generated from Kafka
+    /// metadata.
     pub(super) fn node(&self, path: &str, client: &Client) -> Option<(Option<Bytes>, Stat)> {
         match NodeKind::of(path) {
             NodeKind::ClientNode => self.tree.get(path).map(|(content, stat)| (content.data.clone(), stat)),

@@ -20,11 +20,11 @@ use crate::{
     plan::{listeners::Address, quorum::Rendezvous},
 };
 
-/// Delay before a container logs what it is waiting for. A controller that has not responded by then is
-/// assumed to be a real Kafka controller.
+/// Delay before a container logs what it is waiting for. Also the time after which a controller that accepts
+/// connections but does not respond is assumed to be a real Kafka controller, not a container of this image.
 const QUIET_WAIT: Duration = Duration::from_secs(3);
-/// A ZooKeeper that has not responded within this time is assumed to require authentication rather than to be
-/// electing a leader.
+/// Maximum wait for a ZooKeeper that accepts connections but does not respond. Until then it may be electing
+/// a leader. After that, it is assumed to require authentication.
 const UNRESPONSIVE_ZOOKEEPER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval at which the host container checks that the controller or ZooKeeper, which may have been
 /// re-created, still stores its address.
@@ -182,9 +182,9 @@ impl HostElection {
         }
     }
 
-    /// Reconnects and reads the stored address of the host container, with its version. Tries ZooKeeper's
-    /// protocol first, then the line protocol that containers of this image use with each other, because the
-    /// configured ZooKeeper may be such a container.
+    /// Reconnects to the controller or ZooKeeper, and reads the host container's address and its version. If
+    /// a ZooKeeper is configured, tries ZooKeeper's protocol first. That server may also be a container of
+    /// this image, so the fallback is the line protocol that such containers use with each other.
     async fn connect(&mut self) -> Result<(i32, String), RecordState> {
         self.connection = None;
         for chroot in self.point.chroot.iter().map(Some).chain([None]) {

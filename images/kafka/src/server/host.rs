@@ -220,9 +220,9 @@ impl Host<'_> {
                 port = port.saturating_add(brokers);
             }
         }
-        // A guest container that is disconnected has reported no advertised addresses, so its broker gets
-        // this container's as placeholders. Clients never see them, because that broker is stopped before any
-        // client is admitted.
+        // The broker process also runs the brokers of other containers (guests). A disconnected guest has
+        // reported no advertised addresses, so its broker gets this container's addresses as placeholders.
+        // Clients never see them, because that broker is stopped before any client is admitted.
         let own = self.launch.listeners.iter().map(|one| (one.name.clone(), one.advertised.clone()));
         let away = Guest { advertised: own.collect(), rack: self.plan.rack.clone() };
         let told = |(id, guest): (&i32, &Option<Guest>)| (*id, guest.as_ref().unwrap_or(&away).clone());

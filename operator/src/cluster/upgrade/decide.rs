@@ -19,7 +19,8 @@ pub struct Images {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct FailedUpgrade {
     image: String,
-    /// The value of the annotation `milena.dev/retry-upgrade` when the upgrade failed.
+    /// The value that the annotation `milena.dev/retry-upgrade` had when the upgrade failed. A different
+    /// value requests a retry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     retry: Option<String>,
 }
@@ -44,7 +45,8 @@ pub struct UpgradeTarget<'a> {
     pub image: &'a str,
     /// The annotation `milena.dev/retry-upgrade`.
     pub retry: Option<&'a str>,
-    /// Whether a broker with the current image has been out of sync for too long.
+    /// Whether the upgrade has timed out waiting for a broker with the image in the pod templates to catch
+    /// up.
     pub is_overdue: bool,
     /// Whether at least one broker is ready and all broker pods use the current pod templates.
     pub has_served: bool,
@@ -56,9 +58,9 @@ pub struct UpgradeTarget<'a> {
 pub struct BrokerCounts {
     /// The desired number of brokers.
     pub wanted: usize,
-    /// Number of brokers whose pods already have the image that is in the pod templates.
+    /// Number of brokers whose pods already use the image being rolled out (the image in the pod templates).
     pub taken: usize,
-    /// Number of brokers that have the image in the pod templates, are ready and have caught up.
+    /// Number of brokers whose pods use the image being rolled out, are ready and have caught up.
     pub in_sync: usize,
 }
 
@@ -89,8 +91,8 @@ pub fn decide(
     must_wait: impl FnOnce() -> Option<Wait>,
 ) -> (Images, Progress) {
     let attempt = FailedUpgrade { image: target.image.to_owned(), retry: target.retry.map(str::to_owned) };
-    // A failed upgrade is retried when the annotation `milena.dev/retry-upgrade` gets a new value, but not
-    // when it is removed.
+    // A user retries a failed upgrade by giving the annotation `milena.dev/retry-upgrade` a new value.
+    // Removing the annotation does not start a retry.
     let has_failed = |failed: &FailedUpgrade| {
         failed.image == target.image && (target.retry.is_none() || *failed == attempt)
     };

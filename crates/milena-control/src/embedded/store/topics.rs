@@ -17,8 +17,8 @@ impl Store {
         let is_restored = topic.earlier.is_some();
         let (id, object_name) = self.add(topic)?;
         if let Err(error) = self.decide() {
-            // Roll back the new KafkaTopic, because its partitions could not be stored and it is unusable
-            // without them.
+            // The topic's partitions could not be stored. Remove the new KafkaTopic again, because a topic
+            // without partitions is unusable.
             if is_restored {
                 self.remove(&object_name)?;
             } else {
@@ -127,7 +127,8 @@ impl Store {
         Ok(())
     }
 
-    /// Makes the deletion of the KafkaTopic with this uid permanent at the next [`Store::decide`].
+    /// Makes the next [`Store::decide`] delete the topic `id` permanently instead of soft-deleting it. `uid`
+    /// identifies the deleted KafkaTopic.
     pub fn purge(&mut self, id: Uuid, uid: Uuid) {
         self.purged.0.insert(id, uid);
         self.publish_purged();

@@ -16,8 +16,8 @@ pub(crate) struct Handover {
     /// The client-side assignor, if a leader computed the assignments.
     pub(crate) protocol_name: Option<String>,
     pub(crate) members: Vec<MigratingMember>,
-    /// Whether the group has vacancies (assignments reserved during a rolling restart) or spares (members
-    /// waiting for one). They are not migrated.
+    /// Whether a rolling restart is in progress in which assignments are reserved for restarting members, or
+    /// new members wait to take over such an assignment. This state is not migrated.
     pub(crate) has_reservations: bool,
 }
 

@@ -1,4 +1,5 @@
-//! SyncGroup: commits the leader's assignment, then distributes it.
+//! SyncGroup: writes the group leader's assignment to `__consumer_offsets`, and sends each member its part
+//! once the write is committed.
 
 use std::collections::HashMap;
 
@@ -9,7 +10,7 @@ use super::{Context, Group, State};
 use crate::groups::Error;
 use crate::groups::effects::{Completion, Event, Response};
 
-/// A leader's assignment that is being written to the log.
+/// The group leader's assignment while it is being written to `__consumer_offsets`.
 #[derive(Debug)]
 pub(crate) struct AssignmentWrite {
     generation_id: i32,
@@ -17,7 +18,8 @@ pub(crate) struct AssignmentWrite {
 }
 
 impl<R> Group<R> {
-    /// Handles SyncGroup. Responds immediately or when the leader's assignment is committed.
+    /// Handles SyncGroup. If the group is still waiting for its leader's assignment, the response is sent
+    /// once that assignment is committed to the log. Otherwise it is sent immediately.
     pub(crate) fn sync(&mut self, request: SyncRequest, token: R, cx: &mut Context<'_, R>) {
         if let Err(error) = self.validate_sync(&request) {
             // A new rebalance has already started, so this SyncGroup fails. It still shows that the member is

@@ -89,8 +89,8 @@ impl<R> Group<R> {
         }
     }
 
-    /// Sets both the current and the target assignment, so that the assignor later moves as few partitions as
-    /// possible.
+    /// Stores `current` as both the member's current and its target assignment. When this cluster later runs
+    /// the assignor, it starts from the target, and so moves as few partitions as possible.
     fn put_current_and_target(
         &mut self,
         id: Arc<str>,

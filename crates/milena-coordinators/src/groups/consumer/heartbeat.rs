@@ -110,8 +110,8 @@ impl<R> Group<R> {
         let holder = self.static_member(request.instance_id.as_deref());
         if let Some((holder, member)) = holder.filter(|(id, _)| ***id != *request.member_id) {
             let error = match joins {
-                // The static member left temporarily, or it is a classic member that restarts with the new
-                // protocol.
+                // Let the joining member take over the instance id if the previous holder has left
+                // temporarily, or used the classic protocol and is now restarting with the consumer protocol.
                 true if member.current.epoch == AWAY || member.metadata.classic.is_some() => return Ok(()),
                 true => Error::UnreleasedInstanceId,
                 false => Error::FencedInstanceId,
@@ -251,7 +251,8 @@ impl<R> Group<R> {
 }
 
 impl Member {
-    /// Checks the member epoch of a request, taking the reported partitions into account.
+    /// Checks the member epoch of a request. The previous epoch is also accepted if the member reports its
+    /// `owned` partitions and all of them are still assigned to it.
     fn check_epoch(&self, epoch: i32, owned: Option<&Partitions>) -> Result<(), Refusal> {
         let current = &self.current;
         // Accept the previous member epoch, because the response with the new epoch may have been lost.

@@ -129,7 +129,7 @@ impl State {
         names.filter_map(|name| Some((name.as_str(), topics.topic(name)?))).collect()
     }
 
-    /// Returns the partitions of a topic that have initialized state.
+    /// Returns the partitions of a topic for which the share coordinator has initialized this group's state.
     pub(super) fn initialized(&self, topic: &Topic) -> Option<&BTreeSet<i32>> {
         self.partitions.as_ref()?.initialized.get(&topic.id).map(|(_, partitions)| partitions)
     }

@@ -1,7 +1,8 @@
-//! Reconciliation of a member's tasks with its target: it first revokes tasks, then gets those that no other
-//! member holds.
+//! Moves a Streams group member's tasks toward its target assignment. The member first revokes the tasks that
+//! it must give up, then gets the new tasks that no other member holds.
 //!
-//! A task that only changes its role stays open on the member, so that in-memory state is not restored again.
+//! If only a task's role (active, standby or warm-up) changes, the task stays open on the member, so that the
+//! member does not have to restore its in-memory state again.
 
 use crate::groups::log::streams::{CurrentTasks, HeldTasks, MemberState, Role, Task, Tasks};
 
@@ -42,7 +43,8 @@ impl Step<'_> {
         let (mut assigned, mut revoking) = (HeldTasks::new(), HeldTasks::new());
         let is_wanted = |role, task: &Task| self.target.contains(&(role, task.clone()));
         for ((role, task), since) in &current.assigned {
-            // Keep a standby or warm-up task until it becomes active on this member.
+            // Keep the task if the target has it in the same role. Also keep a standby or warm-up task that
+            // is going to become active on this member.
             if is_wanted(*role, task) || is_wanted(Role::Active, task) {
                 assigned.insert((*role, task.clone()), *since);
                 continue;

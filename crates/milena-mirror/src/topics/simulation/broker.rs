@@ -1,4 +1,5 @@
-//! The broker of the simulation. It leads all partitions, and calls the same decisions as the tasks of a real one.
+//! The simulated broker. It leads all partitions, and calls the same decision functions as a real broker's
+//! mirror tasks.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -54,7 +55,8 @@ pub struct Broker {
     image: ClusterImage,
     logs: HashMap<Key, Log>,
     tasks: BTreeMap<String, Tasks>,
-    /// Names of topics that a mirror could have taken over or has mirrored.
+    /// Names of the topics that this broker has fetched from the source, or has reported as candidates for a
+    /// mirror to take over.
     seen: BTreeSet<String>,
 }
 
@@ -143,7 +145,8 @@ impl Broker {
         logs.flat_map(|(_, log)| &log.records[log.start..]).copied().collect()
     }
 
-    /// Returns the value that confirms topic deletions, copied from the mirror's condition as a user would.
+    /// Returns the token with which a user confirms that topics missing at the source may be deleted here.
+    /// Like a user, this copies the token from the message of the mirror's `SourceLostTopics` problem.
     pub fn deletion_token(&self, mirror: &str) -> Option<String> {
         let (_, report) = self.tasks.get(mirror)?.compared.as_ref()?;
         let trouble = report.troubles.iter().find(|trouble| trouble.reason == "SourceLostTopics")?;
@@ -155,8 +158,8 @@ impl Broker {
         compare_logs(&ours, &source_log(source, topic, index))
     }
 
-    /// Returns whether the leader fetches the partition from the source. Like the real `Cursor`, it keeps
-    /// fetching unless the logs are proven to differ.
+    /// Returns whether the leader fetches the partition from the source. Like a real broker (see `Cursor`),
+    /// it keeps fetching unless the local log is proven to differ from the source's.
     fn is_fetching(&self, source: &Source, topic: &Topic, index: i32) -> bool {
         let mirror = topic.partition(index).and_then(|state| state.mirror.as_deref());
         let origin_id = topic.origin.as_ref().and_then(|origin| origin.id);

@@ -57,7 +57,7 @@ impl World {
         let (epoch, next) = match known {
             None => own,
             // The log knows this producer only from a transaction marker, so it has no last sequence number
-            // and accepts only 0.
+            // and accepts only sequence number 0. Start at 0 in a new epoch.
             Some(known) if known.last_sequence < 0 => return (known.producer_epoch.max(own.0) + 1, 0),
             Some(known) => (known.producer_epoch, known.last_sequence + 1),
         };
@@ -188,8 +188,8 @@ impl World {
         match self.attempt(|broker| broker.log.truncate_to(offset, NOW)) {
             Outcome::Done(end) => {
                 self.expect.truncated(offset);
-                // If truncation removed a batch that spans the log start offset, the log is now empty and
-                // starts at that offset.
+                // The log can end later than the model expects if the truncation removed a batch that spans
+                // the log start offset. The log is then empty, and starts and ends at the log start offset.
                 if end > self.expect.end() {
                     assert_eq!(end, self.expect.start);
                     self.expect.restarted(end);

@@ -33,7 +33,8 @@ impl AssignmentTable {
         table
     }
 
-    /// Restores the previous targets, except for partitions that no longer exist or are no longer subscribed.
+    /// Gives each member the partitions of its previous target assignment, except those that no longer exist
+    /// or whose topic it no longer subscribes to.
     pub(super) fn keep_targets(
         &mut self,
         members: &[AssignorMember],

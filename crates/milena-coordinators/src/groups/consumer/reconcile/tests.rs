@@ -93,7 +93,8 @@ fn member_reconciles_toward_target() {
         ("unrevoked 10 2 1", "1,2", "-", Some("2"), "stable 11 1,2 -"),
         // A rejoining member owns nothing, so it has nothing to revoke.
         ("stable 10 1,2 -", "2,3", "-", Some("-"), "stable 11 2,3 -"),
-        // A state written by a later Kafka version.
+        // The member's stored state is unknown, because a later Kafka version wrote it. The member is fenced
+        // unless it reports that it owns no partitions.
         ("unknown 10 1,2 3", "1,2", "-", Some("1"), "fenced"),
         ("unknown 10 1,2 3", "1,2", "-", None, "fenced"),
         ("unknown 10 1,2 3", "1,2", "-", Some("-"), "stable 11 1,2 -"),

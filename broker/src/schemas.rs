@@ -91,8 +91,8 @@ impl Schemas {
         Schemas { node: peers.node.clone(), peers, reader, reads_started, writing, metrics }
     }
 
-    /// Handles a request without checking ACLs. It comes from the operator, or from this process when it
-    /// registers KafkaSchemas.
+    /// Handles a trusted registry request, without checking ACLs. Such requests come from the operator, or
+    /// from this process when it registers KafkaSchemas.
     pub async fn answer(&self, question: SchemaRequest) -> SchemaResponse {
         let Reply { status, body } = self.answer_client(&question, None).await;
         SchemaResponse { status, body }
@@ -156,9 +156,9 @@ impl Schemas {
         let snapshot = match self.catch_up().await {
             Ok(snapshot) => snapshot,
             Err(error) => {
-                // If `_schemas` cannot be read, respond from the last snapshot of the registry, so that
-                // serializers keep working. That snapshot may lack recent schemas, so use it only for
-                // successful responses, never for "not found".
+                // If `_schemas` cannot be read, respond from the registry's cached state, so that serializers
+                // keep working. The cache may lack recent schemas, so use it only for successful responses,
+                // never for "not found".
                 let may_be_old = request.reads_by_id() || (is_last && request.method != Method::Put);
                 let Some(old) = self.node.schemas.snapshot.load_full().filter(|_| may_be_old) else {
                     return Err(error);

@@ -148,8 +148,8 @@ impl Shared {
         let mut server = self.server.lock();
         self.refresh_metadata(&mut server);
         let done = act(&mut server, self.now());
-        // Queue the output while the server is still locked, so that each client receives responses and watch
-        // events in order.
+        // Queue the responses and watch events before releasing the lock on `server`, so that each client
+        // receives them in the order in which the server produced them.
         let mut outgoing = self.outgoing.lock();
         for output in server.take_output() {
             match output {

@@ -111,8 +111,8 @@ impl Candidate {
         self.release().await;
     }
 
-    /// Makes one attempt to acquire or renew the Lease, and waits for it as long as the API server responds
-    /// to reads.
+    /// Makes one attempt to acquire or renew the Lease. If the write is slow, keeps waiting for it as long as
+    /// the API server still responds to reads of the Lease.
     async fn renew(&mut self) {
         let reads = self.poll_during_write();
         let held = tokio::select! {
@@ -130,9 +130,10 @@ impl Candidate {
         }
     }
 
-    /// Polls the Lease during a slow write, until a read fails. A hanging admission webhook blocks the writes
-    /// of all replicas but no reads, so this replica stays active as long as the Lease still names it as the
-    /// holder.
+    /// Reads the Lease repeatedly while a write to it is slow, and returns the error when a read fails.
+    ///
+    /// A hanging admission webhook blocks the writes of all operator replicas, but not their reads. This
+    /// replica therefore stays the leader as long as the reads show that it still holds the Lease.
     fn poll_during_write(&self) -> impl Future<Output = Error> + use<> {
         let (api, name, identity) = (self.api.clone(), self.name.clone(), self.identity.clone());
         let (holds_lease, known) = (self.holds_lease.clone(), self.version);

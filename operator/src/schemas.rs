@@ -106,8 +106,8 @@ struct SchemasReconciler {
     claimed: NamespaceClaims,
     /// A context that allows writes while this replica is the leader.
     operator: Context,
-    /// A context that also requires this operator to hold the Lease on the namespace of the cluster in
-    /// `handle`.
+    /// Like `operator`, but allows writes only while this operator also holds the Lease on the namespace of
+    /// the cluster that `handle` refers to.
     context: Context,
     handle: Weak<Handle>,
     clock: Clock,
@@ -344,7 +344,8 @@ impl SchemasReconciler {
             Outcome::Refused { reason, .. } => (EventType::Warning, *reason),
             _ => return Ok(()),
         };
-        // Events with the same reason and action are merged into a series that keeps the first message.
+        // Put the generation in the action, so that each spec change gets its own Event. Events with the same
+        // reason and action are merged into a series that keeps only the first message.
         let action = format!("Register-{}", object.metadata.generation.unwrap_or_default());
         let message = wanted.conditions.into_iter().map(|condition| condition.message).collect();
         self.context.publish_event(&object.object_ref(&()), type_, reason, &action, message).await;

@@ -44,8 +44,8 @@ impl Component {
         }
     }
 
-    /// Returns whether the Secret lives as long as the brokers' data volumes. [`crate::cluster_identity`]
-    /// sets the owners of such Secrets.
+    /// Returns whether a Secret of this kind must be kept for as long as the brokers' data volumes exist.
+    /// [`crate::cluster_identity`] sets the owner references of such Secrets accordingly.
     pub fn lives_with_volumes(self) -> bool {
         matches!(self, Self::Authority | Self::Credentials)
     }

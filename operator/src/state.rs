@@ -49,8 +49,9 @@ pub struct State {
     pub users: BTreeMap<String, Arc<KafkaUser>>,
     /// The cluster's KafkaMirrors, by name.
     pub mirrors: BTreeMap<String, Arc<KafkaMirror>>,
-    /// Whether the cluster has had a KafkaMirror since the operator started. If so, brokers keep the RBAC
-    /// permissions for mirrors, without which they could not see that the last mirror was removed.
+    /// Whether the cluster has had a KafkaMirror since the operator started. If so, brokers keep their RBAC
+    /// permissions for mirrors even after the last mirror is removed. Without the permissions, they could not
+    /// observe that removal.
     pub had_mirrors: bool,
     /// The Secrets that the operator created for the cluster and its users.
     pub secrets: BTreeMap<String, SecretMetadata>,
@@ -62,12 +63,13 @@ pub struct State {
     pub objects: ChunkIndex,
     /// Brokers and their liveness.
     pub brokers: Brokers,
-    /// The state of the backup Secrets, and the objects that they must own.
+    /// The state of the backup Secrets, which hold copies of the cluster's custom resources so that it can
+    /// survive a CRD deletion. Also tracks the objects that must have a backup Secret as an owner.
     pub backup: Ledger,
     /// A message about brokers that share a node.
     pub shared_nodes: Option<String>,
-    /// The address ranges of each zone, as currently published to brokers. They are an annotation of the
-    /// membership object, which holds the brokers' keys. None while that object does not exist.
+    /// The IP address ranges of each zone, as currently published to brokers in an annotation of the
+    /// `<cluster>-members` object. None while that object does not exist.
     pub node_ranges: Option<String>,
     /// Whether the partition controller has run since this replica became the leader. Until then, the
     /// partition counts for the status are incomplete.
@@ -339,7 +341,8 @@ impl Clusters {
                 None => drop(state.mirrors.remove(&name)),
             }
             match std::mem::replace(&mut state.had_mirrors, true) {
-                // Brokers need additional RBAC permissions for the first mirror.
+                // This is the cluster's first KafkaMirror. Wake all tasks, because the brokers now need
+                // additional RBAC permissions.
                 false => Wake::All,
                 true if is_changed => Wake::Mirrors,
                 true => Wake::Neither,
@@ -361,14 +364,15 @@ impl Clusters {
             };
             let is_users = known.iter().chain(&before).all(|known| known.component == Component::User.name());
             match () {
-                // The watch is delivering this process's own write, which is already cached.
+                // Nothing changed: the watch is reporting a write of this operator, whose response is already
+                // cached.
                 () if known == before => Wake::Neither,
                 () if is_users => Wake::Users,
                 () => Wake::ObjectsAndUsers,
             }
         });
-        // Update the users' Secrets in application namespaces even if this process made the change itself,
-        // for example by renewing a certificate.
+        // Always wake the task that copies users' Secrets to application namespaces. It must run even if this
+        // operator changed the Secret itself, for example by renewing a certificate.
         self.delegates.wake(&cluster);
     }
 
@@ -386,8 +390,9 @@ impl Clusters {
             state.back_up_topic(&name, topic.as_ref());
             match topic {
                 Some(topic) => state.controller.apply_topic(Arc::new(topic.with_open_requests())),
-                // Without a KafkaCluster, the topic cannot be soft-deleted. Treat the KafkaTopic as missing
-                // instead of deleted, which keeps the topic's data.
+                // The KafkaTopic was removed, but its KafkaCluster is gone too, so the topic cannot be
+                // soft-deleted. Treat the KafkaTopic as missing instead of deleted, which keeps the topic's
+                // data.
                 None if state.cluster.is_none() => {
                     state.controller.remove_topic(&name, Removal::FoundMissing)
                 }

@@ -29,7 +29,7 @@ def test_simple_consumer_resumes_from_its_committed_offset(client, broker, admin
 
 @both
 def test_offsets_by_time_are_those_of_segments(client, broker, admin, name):
-    """ListOffsets v0 returns the segments written before a time, so a future time gives the log end offset."""
+    """ListOffsets v0 returns the base offsets of segments older than a time, and the log end for a future time."""
     topic, now = admin.create(name), int(time.time() * 1000)
     admin.produce(topic, [Record(b"x", timestamp=now - 1000)] * 3)
     assert client.offsets(broker.bootstrap, topic, 0, now + 3_600_000) == 3

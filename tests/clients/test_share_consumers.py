@@ -153,7 +153,8 @@ def test_records_of_a_departed_consumer_are_redelivered(server, name, leave):
     one, other = Member(queue), Member(queue)
     assert (one.fetch(), other.poll()) == ([(0, 2, 1)], [])
     with ThreadPoolExecutor() as threads:
-        # Apache Kafka does not wake a pending fetch when another member leaves, so use a short wait there.
+        # Milena must answer a waiting fetch as soon as another member leaves. Apache Kafka does not, so it
+        # gets a short `MaxWaitMs`.
         waiting = threads.submit(other.fetch, MaxWaitMs=290_000 if isinstance(server, Broker) else 100)
         leave(one)
         assert waiting.result() == [(0, 2, 2)]
@@ -198,8 +199,8 @@ def test_partitions_with_a_backlog_take_turns(milena, name):
         answer = member.send("ShareFetch", Topics=both, MaxWaitMs=100, MaxRecords=1, **RECORD_LIMIT)
         found = [partition for topic in answer["Responses"] for partition in topic["Partitions"]]
         served.extend(partition["PartitionIndex"] for partition in found if partition["AcquiredRecords"])
-        # Send an empty acknowledgement, so that the session epoch advances by 2 between fetches. The
-        # partitions must alternate even then.
+        # Send an empty ShareAcknowledge, so that the share session epoch advances by 2 between fetches. The
+        # broker must still serve the two partitions in turn.
         member.acknowledge()
         return served[-4:] == [0, 1, 0, 1]
 

@@ -32,7 +32,7 @@ def disks(space):
 
 
 def manifests():
-    """Returns the manifests as stored in Git: without IDs or topics created by clients."""
+    """Returns the manifests that a user would keep in Git. They have no IDs and omit topics that clients created."""
     wanted = cluster(NAME, 3, "512Mi", config={"min.insync.replicas": 2, "offsets.topic.num.partitions": 4})
     wanted["spec"]["storage"]["storageClassName"] = "by-hand"
     return [wanted, topic("wide", NAME, 4, replicas=3), topic("narrow", NAME, 6, replicas=1)]
@@ -60,8 +60,8 @@ def test_a_moved_cluster_has_its_records(space, disks, operator):
 
     with operators.away(operator):
         space.delete("kafkacluster", NAME)
-        # Also delete the backup Secret, as a running operator would. It is the second owner of the brokers'
-        # objects, so they remain while it exists.
+        # Also delete the backup Secret, as a running operator would. The brokers' objects have it as a second
+        # owner, so Kubernetes does not garbage collect them while it exists.
         space.delete("secret", f"{NAME}-copies")
         until("the brokers are gone", lambda: not space.list("pods"))
         space.run("delete", KINDS, "--all")
@@ -80,7 +80,8 @@ def test_a_moved_cluster_has_its_records(space, disks, operator):
         assert space.get("kafkatopic", name)["status"]["topicId"] == before[name]
     wide.check()
     narrow.check()
-    # The group resumes from its committed offsets, although no manifest names the offsets topic.
+    # The consumer group resumes from its committed offsets, although `__consumer_offsets` is not among the
+    # re-applied manifests.
     ask("produce", "wide", "first", bootstrap=bootstrap)
     assert ask("consume", "wide", 1, "moves", bootstrap=bootstrap) == ["first"]
     # A topic that is deleted and re-created is empty.

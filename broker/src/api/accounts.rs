@@ -11,7 +11,8 @@ const ANONYMOUS: &str = "ANONYMOUS";
 const UNNAMED: &str = "(unnamed)";
 
 impl Call {
-    /// Counts bytes that were appended to a replica.
+    /// Adds bytes that this client produced to `replica` to the traffic counters of the broker, the client's
+    /// application and, with `leadNearProducers`, the client's zone.
     pub(super) fn count_produced(&self, replica: &Partition, bytes: u64) {
         self.node.metrics.bytes_in.inc_by(bytes);
         let geography = self.node.geography();

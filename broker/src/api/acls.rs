@@ -142,8 +142,8 @@ pub async fn delete(call: &Call, request: DeleteAclsRequest) -> DeleteAclsRespon
     };
     let found: Vec<_> = request.filters.iter().map(found).take_while(fits).collect();
     if call.memory.error().is_some() {
-        // The ACLs that match the filters exceed the memory budget. Delete nothing, because the client gets
-        // an error for the whole request.
+        // The matching ACLs exceed the request's memory budget, so the client gets an error for the whole
+        // request instead of this response. Delete nothing.
         return DeleteAclsResponse::default();
     }
     let remove: Vec<Binding> = found.iter().flatten().flatten().cloned().collect();

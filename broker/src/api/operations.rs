@@ -7,7 +7,8 @@ use super::Call;
 /// Value of the authorized operations field if the client did not ask for it.
 pub const NOT_REQUESTED: i32 = i32::MIN;
 
-/// Returns the operations that the client may perform on a resource, if it `asked` for them.
+/// Returns the operations that the client may perform on a resource, as a bit set. Returns [`NOT_REQUESTED`]
+/// if the request did not ask for them (`asked` is false).
 pub async fn on(call: &Call, asked: bool, kind: AclResourceType, name: &str) -> i32 {
     if asked { call.rights.operations(kind, name).await } else { NOT_REQUESTED }
 }

@@ -34,8 +34,9 @@ pub struct Housekeeping {
 }
 
 impl Housekeeping {
-    /// Checks whether the clock has jumped since the previous run, and reserves free space for the kubelet if
-    /// a log directory is on the node's file system. Runs before logs are opened.
+    /// Runs the startup tasks, before logs are opened. Checks whether the system clock has jumped since the
+    /// broker last ran. If a log directory is on the node's own file system, reserves free space there so
+    /// that the kubelet does not evict the pod.
     pub fn begin(node: &Node) -> Housekeeping {
         doubts::resume(&node.dirs, clock::now_ms());
         node.metrics.restored_from_snapshot.set(node.dirs.were_restored().into());
@@ -110,9 +111,9 @@ impl Housekeeping {
         node.metrics.clock_ahead.set(doubts::lead_ms() / 1000);
     }
 
-    /// Increments the `log-mark` counter, which lets a later start detect that the volume was restored from a
-    /// snapshot. The write waits for the disk, so it runs on a blocking thread and does not delay leader
-    /// changes.
+    /// Increments the counter in the `log-mark` file, which lets a later startup detect that the volume was
+    /// restored from a snapshot. The file is written on a blocking thread, so that a slow disk does not delay
+    /// partition leader changes.
     fn raise_mark(&self, dirs: &Arc<LogDirs>) {
         if dirs.is_beyond_mark() && !self.marking.is_locked() {
             let (dirs, marking) = (dirs.clone(), self.marking.clone());

@@ -31,13 +31,15 @@ pub struct Opening {
 pub struct Opener<'a> {
     /// This broker, and the generation of its logs.
     pub me: Member,
-    /// Callback that returns the last leader epoch in which this broker led a partition before its current
-    /// start. The partition's log may contain no trace of that epoch.
+    /// Callback that returns the last leader epoch in which an earlier process of this broker led a
+    /// partition. The partition's log is not a reliable source, because it may contain no trace of that
+    /// epoch.
     pub led_before: &'a (dyn Fn(&PartitionKey) -> i32 + Sync),
     /// The log directories.
     pub dirs: &'a LogDirs,
-    /// Callback that returns whether a topic ID may have logs on disk that are not open, even under another
-    /// topic name.
+    /// Callback that returns whether the disks may hold unopened logs with this topic ID, possibly under
+    /// another topic name. If so, a log that is not at its expected path must be searched for before it is
+    /// created.
     pub may_have_closed_logs: &'a (dyn Fn(Uuid) -> bool + Sync),
     /// Callback that connects a replica to object storage. Its `bool` argument is true if the replica's log
     /// was just created.
@@ -48,8 +50,8 @@ pub struct Opener<'a> {
 enum Opened {
     /// The replica is open.
     Open(Box<Partition>),
-    /// The partition's path is missing or holds another topic's log. The log must be found by topic ID, or
-    /// created.
+    /// The partition's directory does not exist, or holds another topic's log. The caller must search for the
+    /// log by topic ID, and create the log if the search finds none.
     Elsewhere,
     /// The log could not be opened. The error has already been reported in the broker's log output.
     Failed,

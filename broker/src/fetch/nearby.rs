@@ -18,8 +18,8 @@ enum Library {
     /// replica, and then ignores its errors. Other clients must not get such responses: librdkafka would drop
     /// their records.
     KafkaPython,
-    /// librdkafka before 2.6 stays with a follower that returns NOT_LEADER_OR_FOLLOWER, and sends it
-    /// ListOffsets as if it were the leader.
+    /// librdkafka before 2.6. It keeps fetching from a follower even after NOT_LEADER_OR_FOLLOWER, and sends
+    /// ListOffsets to that follower instead of the leader.
     OldLibrdkafka,
     Other,
 }

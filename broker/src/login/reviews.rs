@@ -65,11 +65,11 @@ impl ApiServer {
         }
     }
 
-    /// Validates a token.
+    /// Validates a ServiceAccount token.
     ///
     /// # Errors
-    /// The signature is invalid. This result is not cached: it costs the API server nothing, and an attacker
-    /// can generate any number of such tokens.
+    /// The signature is invalid. Unlike other rejections, this error is not cached, because detecting it
+    /// needs no TokenReview and an attacker could fill the cache with forged tokens.
     pub async fn check(
         &self,
         token: &str,

@@ -26,8 +26,8 @@ const MAX_CACHED_LOOKUPS: usize = 64;
 /// Freshness of the registry snapshot for a Produce request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Freshness {
-    /// The cached schemas were not refreshed for this request. A batch that fails validation waits for a
-    /// refresh if newer schemas could make it valid.
+    /// The cached schemas were not refreshed for this request. If a batch uses a schema that is not in the
+    /// cache, the batch waits for a refresh and is then validated again.
     Unchecked,
     /// The snapshot was refreshed, so it includes every schema that was registered before the request
     /// arrived.
@@ -39,8 +39,8 @@ pub enum Freshness {
 impl Schemas {
     /// Refreshes the registry snapshot for a produced batch that waits for schema validation.
     pub async fn refresh_for_producer(&self) -> Freshness {
-        // Mark the cached snapshot as valid before the refresh starts. If the leader of `_schemas` is slow,
-        // only this producer waits, and other producers keep using the cached snapshot.
+        // Extend the lifetime of the cached schemas before the refresh starts, not after. If the leader of
+        // `_schemas` is slow, only this producer waits, and other producers keep using the cache.
         self.node.schemas.trusted_until_ms.store(steady_ms() + SNAPSHOT_TTL_MS, Ordering::Relaxed);
         match timeout(REFRESH_TIMEOUT, self.catch_up()).await {
             Ok(Ok(_)) => Freshness::Current,
@@ -49,11 +49,12 @@ impl Schemas {
     }
 }
 
-/// Rejects a batch if the schema of a key or value is not registered under its subject. Null is always
-/// accepted.
+/// Rejects a batch if the schema of a key or value is not registered under its subject. Null keys and values
+/// are always accepted.
 ///
 /// # Errors
-/// INVALID_RECORD, or an error that the registry must be refreshed first or cannot be read.
+/// INVALID_RECORD if the batch is rejected. Other errors mean that the cached schemas must be refreshed
+/// first, or that `_schemas` cannot be read.
 pub fn check_records(
     node: &Node,
     replica: &Partition,

@@ -64,7 +64,8 @@ impl Shared {
                 Err(TryRecvError::Disconnected) => return connection.shutdown().await,
                 Err(TryRecvError::Empty) => {}
             }
-            // A client keeps sending pings while it waits for a change, and expects responses.
+            // While a cluster change that this client requested is pending, handle only pings. The client
+            // keeps sending them and expects responses.
             if (pending.is_none() || is_ping(&received))
                 && let Some(frame) = take_frame(&mut received)?
             {

@@ -1,5 +1,5 @@
-//! A running broker learns client zones from the cluster membership and reports producers' zones to the
-//! operator.
+//! Tests that a running broker learns the clients' zones from the address ranges on the `<cluster>-members`
+//! object, and reports the producers' zones to the operator.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::{
@@ -15,8 +15,8 @@ use uuid::Uuid;
 use crate::scene::{Scene, wait_for};
 
 impl Scene {
-    /// Places broker 1 and the client in zone `a`. The broker leads `topic` and serves the operator on
-    /// `port`.
+    /// Places broker 1 and the client in zone `a`, and checks that the broker reports the producer's zone.
+    /// The broker must lead `topic` and accept the operator's requests on `port`.
     pub async fn reports_producer_zones(&self, client: &mut Client, port: u16, topic: Uuid) {
         let parameters = PatchParams::default();
         let allowed = Patch::Merge(json!({ "spec": { "zones": { "leadNearProducers": true } } }));

@@ -1,5 +1,5 @@
-//! Tests of a broker that starts with its clock set days too far ahead. The tests cannot set the system
-//! clock, so they backdate the broker's files instead.
+//! Tests of a broker that starts with its clock set several days into the future. The tests cannot set the
+//! system clock, so they make the broker's files look older instead.
 
 use std::{
     fs::{self, File},
@@ -42,8 +42,9 @@ fn clock_jump_delays_retention_for_a_day() {
     done(&mut client, TOPIC, "week", &[("retention.ms", SET, "604800000")]);
     done(&mut client, TOPIC, "short", &[("retention.ms", SET, "1")]);
     until_span(&mut client, "short", (1, 1));
-    // Although the broker distrusts its clock, newly written records still expire, whatever their timestamps,
-    // so the disk does not fill up. Their expiry also proves that retention has checked every log.
+    // The broker suspects that its clock has jumped, but retention must still delete newly written records,
+    // whatever their timestamps, so that the disk does not fill up. Their deletion also proves that retention
+    // has checked every log, including that of `week`.
     for (time_ms, end) in [(now_ms(), 2), (now_ms() - AHEAD, 3)] {
         produce(&mut client, topics[1], 0, record(time_ms, 10));
         until_span(&mut client, "short", (end, end));

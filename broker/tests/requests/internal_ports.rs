@@ -154,8 +154,8 @@ fn idle_connections_do_not_block_probes() {
     assert!(hear(port, probe).starts_with(b"HTTP/1.1 200"));
 }
 
-/// Returns whether `port` accepts a connection that claims to be from a broker but uses a newly generated
-/// key.
+/// Connects to `port` as broker 1, but with a newly generated key that the cluster does not know. Returns
+/// whether the connection is accepted.
 async fn admitted(port: u16) -> bool {
     let connector = tokio_rustls::TlsConnector::from(Tls::new(&KeyPair::generate().unwrap()).unwrap().client);
     let tcp = tokio::net::TcpStream::connect(("127.0.0.1", port)).await.unwrap();

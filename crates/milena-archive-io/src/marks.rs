@@ -33,21 +33,23 @@ const DRAIN_POLL: Duration = Duration::from_millis(1);
 const MARK_LIFETIME: Duration = Duration::from_secs(15);
 /// Maximum number of partitions that are saved concurrently for a restore point.
 const CONCURRENCY: usize = 16;
-/// Largest overdue upload backlog of a partition, in bytes, at which a restore point is still taken. The
-/// limit exists because the restore point and tiered storage would each upload the backlog.
+/// Maximum number of bytes that a partition may have overdue for upload to the bucket. Above this limit, no
+/// restore point is taken, because these bytes would be uploaded twice: once for the restore point, and once
+/// by tiered storage.
 const MAX_BACKLOG_BYTES: u64 = 2 << 30;
 
 /// This broker's state in the latest attempt to take a restore point.
 #[derive(Default)]
 pub(super) struct Attempt {
     sequence: u64,
-    /// The name and end offset of each partition whose records must be uploaded for the restore point. `None`
-    /// before the end offsets are noted, and after the upload starts or the attempt is canceled or expires.
+    /// The name and end offset of each partition whose records must be uploaded for the restore point. Set
+    /// when the end offsets are noted. Reset to `None` when the upload starts, or when the attempt is
+    /// canceled or expires.
     marks: Option<Vec<(String, Mark)>>,
 }
 
-/// Carries out one step of taking a restore point, such as pausing commits or uploading records, at the
-/// request of the broker that coordinates the restore point.
+/// Handles a request from the broker that coordinates a restore point. Each request is one step of taking the
+/// restore point, such as pausing transaction commits or uploading records.
 pub async fn answer_restore_point(broker: &Services, question: &Request) -> Response {
     let Some(storage) = Storage::of(&broker.node) else {
         return Response::Failed("the broker has no object storage configured".to_owned());
@@ -170,7 +172,7 @@ fn mark(storage: &Storage, node: &Arc<Node>, sequence: u64) -> Result<Vec<LedPar
         let scope = match (replica.is_tiered(), replica.copies_to_bucket()) {
             (true, true) => Scope::Committed,
             (true, false) => Scope::Copied,
-            // Include an untiered partition in the restore point too, because it may have been tiered before.
+            // Do not skip a partition without tiered storage, because it may have used tiered storage before.
             // Its old objects stay in the bucket until a restore point records that the partition has no
             // records there.
             (false, _) => Scope::Nothing,
@@ -215,8 +217,8 @@ fn bounds(replica: &Partition, scope: Scope) -> Option<Bounds> {
     if scope == Scope::Nothing {
         return Some(Bounds::default());
     }
-    // Return `None` if a new leader has not established its high watermark yet, because the old high
-    // watermark may be below transaction markers that are already committed (safety rule 4).
+    // Return `None` if this broker has just become the leader and its high watermark has not caught up yet.
+    // The restore point could otherwise omit transaction markers that are already committed (safety rule 4).
     replica.latest_offset(Reach::HighWatermark).ok().filter(|_| !replica.is_held())?;
     let start = replica.earliest_offset().ok()?.offset;
     replica.with_log(|log| Bounds::of(log, start..replica.high_watermark()))

@@ -105,7 +105,7 @@ type Verdict = Option<Result<(), BucketError>>;
 pub struct Gate(watch::Sender<Verdict>);
 
 impl Gate {
-    /// Allows further writes, or makes them fail with the given error.
+    /// Allows writes to the bucket from now on if `verdict` is `Ok`. Otherwise, writes fail with its error.
     pub fn set(&self, verdict: Result<(), BucketError>) {
         self.0.send_replace(Some(verdict));
     }
@@ -198,8 +198,8 @@ impl Bucket {
         self.ownership.as_ref()?.fenced()
     }
 
-    /// If this cluster took the bucket prefix over from another cluster, returns the ID that this cluster's
-    /// ownership tokens have carried since that takeover ([`Token::series`]).
+    /// Returns the ID of the ownership period ([`Token::series`]) that began when this cluster took the
+    /// bucket prefix over from another cluster. Returns `None` if there was no takeover.
     pub(crate) fn takeover(&self) -> Option<uuid::Uuid> {
         self.ownership.as_ref()?.takeover()
     }

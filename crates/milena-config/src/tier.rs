@@ -62,7 +62,7 @@ pub fn check_tier_settings(
 }
 
 /// Rejects a config change that would delete a compacted topic's records from the bucket. `has_remote_data`
-/// is whether any of its partitions is recorded as having records there.
+/// is true if the metadata says that any of the topic's partitions has records in the bucket.
 ///
 /// # Errors
 /// Returns the message from [`compacted_deletion_refusal`].

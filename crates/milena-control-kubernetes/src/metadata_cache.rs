@@ -115,8 +115,9 @@ impl MetadataCache {
             image: ClusterImage::default(),
             missing: HashMap::new(),
             broker_epoch: 0,
-            // After the log generation changed, the logs may have lost records, so the broker must wait for
-            // the API server instead of starting from the cache (safety rule 3).
+            // A different log generation means that the logs may have lost records since the cache was
+            // written. The broker must then wait for the API server instead of starting from the cache
+            // (safety rule 3).
             resumable: newest.generation == Some(generation),
             copies,
             rewrite: true,
@@ -136,8 +137,8 @@ impl MetadataCache {
         Ok(memory)
     }
 
-    /// Merges newer partition states from an older cache file. A log directory may have been offline while
-    /// states were written to another directory.
+    /// Merges the records of an older cache file, and keeps the newest state of each partition. The older
+    /// file can have newer states if it was written while the other file's log directory was offline.
     fn compare(&mut self, records: &[Record]) {
         for old in records.iter().filter_map(Record::topic) {
             if let Some(known) = self.image.topic_by_id(old.id).cloned() {
@@ -214,8 +215,8 @@ impl MetadataCache {
         partitions.collect()
     }
 
-    /// Returns a handle to the latest snapshot of the cache. The broker uses it to respond when the operator
-    /// asks for its last known state.
+    /// Returns a handle to the latest snapshot of the cache. The broker reads the snapshot when the operator
+    /// asks for the broker's last known partition states.
     pub fn shared(&self) -> Arc<ArcSwap<CachedMetadata>> {
         self.shared.clone()
     }
@@ -225,7 +226,8 @@ impl MetadataCache {
         self.shared.store(Arc::new(CachedMetadata { image, missing }));
     }
 
-    /// Returns the partitions whose cached state is newer than the last one from the API server.
+    /// Returns the partitions for which the API server last sent an older state than the cached state, as
+    /// happens after an etcd restore.
     pub fn older(&self) -> Offline {
         let key = |(id, index): &(Uuid, usize)| {
             Some(PartitionKey { topic_id: *id, partition: i32::try_from(*index).ok()? })
@@ -252,11 +254,11 @@ impl MetadataCache {
         self.behind.store(self.rewrite || self.missed, Ordering::Release);
     }
 
-    /// Stores an image, and returns the version of it that the broker may act on.
+    /// Writes the metadata image `seen` to the cache, and returns the metadata that the broker may act on.
     ///
-    /// The result omits partition states that are older than the cached ones. If the write fails, this
-    /// broker's own partitions keep their cached states. All other changes still apply, because they may free
-    /// disk space.
+    /// The result omits partition states that are older than the cached ones. If the write fails, partitions
+    /// with a replica on this broker keep their cached states. All other changes still take effect, because
+    /// they may free disk space.
     ///
     /// Blocks on disk I/O.
     pub fn remember(&mut self, seen: &ClusterImage) -> Arc<ClusterImage> {
@@ -310,9 +312,9 @@ impl MetadataCache {
             records.push(Record::TopicGone { id });
         }
         for (id, known) in &missing.clone() {
-            // Forget that a topic was soft-deleted when the volume moves to a new KafkaCluster. Deleting a
-            // namespace by mistake soft-deletes all its topics, and the new cluster must still be able to
-            // adopt them by name.
+            // If the volume has moved to a new KafkaCluster, clear the topic's soft-deleted flag, so that the
+            // new cluster can adopt the topic by name. This allows recovery after a namespace was deleted by
+            // mistake, which soft-deletes all its topics.
             let deleted = seen.away.contains_key(id) || (known.deleted && !has_moved);
             if deleted != known.deleted {
                 missing.insert(*id, Missing { deleted, ..known.clone() });
@@ -323,8 +325,9 @@ impl MetadataCache {
         let mut remembered = seen.clone();
         for (old, mut new) in topics {
             let mut newest = self.newest(old.as_deref(), &new);
-            // Remember that a mirrored topic was cut over, even if its KafkaTopic is replaced or restored
-            // without its annotations (safety rule 15).
+            // The KafkaTopic of a mirrored topic may be replaced or restored without its annotations, and so
+            // lose its origin. If the topic was already cut over to this cluster, keep the cached origin,
+            // which records that fact (safety rule 15).
             if let Some(old) = old.as_ref().filter(|old| old.is_cut_over() && new.origin.is_none())
                 && newest.partitions.iter().flatten().all(|state| state.mirror.is_none())
             {
@@ -340,8 +343,8 @@ impl MetadataCache {
                 shown.put_topic(Arc::new(self.without_stale_states(&newest, &new)));
                 remembered.put_topic(newest.clone());
             }
-            // A missing topic that returns needs a new record in the cache file even if its partition states
-            // are unchanged.
+            // Also write the topic to the cache file if it was listed as missing and has reappeared, even if
+            // its partition states are unchanged.
             if old.as_deref() != Some(newest.as_ref()) || self.missing.contains_key(&newest.id) {
                 records.push(Record::of_topic(&newest));
                 if self.hosts(&newest) || old.as_ref().is_some_and(|old| self.hosts(old)) {
@@ -424,8 +427,8 @@ impl MetadataCache {
         state.replicas.contains(&self.broker)
     }
 
-    /// Appends `records`, or rewrites a file from `image` if it is stale or too large. Returns whether the
-    /// write succeeded.
+    /// Appends `records` to the cache files. A file that is stale or too large is rewritten in full from
+    /// `image` instead. Returns whether the write succeeded.
     fn write(
         &mut self,
         image: &ClusterImage,

@@ -130,9 +130,9 @@ impl Controller {
         }
     }
 
-    /// Returns whether a stuck rolling restart should proceed despite this partition, because waiting will
-    /// not help and the restart may be the fix. That is so if the partition already rejects `acks=all`, or if
-    /// all its out-of-sync replicas are on running brokers.
+    /// Returns whether a stuck rolling restart should proceed although this partition has too few in-sync
+    /// replicas. It should if the partition already rejects `acks=all` writes, or if all its out-of-sync
+    /// replicas are on running brokers. In both cases waiting will not help, and the restart may be the fix.
     fn waiting_cannot_help(&self, need: &BlockingPartition) -> bool {
         !need.is_writable || !need.missing.iter().any(|id| self.is_down(*id))
     }
@@ -142,8 +142,9 @@ impl Controller {
         self.brokers.get(&broker).is_none_or(|known| known.liveness == Liveness::Dead)
     }
 
-    /// Returns, for each of these brokers, a partition that would have too few in-sync replicas without the
-    /// broker, if there is any. Prefers a partition that may stop blocking the restart by itself.
+    /// For each of `brokers`, finds a partition that would have too few in-sync replicas if that broker
+    /// restarted. Brokers without such a partition are omitted. If there are several, prefers a partition for
+    /// which waiting can help (see `waiting_cannot_help`).
     fn blocking_partitions(&self, brokers: &[i32]) -> BTreeMap<i32, BlockingPartition> {
         let mut needs: BTreeMap<i32, BlockingPartition> = BTreeMap::new();
         for (key, _, state) in all(&self.chunks) {

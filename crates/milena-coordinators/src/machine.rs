@@ -50,8 +50,8 @@ pub trait Machine: Sized {
     /// Handles expired deadlines.
     fn tick(&mut self, now_ms: i64, effects: &mut Effects<Self::Token, Self::Response, Self::Event>);
 
-    /// Tells the coordinator that the write `id` is committed (below the high watermark), with its first
-    /// record at `base_offset`.
+    /// Tells the coordinator that a write it requested is committed: the write's records are below the high
+    /// watermark. `base_offset` is the offset of the first record.
     fn written(
         &mut self,
         id: WriteId,

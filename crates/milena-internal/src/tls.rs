@@ -54,7 +54,8 @@ impl Tls {
             .with_client_cert_verifier(any)
             .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(Arc::clone(&key.certified))));
         server.session_storage = Arc::new(NoServerSessionStorage {});
-        // No TLS records may follow the handshake, because both peers may continue in plaintext.
+        // Send no session tickets. The peers may switch to plaintext right after the handshake, so no TLS
+        // record may follow it.
         server.send_tls13_tickets = 0;
         Ok(Self { client: Arc::new(client), server: Arc::new(server) })
     }

@@ -167,7 +167,8 @@ impl Node {
         self.view.load_full()
     }
 
-    /// Returns the zones of brokers and clients. Do not hold the guard while waiting.
+    /// Returns the zones of brokers and clients. Do not hold the returned guard across an await or a blocking
+    /// call.
     pub fn geography(&self) -> Guard<Arc<ZoneLayout>> {
         self.geography.load()
     }
@@ -203,8 +204,8 @@ impl Node {
         self.started.send_replace(true);
     }
 
-    /// Wakes the tasks that watch the view when a replica's role or the config changes without a new metadata
-    /// image.
+    /// Wakes the subscribers of [`Node::view_changes`]. Call this when a replica's role or the config changes
+    /// without a new metadata image.
     pub fn announce_change(&self) {
         self.changes.send_modify(|version| *version += 1);
     }

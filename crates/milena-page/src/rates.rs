@@ -42,9 +42,9 @@ impl Rates {
         samples.topics.iter().filter_map(known).collect()
     }
 
-    /// Samples the end offsets of `topics` and updates their produce rates. `all` means that `topics` is the
-    /// cluster's whole topic list. That is expensive, so such a call does nothing if the previous one was too
-    /// recent.
+    /// Samples the end offsets of `topics` and updates their produce rates. Pass `all` as true if `topics`
+    /// lists every topic of the cluster. Sampling every topic is expensive, so it is skipped if it was last
+    /// done too recently.
     pub async fn measure(&self, cluster: &Cluster, topics: &[&Topic], all: bool) -> Result<()> {
         let mut samples = self.0.lock().await;
         let begun = Instant::now();

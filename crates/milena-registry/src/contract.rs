@@ -104,8 +104,8 @@ pub fn merge(under: Option<Value>, over: Option<&Value>) -> Option<Value> {
                 let name_of = |item: &Value| item.get("name").unwrap_or(item).clone();
                 old.retain(|item| !new.iter().any(|other| name_of(other) == name_of(item)));
                 old.extend(new.iter().cloned());
-                // Sort the list if it holds strings. A list of rules keeps its order, because `as_str` is
-                // `None` for every rule and the sort is stable.
+                // This sorts only lists of strings. In a list of rules, every item is an object, so all sort
+                // keys are `None` and the stable sort keeps the order.
                 old.sort_by(|one, other| one.as_str().cmp(&other.as_str()));
             }
             _ => {

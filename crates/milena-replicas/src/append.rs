@@ -153,9 +153,12 @@ impl Partition {
         self.write_coordinator_batch(&built.map_err(|error| PartitionError::records(self.index, &error))?)
     }
 
-    /// Returns a guard that rejects a transaction's first append if the transaction has ended by the time of
-    /// the append. Call this before verifying the transaction with its coordinator. Returns `None` if the
-    /// transaction is already open in this partition or this broker is not the leader.
+    /// Returns the guard for a transaction's first append to this partition. The guard makes the append fail
+    /// if the transaction ends in the meantime, so get it before verifying the transaction with its
+    /// coordinator.
+    ///
+    /// Returns `None` if the transaction is already open in this partition, or if this broker is not the
+    /// leader.
     pub fn guard(&self, producer: Producer) -> Option<Guard> {
         let log = self.log.lock();
         let producers = log.as_ref()?.producers();

@@ -40,20 +40,22 @@ impl Signal {
         self.notify.notified().await;
     }
 
-    /// Waits for the first non-urgent update after [`Signal::is_quiet`] returned true.
+    /// Waits for a non-urgent update, such as a new high watermark. Only the first such update after
+    /// [`Signal::is_quiet`] returned true ends the wait.
     pub async fn stirred(&self) {
         self.stirred.notified().await;
     }
 
-    /// Returns whether no update is queued. If so, the next non-urgent update wakes [`Signal::stirred`] once.
+    /// Returns whether no partition has an update queued. In that case, also arranges for the next non-urgent
+    /// update to wake the task that waits in [`Signal::stirred`].
     pub fn is_quiet(&self) -> bool {
         let mut queue = self.queue.lock();
         queue.idle = queue.slots.is_empty();
         queue.idle
     }
 
-    /// Takes the slot numbers of the partitions that have updates. The caller must call
-    /// [`FollowerSlot::taken`] for each of these partitions.
+    /// Empties the queue of partitions that have updates for the follower, and returns their slot numbers.
+    /// The caller must call [`FollowerSlot::taken`] for each of these partitions.
     pub fn take(&self) -> Vec<u32> {
         std::mem::take(&mut self.queue.lock().slots)
     }
@@ -107,7 +109,7 @@ impl FollowerSlot {
         }
     }
 
-    /// Marks the update as handled, so that the next change queues the partition in its session again.
+    /// Marks the partition's update as handled, so that its next change is queued for the follower again.
     pub fn taken(&self) {
         self.state.store(IDLE, Ordering::Release);
     }
@@ -136,7 +138,8 @@ impl FollowerSlots {
         its.map(|slot| slot.log_start.load(Ordering::Acquire)).max().unwrap_or(-1)
     }
 
-    /// Calls `tell` for this partition's entry in each follower's replication session.
+    /// Calls `tell` on this partition's [`FollowerSlot`] in every replication session, for example to signal
+    /// new records to all followers.
     pub fn each(&self, tell: impl Fn(&FollowerSlot)) {
         if self.any.load(Ordering::Acquire) {
             self.list.lock().iter().filter_map(Weak::upgrade).for_each(|follower| tell(&follower));

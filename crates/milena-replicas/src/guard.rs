@@ -49,7 +49,8 @@ mod tests {
     #[test]
     fn record_after_its_transaction_marker_is_rejected() {
         let partition = leads(4);
-        // First a producer that is new to the partition, then one that has completed a transaction in it.
+        // In the first iteration, the producer is new to the partition. In the second, it has already
+        // completed a transaction there.
         for sequence in [0, 1] {
             let asked = partition.guard(PRODUCER).unwrap();
             end_transaction(&partition);

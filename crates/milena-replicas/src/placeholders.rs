@@ -21,14 +21,15 @@ impl Partition {
         *self.mirroring.placeholders.lock() = placeholders;
     }
 
-    /// Appends one placeholder marker for each transaction that is open in the mirror's source cluster. The
-    /// caller has held the log's lock since mirroring stopped, so the placeholders get the first offsets
-    /// after the source's records.
+    /// Appends one placeholder marker for each transaction that is open in the mirror's source cluster, to
+    /// reserve the offset at which the source will write the real marker. The caller must have held the log's
+    /// lock since mirroring stopped, so that the placeholders directly follow the mirrored records.
     pub(super) fn reserve_offsets(&self, replica: &mut Replica, log: &mut Log) {
         let mut placeholders = std::mem::take(&mut *self.mirroring.placeholders.lock());
         let Some(leader_epoch) = replica.leader().map(|leader| leader.epoch()) else { return };
-        // The list from `plan_placeholders` may be outdated if the mirror's source cluster was unreachable at
-        // the cutover. Use the log's producer state to determine which open transactions have records.
+        // The list that `plan_placeholders` stored may be outdated if the source cluster was unreachable at
+        // the cutover. So rely on the local log's producer state, not on the list, for the open transactions
+        // that have records in this partition.
         let open = log.producers().active().filter(|one| one.current_txn_first_offset.is_some());
         let with_records: Vec<Placeholder> = open
             .map(|one| {
@@ -65,8 +66,8 @@ impl Partition {
         self.followers.each(FollowerSlot::urgent);
     }
 
-    /// Fills offset `end` with a placeholder marker, because the mirror's source cluster has a transaction
-    /// marker there.
+    /// Appends a placeholder marker at the log end offset `end`. The mirror's source cluster has a
+    /// transaction marker at that offset, and later records must get the same offsets in both clusters.
     ///
     /// # Errors
     /// This broker does not lead in `leader_epoch`, the log does not end at `end`, or the append fails.

@@ -218,8 +218,9 @@ impl Partition {
             return Ok(0);
         }
         if from.offset < self.reader().log_start_offset() {
-            // The records are in the bucket, and only a read can tell how many are cached. Report the
-            // maximum, so that the caller reads.
+            // The records are in the bucket, and only a read can tell how many of them are already
+            // downloaded. Return the largest possible size, so that the caller goes on to read instead of
+            // waiting.
             return Ok(milena_records::MAX_LENGTH);
         }
         let place = watched(|| self.reader().locate(from.offset, max_bytes, found.end, true))
@@ -243,7 +244,8 @@ impl Partition {
         let start = log_start_offset.max(0);
         let diverging = self.divergence(from)?;
         // In a mirrored partition, a group's committed offset comes from the source cluster and may be beyond
-        // this log's end. The consumer then waits instead of getting OFFSET_OUT_OF_RANGE.
+        // this log's end. Accept such an offset, so that the consumer waits for the mirror to catch up
+        // instead of getting OFFSET_OUT_OF_RANGE.
         let furthest = if self.is_mirrored() { i64::MAX } else { log_end };
         if diverging.is_none() && !(start..=furthest).contains(&from.offset) {
             let message = format!("offset {} is out of range: the log is [{start}, {log_end})", from.offset);
@@ -302,8 +304,8 @@ impl Partition {
     /// Detects whether the client's log diverges from this one, by the epoch of its last record (KIP-595).
     fn divergence(&self, from: FetchFrom) -> Result<Option<(i32, i64)>, PartitionError> {
         let epoch = from.last_fetched_epoch;
-        // Only the leader can detect divergence, and it checked before it redirected the consumer to this
-        // follower.
+        // Skip the check on a follower. Only the leader can detect divergence, and it did this check before
+        // it redirected the consumer here.
         if epoch < 0 || (from.any_replica && !self.is_leader()) {
             return Ok(None);
         }
@@ -333,8 +335,8 @@ impl Partition {
     /// # Errors
     /// A transaction index cannot be read.
     pub fn aborted(&self, from: FetchFrom, found: &Fetched) -> Result<Vec<(i64, i64)>, PartitionError> {
-        // If the broker has a bucket, the fetch has already looked up the aborted transactions. A later
-        // lookup could fail, because tiered storage can delete the local records at any time.
+        // With object storage, `fetch` has already stored the aborted transactions in `found`. Looking them
+        // up only now could fail, because tiered storage can delete the local segments at any time.
         if self.archived.is_some() { Ok(found.aborted.clone()) } else { self.aborted_on_disk(from, found) }
     }
 
@@ -353,7 +355,8 @@ impl Partition {
         Ok(aborted.iter().map(|aborted| (aborted.producer_id, aborted.first_offset)).collect())
     }
 
-    /// Returns the end offset that is visible with `reach`.
+    /// Returns the latest offset for a client: the high watermark, last stable offset or log end offset, as
+    /// `reach` selects.
     ///
     /// # Errors
     /// OFFSET_NOT_AVAILABLE while a new leader's high watermark may still be behind (safety rule 4).
@@ -370,8 +373,9 @@ impl Partition {
         FoundOffset { offset: self.end_of(reach), timestamp: -1, leader_epoch: self.state().leader_epoch }
     }
 
-    /// Returns whether this leader may report the end offset for `reach` (safety rule 4). The log end offset
-    /// is always known.
+    /// Returns whether this leader may report the offset that `reach` selects. A new leader must not report
+    /// its high watermark or last stable offset until they have caught up (safety rule 4). It may always
+    /// report its log end offset.
     pub(super) fn can_report_latest(&self, reach: Reach) -> Result<bool, PartitionError> {
         if reach == Reach::LogEnd {
             return Ok(true);
@@ -409,8 +413,9 @@ impl Partition {
         self.readable(reach, can_report_latest, found)
     }
 
-    /// Returns the log's end offset at `time_ms` and the base offsets of the segments before it, newest
-    /// first.
+    /// Returns the base offsets of the segments that have no record newer than `time_ms`, newest first
+    /// (ListOffsets version 0). If `time_ms` is not in the past, the list starts with the end offset. No
+    /// offset exceeds the limit that `reach` selects.
     ///
     /// # Errors
     /// As [`Partition::offset_for_time`].

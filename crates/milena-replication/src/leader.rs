@@ -56,7 +56,8 @@ struct Position {
     fetched_ms: i64,
     /// The leader's log end offset at the follower's last fetch.
     leader_end: i64,
-    /// Whether the follower has fetched since its removal from the ISR was last proposed.
+    /// False from the time the leader proposes to remove the follower from the ISR until the follower's next
+    /// fetch. The follower cannot rejoin the ISR while this is false.
     fresh: bool,
     /// Whether the follower has reported that it cannot append ([`Leader::cannot_append`]).
     stuck: bool,
@@ -74,8 +75,9 @@ pub struct Served {
 }
 
 impl Leader {
-    /// Starts leading at the current log end. Returns `None` unless `state` names `me` as the leader, with
-    /// the same log generation (safety rule 3).
+    /// Starts leading at the current log end. Returns `None` unless `state` names this broker as the leader
+    /// and lists it in the ISR with its current log generation. A different generation means that the log may
+    /// have lost records (safety rule 3).
     pub fn new(
         me: Member,
         state: &PartitionState,
@@ -97,7 +99,8 @@ impl Leader {
             start: log_end,
             start_ms: now_ms,
             log_end,
-            // Records that this broker appended while it was a follower may not be synced to disk yet.
+            // This can be below `log_end`, because records that this broker appended as a follower may not be
+            // synced to disk yet.
             durable_end: durable_end.min(log_end),
             high_watermark: high_watermark.min(log_end),
         };
@@ -169,8 +172,8 @@ impl Leader {
         self.advance()
     }
 
-    /// Records that the leader's log now starts and ends at `offset`. All earlier records must be committed
-    /// and stored in the bucket (safety rule 20).
+    /// Records that the leader's log was emptied and now starts at `offset`. All records before that offset
+    /// must be committed and stored in the bucket (safety rule 20).
     pub fn restart_log_at(&mut self, offset: i64) {
         (self.start, self.log_end, self.durable_end, self.high_watermark) = (offset, offset, offset, offset);
     }
@@ -317,9 +320,9 @@ fn check_divergence(fetch: &FollowerFetch, log: &impl LogView) -> Option<LeaderR
         let fits = (log_start..=log_end).contains(&fetch.offset);
         return (!fits).then_some(LeaderResponse::StartsLater { log_start });
     }
-    // The leader cannot compare records below its log start offset. If the follower's log ends exactly there,
-    // the follower's last records may never have been committed. The follower may keep them only if this
-    // leader wrote them, or if they have the same epoch as the leader's first record.
+    // If the follower's log ends exactly where the leader's log starts, the logs have no record in common to
+    // compare, and the follower's last records may never have been committed. The follower may keep those
+    // records only if this leader wrote them, or if they have the same epoch as the leader's first record.
     let vouched = fetch.last_epoch == fetch.leader_epoch || log.epoch_at(log_start) == Some(fetch.last_epoch);
     if fetch.offset < log_start || (fetch.offset == log_start && !vouched) {
         return Some(LeaderResponse::StartsLater { log_start });

@@ -27,7 +27,8 @@ pub struct AbortedTransaction {
     pub first_offset: i64,
     /// Offset of the transaction's abort marker.
     pub last_offset: i64,
-    /// Last stable offset after the abort. No later entry covers records below it.
+    /// The log's last stable offset right after the abort. No transaction that was aborted later has records
+    /// below this offset.
     pub last_stable_offset: i64,
 }
 
@@ -129,7 +130,8 @@ impl Undecided {
         self.ended.push_back((first_offset, marker));
     }
 
-    /// Returns whether no transaction is undecided, regardless of the high watermark.
+    /// Returns whether no transaction is tracked. An ended transaction stays tracked until
+    /// [`Undecided::first`] is called with a high watermark above its marker.
     pub(crate) fn is_empty(&self) -> bool {
         self.open.is_none() && self.ended.is_empty()
     }

@@ -37,8 +37,9 @@ impl ClientVerifier {
         provider: Arc<CryptoProvider>,
     ) -> Result<ClientVerifier, VerifierBuilderError> {
         let (names, algorithms) = (roots.subjects(), provider.signature_verification_algorithms);
-        // Give webpki only the CAs. It treats every root as an issuer, so a trusted client could otherwise
-        // sign certificates for others.
+        // Give webpki only the CA certificates, not the individually trusted client certificates. webpki
+        // treats every root as an issuer, so a trusted client could otherwise sign certificates for other
+        // clients.
         let mut authorities = RootCertStore::empty();
         authorities.add_parsable_certificates(trusted.iter().filter(|one| is_authority(one)).cloned());
         let webpki = if authorities.is_empty() {

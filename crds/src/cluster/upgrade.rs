@@ -22,7 +22,8 @@ pub struct Upgrade {
     #[serde(default = "one_cluster")]
     #[schemars(range(min = 1))]
     pub max_clusters: u32,
-    /// The first broker is rolled back to the previous image if it is not in sync within this many seconds.
+    /// Seconds that the first upgraded broker has to get in sync before it is rolled back to the previous
+    /// image.
     #[serde(default = "sync_timeout")]
     #[schemars(range(min = 1))]
     pub sync_timeout_seconds: u32,

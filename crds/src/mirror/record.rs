@@ -23,8 +23,8 @@ pub struct MirrorRecord {
     /// Whether the cutover or failback attempt is committed: it can no longer be aborted, and partitions
     /// switch clusters.
     pub decided: bool,
-    /// Whether `spec.serving: Source` is left over from before the cutover, because the KafkaMirror was
-    /// re-created or restored. While this is set, that value does not count as a request for a failback.
+    /// Whether the KafkaMirror says `spec.serving: Source` only because it was re-created or restored with
+    /// its spec from before the cutover. While this is true, `Source` does not start a failback.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_stale_spec: bool,
     /// Records that this cluster may lack after a forced cutover, which does not wait for the source cluster.

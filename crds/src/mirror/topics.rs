@@ -1,4 +1,5 @@
-//! State that the controller and the brokers exchange to protect a mirror's topics (rule 15).
+//! State that the controller and the brokers exchange so that a mirror takes over existing topics, and
+//! switches them between clusters, only when that is safe (safety rule 15).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,14 +16,14 @@ pub struct Claims {
     pub round: i64,
     /// Ids of the topics that the mirror is taking over. Empty if no attempt is in progress.
     pub topics: BTreeSet<Uuid>,
-    /// Whether the mirror's takeover of the topics is final, because every local log matched the source
-    /// cluster's. The operator then marks the partitions as mirrored (`mirror=` in their states).
+    /// Whether the operator has made the final decision to take over `topics`, because every local log
+    /// matched the source cluster's. It then marks the partitions as mirrored (`mirror=` in their states).
     pub decided: bool,
 }
 
-/// A partition whose leader compared its log with the mirror's source cluster, and the partition epoch at
-/// that time. The leader epoch would not show that the result is outdated, because a cutover does not change
-/// it.
+/// Identifies a partition whose leader compared its log with the source cluster's, and the partition epoch at
+/// that time. The partition epoch shows when the result is outdated. The leader epoch would not, because a
+/// cutover does not change it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ComparedPartition(
     /// Topic id.
@@ -41,7 +42,7 @@ pub enum ClaimOutcome {
     Matches,
     /// The local log differs from the source cluster's, so the mirror must not take over the partition.
     Differs,
-    /// The leader has seen that the partition is now marked as mirrored (`mirror=` in its state).
+    /// The takeover of the partition is complete: its leader has seen `mirror=` in the partition state.
     Follows,
 }
 
@@ -69,8 +70,8 @@ impl PartitionSet {
     }
 }
 
-/// A broker's report on how the local copies of a mirror's topics compare with the source cluster's, and on
-/// which cluster serves them.
+/// A broker's report on a mirror's topics: whether the local logs match the source cluster's, and whether the
+/// topics were already cut over to this cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct TopicsReport {

@@ -38,8 +38,8 @@ async fn api_server_accepts_valid_and_rejects_invalid_objects() {
     field_conflicts::check_all(&plane.client).await;
 }
 
-/// Checks Kafka's maximum value length, which `kafka-reassign-partitions.sh --throttle` can reach by listing
-/// each replica.
+/// Checks that a topic config value may be as long as in Kafka, but no longer. Such long values come from
+/// `kafka-reassign-partitions.sh --throttle`, which lists every replica.
 async fn long_values(client: &Client) {
     let of = |bytes: usize| {
         let others = "0:1,".repeat(bytes / 4 - 1);

@@ -40,7 +40,7 @@ const BROKERS_APART: &str = "BrokersApart";
 /// Condition type: whether disk usage and traffic are balanced. Only present with several brokers.
 const BALANCED: &str = "Balanced";
 
-/// A condition that is only present while it is false.
+/// A status condition that is listed only while its status is `False`, and omitted otherwise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FalseCondition {
     /// Condition type.
@@ -54,8 +54,8 @@ pub struct FalseCondition {
 /// The results of one reconcile.
 #[derive(Default)]
 pub struct ReconcileResult {
-    /// The cluster as it was built. None if the reconcile did not get that far; the related status fields are
-    /// then kept.
+    /// The validated KafkaCluster from which this reconcile built the cluster's objects. None if the
+    /// reconcile did not get that far. The status fields derived from it then keep their previous values.
     pub built: Option<ResolvedCluster>,
     /// The problem that prevents applying the spec.
     pub problem: Option<Invalid>,
@@ -80,9 +80,12 @@ struct Readiness {
     message: String,
 }
 
-/// Writes the status if it changed, and an Event if the reason changed. Does nothing if the spec has changed
-/// since the version that this reconcile `acted_on`, because the status would wrongly claim that the new spec
-/// is applied. The next reconcile writes the status.
+/// Writes the KafkaCluster's status if it changed, and publishes an Event if the reason of the `Ready`
+/// condition changed.
+///
+/// `acted_on` is the KafkaCluster as this reconcile saw it. If its spec has changed since, nothing is
+/// written, because the status would wrongly claim that the new spec is applied. The next reconcile writes
+/// the status.
 pub async fn report(
     handle: &Handle,
     context: &Context,
@@ -173,8 +176,8 @@ fn readiness(
             Some(why) => no("ScaleDownBlocked", scale_down_blocked(blocked, &why)),
         };
     }
-    // The spec of a paused cluster is not applied, so take the expected number of brokers from its
-    // StatefulSets.
+    // While a cluster is paused, the operator does not apply its spec. Take the expected number of brokers
+    // from the StatefulSets instead.
     let wanted = match is_paused(cluster) && sets.are_observed() {
         true => i32::try_from(sets.pod_names().len()).unwrap_or(i32::MAX),
         false => cluster.spec.broker_count(),
@@ -352,9 +355,10 @@ fn restored_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condi
     Some(condition(cluster, RESTORED, "False", reason, message))
 }
 
-/// Returns the `Members` condition, which tells brokers to stop trusting the keys and addresses in each
-/// other's Leases. The condition is first set when all members have registered their keys. It then stays,
-/// even while a starting broker has not registered its key yet.
+/// Returns the `Members` condition. It tells brokers to take each other's keys and addresses from the
+/// `<cluster>-members` object, and no longer from their Leases. The condition is first set when the operator
+/// and all running brokers have registered their keys there. It then stays, even while a starting broker has
+/// not registered its key yet.
 fn members_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
     (summary.has_all_members || members::are_known(cluster)).then(|| {
         let object = members::object_name(&cluster.name_any());
@@ -395,8 +399,8 @@ fn now() -> Time {
 /// Returns the `Balanced` condition.
 fn balanced_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
     let standing = summary.balance.as_ref()?;
-    // An operator replica that has just become the leader keeps the previous condition until it has its own
-    // measurements.
+    // After an operator leader change, keep the previous `Balanced` condition until the new leader has
+    // received load measurements from the brokers.
     if let Some(before) = previous_condition(cluster, BALANCED).filter(|_| standing.is_passing()) {
         return Some(condition(cluster, BALANCED, &before.status, &before.reason, before.message.clone()));
     }

@@ -31,13 +31,15 @@ const REQUEST_RETRY_DELAY: Duration = Duration::from_secs(20);
 /// Delay before repeating a rejected request to change offsets. Workers reject them briefly while a sink's
 /// consumers leave their group.
 const OFFSET_REQUEST_RETRY_DELAY: Duration = Duration::from_secs(5);
-/// Time allowed for Secrets to reach a worker that cannot confirm that it has them.
+/// Time after which the operator assumes that a connector's Secrets have reached a Connect worker, if the
+/// worker cannot confirm it.
 const SECRET_PROPAGATION_DELAY: Duration = Duration::from_secs(10);
 /// Condition type that lists the request annotations that the operator ignored. The condition is absent if
 /// none were ignored.
 const REQUESTS: &str = "Requests";
 
-/// A connector config or one-time request that a Connect worker rejected, with the time and the reason.
+/// A connector config or a one-time request from an annotation that a Connect worker rejected, with the time
+/// and the reason of the rejection.
 struct Rejection<T> {
     what: T,
     at: Instant,
@@ -57,7 +59,8 @@ pub struct ConnectorReconciler {
     /// The newest version of the KafkaConnector that the running reconcile knows.
     object: Arc<KafkaConnector>,
     context: Context,
-    /// A guard that makes the operator keep renewing the Lease that lets it manage this namespace.
+    /// While this guard is held, the operator keeps renewing its Lease on the connector's namespace. It needs
+    /// that Lease to manage resources there.
     _claim: Arc<()>,
     restarts: Restarts,
     /// The spec generation that `restarts` belongs to.
@@ -123,14 +126,15 @@ impl ConnectorReconciler {
         }
     }
 
-    /// Takes one step toward the spec, and updates the status.
+    /// Makes the next change that brings the connector closer to its spec, and updates the KafkaConnector's
+    /// status.
     async fn sync(&mut self) -> Result<Progress, Error> {
         let connector = Arc::clone(&self.object);
         let before = connector.status.clone().unwrap_or_default();
         let generation = connector.metadata.generation;
         if std::mem::replace(&mut self.generation, generation) != generation {
-            // Load the connector's count of automatic restarts from its status, where an earlier operator
-            // process may have left it. Reset the count if the spec has changed since.
+            // Restore the connector's count of automatic restarts from its status, so that the count survives
+            // an operator restart. Reset the count if the spec has changed since the status was written.
             let known =
                 Restarts { count: before.restarts, last: before.last_restart.as_ref().map(|time| time.0) };
             self.restarts =

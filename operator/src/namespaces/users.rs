@@ -27,7 +27,7 @@ pub struct UserInputs<'a> {
     pub passwords: &'a HashSet<String>,
     /// The resourceVersion of each of the cluster's Secrets, by Secret name.
     pub secrets: &'a BTreeMap<String, String>,
-    /// The result of writing each user's Secret in its own namespace.
+    /// For each KafkaUser in another namespace, the result of writing its Secret to that namespace.
     pub given: &'a HashMap<ObjectName, SecretResult>,
 }
 
@@ -69,7 +69,8 @@ pub fn plan(
     jobs
 }
 
-/// Plans the API server writes for KafkaUsers in other namespaces whose KafkaCluster exists.
+/// Plans the API server writes for KafkaUsers that are in a different namespace than their KafkaCluster. It
+/// is used only if that KafkaCluster exists.
 struct Planner<'a> {
     inputs: &'a PlanInputs<'a>,
     known: &'a UserInputs<'a>,
@@ -86,8 +87,9 @@ impl Planner<'_> {
         if delegate.is_bound() {
             return remove_user(delegate, self.names.is_shared(&delegate.object));
         }
-        // This copy of the KafkaUser was restored from a backup or after a CRD deletion, and the
-        // application's original may be restored later. Applications keep their access in the meantime.
+        // This copy of the KafkaUser was restored from a backup or after a CRD deletion. The original in the
+        // application's namespace may still be restored later, so keep the copy. The application then keeps
+        // its access in the meantime.
         match self.inputs.permit(namespace) {
             Permit::Allowed
                 if self.names.check_name(namespace, &delegate.object, Some(delegate)).is_none() =>
@@ -128,9 +130,9 @@ impl Planner<'_> {
         delegate: Option<&Delegate<KafkaUser>>,
     ) -> Vec<Write> {
         let (inputs, name) = (self.inputs, name_of(&**original));
-        // While a KafkaUser is paused or terminating, ignore its spec and start from the spec of its copy in
-        // the cluster's namespace. ACLs that the application's namespace may no longer grant are still
-        // removed.
+        // While a KafkaUser is paused or terminating, ignore its spec and use the spec of its copy in the
+        // cluster's namespace. Even then, ACLs are removed from the copy if the application's namespace is no
+        // longer allowed to grant them.
         let source: &KafkaUser = match (original.is_paused_or_deleting(), delegate) {
             (false, _) => original,
             (true, Some(delegate)) => &delegate.object,
@@ -203,8 +205,10 @@ impl Planner<'_> {
     }
 }
 
-/// Removes the Kafka user whose KafkaUser in another namespace was deleted. The name stays reserved for the
-/// namespace if a certificate was issued for it, or if the cluster's namespace grants it additional ACLs.
+/// Deletes a KafkaUser's copy in the cluster's namespace after the original was deleted. In two cases the
+/// copy is stripped to its user name instead, so that no other namespace can take the name: if a certificate
+/// was issued for the name, or if a KafkaUser in the cluster's namespace grants it additional ACLs
+/// (`is_shared`).
 fn remove_user(delegate: &Delegate<KafkaUser>, is_shared: bool) -> Option<Write> {
     if delegate.record.has_certificate || is_shared { strip(delegate) } else { Some(plan::delete(delegate)) }
 }
@@ -234,7 +238,8 @@ fn revoke_access(
     delegate.and_then(strip).into_iter().chain(status).collect()
 }
 
-/// Returns the write for the status of a KafkaUser in another namespace.
+/// Returns the API server write that updates the status of `original`, a KafkaUser outside the cluster's
+/// namespace.
 fn status_write(
     inputs: &PlanInputs<'_>,
     original: &KafkaUser,

@@ -45,7 +45,8 @@ pub enum Outcome {
 pub struct Executor<'a> {
     /// The operator's context.
     pub context: &'a Context,
-    /// The cache in which the objects that the API server returns from writes are stored.
+    /// The cache of the KafkaTopics and KafkaUsers in other namespaces and of their copies. The response to
+    /// each write is stored in it.
     pub delegate_cache: &'a DelegateCache,
     /// The inputs from which the writes were planned.
     pub inputs: &'a PlanInputs<'a>,
@@ -174,8 +175,9 @@ impl Executor<'_> {
         Ok(())
     }
 
-    /// Copies a Kafka client's change to the application's KafkaTopic, and removes the operator from the
-    /// `managedFields` of the changed fields, so that a later server-side apply does not conflict.
+    /// Applies a topic change that a Kafka client made to the original KafkaTopic in the application's
+    /// namespace. Then gives up the operator's ownership of the changed fields (`managedFields`), so that the
+    /// user's next server-side apply does not conflict.
     async fn write_back_topic(&self, namespace: &str, name: &str, patch: &Value) -> Result<(), Error> {
         let api: Api<KafkaTopic> = Api::namespaced(self.context.client.clone(), namespace);
         // Read the KafkaTopic from the API server, because the cache strips the `managedFields` that are
@@ -235,8 +237,8 @@ impl Executor<'_> {
             Err(Error::Conflict) => {
                 let other = with_timeout(api.get(&name)).await?;
                 if original_of(&other) == original_of(&object) || other.kafka_name() == object.kafka_name() {
-                    // An earlier attempt created this copy of the resource, and the watch will deliver it
-                    // shortly.
+                    // The existing object is the copy that the operator created in an earlier attempt. The
+                    // watch will deliver it shortly.
                     return Err(Error::Conflict);
                 }
                 let namespace = &self.delegate_cache.cluster.0;
@@ -247,9 +249,9 @@ impl Executor<'_> {
             }
             made => made?,
         };
-        // Record the new copy's own UID in its annotation. This marks the copy (delegate) to be deleted along
-        // with the original KafkaTopic or KafkaUser. Do it immediately, because the original may be deleted
-        // before the next reconcile.
+        // Store the new copy's UID in the copy's own annotation. A copy whose annotation matches its UID is
+        // deleted along with the original KafkaTopic or KafkaUser. Do this now, because the original may be
+        // deleted before the next reconcile.
         let record = DelegateRecord { delegate_uid: made.uid(), ..record.clone() };
         let patch = json!({ "metadata": { "uid": made.uid(), "annotations": { ORIGINAL: record.text() } } });
         self.delegate_cache.apply_response(made);
@@ -260,10 +262,12 @@ impl Executor<'_> {
         Ok(())
     }
 
-    /// Deletes or keeps a topic whose KafkaTopic in the application's namespace seems to be deleted, after
-    /// reading that KafkaTopic and the namespace again. Watches are not ordered relative to each other, so
-    /// the cache may not show yet that the namespace has lost the label by which the cluster selects it. In
-    /// that case the topic is kept.
+    /// Decides whether to delete a topic after its KafkaTopic in the application's namespace has disappeared
+    /// from the cache. First reads that KafkaTopic and the namespace from the API server.
+    ///
+    /// The topic is kept if the namespace has lost the label by which the cluster selects it. The cache may
+    /// not show that yet, because the KafkaTopic and namespace watches are not ordered relative to each
+    /// other.
     async fn dispose(&self, delegate: &Delegate<KafkaTopic>) -> Result<(), Error> {
         let ((namespace, name), client) = (&delegate.of, &self.context.client);
         let mut permit = self.inputs.permit(namespace);

@@ -24,9 +24,9 @@ pub struct PublishedSummary {
 }
 
 impl PublishedSummary {
-    /// Updates the metrics and wakes the cluster reconciler if the summary changed. While replicas fall
-    /// behind and catch up, every partition changes the summary, so those updates are limited to one per
-    /// second.
+    /// Updates the metrics and wakes the cluster reconciler if the partition summary changed. Changes that
+    /// only concern out-of-sync replicas or bytes to copy are published at most once per second, because
+    /// every partition that falls behind or catches up causes one.
     pub fn publish(
         &mut self,
         context: &Context,

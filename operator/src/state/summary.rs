@@ -24,7 +24,8 @@ pub struct Summary {
     pub brokers_in_use: BTreeSet<i32>,
     /// Brokers that cannot serve some of their partitions, with the number of those partitions if known.
     pub with_offline_partitions: BTreeMap<i32, Option<usize>>,
-    /// Partitions that stay without a leader after an etcd restore, until their newest state is recovered.
+    /// Number of partitions that are kept without a leader after an etcd restore, until their newest state is
+    /// recovered from the brokers.
     pub held: i32,
     /// Brokers that must report their last known partition states before the recovery from an etcd restore
     /// can finish.
@@ -47,11 +48,11 @@ pub struct Summary {
     pub staying: i32,
     /// Number of replicas on each broker that is being drained but keeps running.
     pub emptying: BTreeMap<i32, i32>,
-    /// While brokers are being drained: the brokers that should receive their replicas but are down.
+    /// Brokers that should receive replicas from the brokers being drained, but are down.
     pub away: BTreeSet<i32>,
     /// Topics that block draining, because they have more replicas than there are remaining brokers.
     pub stuck: Vec<String>,
-    /// Topics that block draining, because they are paused.
+    /// Paused topics that block the draining of a broker, because the operator does not move their replicas.
     pub left_alone: Vec<String>,
     /// Which brokers may be evicted.
     pub evictable: Evictable,

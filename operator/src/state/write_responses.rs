@@ -1,7 +1,8 @@
-//! Stores write responses in the cached state before the watch delivers them, so that no write is repeated.
+//! Stores the objects that the API server returns from writes in the operator's cache, without waiting for
+//! the watch. Otherwise the next reconcile could see the old object and repeat the write.
 //!
-//! The watch may be faster than the response and never delivers a change twice. A response therefore never
-//! overrides a newer version or a deletion.
+//! The watch may deliver a later change before the response arrives, and it never delivers a change twice. A
+//! response must therefore never override a newer version or a deletion.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -38,8 +39,9 @@ impl Deletions {
         }
     }
 
-    /// Returns whether the object was deleted after `version`. A deletion at exactly `version` does not
-    /// count, because a watch also reports a deletion when a write only removes the object's cluster label.
+    /// Returns whether the object was deleted after resourceVersion `version`. A deletion at exactly
+    /// `version` does not count. It can result from a write that only removed the object's cluster label,
+    /// which the watch reports as a deletion.
     fn is_deleted_after(&self, uid: &str, version: &str) -> bool {
         self.0
             .iter()
@@ -61,8 +63,9 @@ impl State {
         }
     }
 
-    /// Caches the KafkaCluster that a status write returned, unless it has a newer spec. Spec changes must
-    /// come from the watch, which may still have to deliver earlier specs in order.
+    /// Caches the KafkaCluster that a status write returned, unless its spec is newer than the cached spec.
+    /// Only the watch may update the spec, because the watch may still deliver older specs, and they must be
+    /// seen in order.
     pub fn apply_status_response(&mut self, response: KafkaCluster) {
         if let Some(known) = &mut self.cluster
             && is_same_or_newer(&response, known)

@@ -85,8 +85,8 @@ impl Entries {
             changes.iter().map(|(key, text)| (key, text.as_ref().map(bytes))).collect();
         let name = names::credentials_secret(&cluster.cluster);
         let patch = json!({ "data": data });
-        // Do not record the new version. It may include other writers' changes, so the Secret is read again
-        // when the watch delivers it.
+        // Do not remember the resourceVersion that the patch returns, because that version may include
+        // changes by other writers. The Secret is then read again when the watch reports the new version.
         Secrets::new(context, &cluster.namespace).patch(&name, patch).await?;
         for (key, text) in changes {
             match text {

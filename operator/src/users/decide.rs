@@ -88,8 +88,9 @@ pub fn common_name(user: &KafkaUser) -> Option<String> {
     (is_plain && name.trim() == name).then(|| name.to_owned())
 }
 
-/// Returns the step for a user. `secret` is the Secret with the user's name, `entry` is the Secret version
-/// that its credentials entry was derived from, and `signer` is the CA's fingerprint.
+/// Decides what the operator must do next for a KafkaUser. `secret` is the Secret named after the user.
+/// `entry` identifies the version of the password Secret from which the user's entry in the credentials
+/// Secret was derived. `signer` is the CA's fingerprint.
 pub fn decide(
     user: &KafkaUser,
     secret: Option<&SecretMetadata>,

@@ -20,8 +20,8 @@ GROUP = 125
 # Number of topics that each attempt probes, out of a group of `GROUP` topics. The rest are written only after
 # a probe succeeds. Each attempt probes different topics.
 PROBED_TOPICS = 8
-# Seconds between attempts. It is half of Kafka's `retry.backoff.ms`, because recovery takes two requests: one
-# for a few topics, and one for the rest.
+# Seconds between attempts. This is half of Kafka's default `retry.backoff.ms`, because this driver needs two
+# requests where a real client needs one: a probe for a few topics, and then a request for the rest.
 PAUSE = 0.05
 # Produce timeout in seconds.
 PATIENCE = 2

@@ -34,7 +34,7 @@ def main():
     asked = parser.parse_args()
     total = int(asked.gb * tiering.GB)
     client.build()
-    # Install MinIO while the network is still reachable.
+    # Start MinIO once so that it gets installed. The new network namespace below has no internet access.
     tiering.buckets.Minio().close()
     enter_own_network()
     minio = tiering.buckets.Minio()

@@ -90,7 +90,7 @@ def serves(address, topic, end):
 
 
 def read_bare(address, topic, count, readers):
-    """Returns the total MB/s of parallel readers that split `count` records between them."""
+    """Reads `count` records, split between `readers` parallel connections, and returns the total MB/s."""
 
     def read(offsets):
         with wire.connect(address, timeout=60) as sock:

@@ -35,7 +35,10 @@ def of_namespace(text, namespace):
 
 
 def scrape(space, operator, cluster):
-    """Scrapes the operator and broker pods. The `cluster` label names the Kubernetes cluster."""
+    """Scrapes the operator's pods and the brokers of the KafkaCluster `cluster`.
+
+    On broker metrics, the label `kafka_cluster` names the KafkaCluster, and `cluster` names the Kubernetes cluster.
+    """
     of_operator = [{"labels": {"namespace": operator.name, "pod": pod["metadata"]["name"]}, "honorLabels": True,
                     "text": of_namespace(read(pod, 8080), space.name)} for pod in operators.pods(operator)]
     brokers = space.list("pods", f"milena.dev/cluster={cluster}")
@@ -45,7 +48,7 @@ def scrape(space, operator, cluster):
 
 
 def ask(scrapes, queries):
-    """Returns the number of series that each query matches."""
+    """Evaluates PromQL `queries` over `scrapes`, and returns the number of series that each query matches."""
     given = json.dumps({"scrapes": scrapes, "queries": queries})
     done = subprocess.run([engine()], input=given, check=True, capture_output=True, text=True)
     answers = json.loads(done.stdout)

@@ -15,7 +15,7 @@ pub fn split(mut input: &[u8]) -> Vec<(u8, &[u8])> {
     files
 }
 
-/// Builds an input from parts. The inverse of [`split`].
+/// Packs files, each given as its kind and content, into one fuzz input. The inverse of [`split`].
 pub fn join<'a>(files: impl IntoIterator<Item = (u8, &'a [u8])>) -> Vec<u8> {
     let mut input = Vec::new();
     for (kind, content) in files {
@@ -27,7 +27,7 @@ pub fn join<'a>(files: impl IntoIterator<Item = (u8, &'a [u8])>) -> Vec<u8> {
     input
 }
 
-/// Packs the named files of a directory into an input.
+/// Reads the named files from `folder` and packs them into one fuzz input. Unreadable files are skipped.
 pub fn gather(folder: &Path, names: &[(u8, &str)]) -> Vec<u8> {
     let read = |(kind, name): &(u8, &str)| Some((*kind, fs::read(folder.join(name)).ok()?));
     let found: Vec<(u8, Vec<u8>)> = names.iter().filter_map(read).collect();

@@ -21,11 +21,11 @@ const ADDS_PARTITIONS: i16 = 12;
 /// First version whose clients understand TRANSACTION_ABORTABLE.
 const KNOWS_ABORTABLE: i16 = 11;
 
-/// The transaction check for a partition that was not verified with the transaction coordinator. This happens
-/// if the broker became the partition's leader after it had collected the partitions to verify.
+/// The guard for an append to a partition that was not verified with the transaction coordinator. This
+/// happens if the broker became the partition's leader after it had collected the partitions to verify.
 ///
-/// The check matches no leader epoch, so the client must retry unless its transaction is already open in the
-/// partition.
+/// The leader epoch -1 never matches, so the append is rejected and the client must retry, unless its
+/// transaction is already open in the partition.
 const UNVERIFIED: Guard = Guard::Verified { leader_epoch: -1, last_marker: None };
 
 /// What must happen before the transactional records of a Produce request can be appended.
@@ -33,14 +33,16 @@ pub enum Joins {
     /// Ask the transaction coordinator to verify that the partitions are part of the transaction, or to add
     /// them.
     Verify {
-        /// The partitions that the transaction has not written to yet.
+        /// The request to send to the coordinator. It lists the partitions that the transaction has not
+        /// written to yet.
         asked: Membership,
-        /// The transaction check for each partition's append, in request order. Partitions beyond the end use
-        /// [`guard`].
+        /// The check that each partition's append must pass, in the order of the Produce request. The list
+        /// may be shorter than the request; the remaining partitions use the result of [`guard`].
         guards: Vec<Guard>,
     },
-    /// Leave the request to the slow path in the `diverted` module, where the mirror's state decides when to
-    /// consult the transaction coordinator and for which partitions.
+    /// Writes to one of the partitions are diverted, as for a mirrored partition. The `diverted` module
+    /// handles the request, and decides from the mirror's state when to consult the transaction coordinator
+    /// and for which partitions.
     Diverted,
 }
 
@@ -68,20 +70,21 @@ impl VerificationBuilder {
             && (adds || unasked != Guard::Epoch);
         let Some(now) = asks.then(|| replica.guard(writer(batch))).flatten() else { return unasked };
         if call.admit_producer(replica, batch.producer_id).is_err() {
-            // The memory budget for producer state is full, so the append will be refused. Do not add the
-            // partition to the transaction, because the commit or abort marker would then create producer
-            // state in the partition after all.
+            // The memory budget for producer state is full, so the append will be rejected. Do not add the
+            // partition to the transaction. Otherwise the transaction's commit or abort marker would be
+            // written to the partition, and would create producer state there despite the full budget.
             return unasked;
         }
         self.add(replica, batch);
         if adds { Guard::Epoch } else { now }
     }
 
-    /// Records that the partition of a batch must be added to the transaction before the batch is proxied to
-    /// a mirror's source cluster. The source only verifies that the partition was added, and does not add it.
+    /// Records that a batch's partition must be added to the transaction before the batch is proxied to a
+    /// mirror's source cluster. The source does not add the partition when it gets the batch; it only
+    /// verifies that the partition is part of the transaction.
     ///
-    /// This is repeated for every batch, because the local log lags behind the source and cannot show whether
-    /// the transaction already includes the partition.
+    /// The partition is added again for every batch, because the local log lags behind the source's and
+    /// cannot show whether the transaction already includes the partition.
     pub fn record_proxied_batch(&mut self, call: &Call, replica: &Partition, batch: &BatchHeader) {
         if batch.is_transactional() && call.head.api_version >= ADDS_PARTITIONS {
             self.add(replica, batch);
@@ -93,8 +96,8 @@ impl VerificationBuilder {
         self.producer = Some(writer(batch));
     }
 
-    /// Returns the request for the transaction coordinator, or `None` if no partition must be verified or
-    /// added.
+    /// Builds the request that asks the transaction coordinator to verify the collected partitions or to add
+    /// them to the transaction. Returns `None` if there are no such partitions.
     pub fn membership(self, call: &Call, request: &ProduceRequest) -> Option<Membership> {
         let adds = call.head.api_version >= ADDS_PARTITIONS;
         Some(Membership {
@@ -116,8 +119,9 @@ pub fn guard(call: &Call, request: &ProduceRequest) -> Guard {
     }
 }
 
-/// Returns the partitions that the request's transaction has not written to yet. For most requests there are
-/// none.
+/// Returns what must happen before the request's transactional records can be appended. Returns `None` if
+/// nothing is needed, which is the usual case: the transaction has already written to all these partitions,
+/// or there is no transaction.
 pub fn joins(call: &Call, request: &ProduceRequest) -> Option<Box<Joins>> {
     if request.transactional_id.is_empty() {
         return None;
@@ -185,7 +189,8 @@ pub fn refusal_of(call: &Call, refused: &Codes, topic: &Arc<str>, index: i32) ->
     ]) || code == ResponseError::OperationNotAttempted.code()
     {
         // These coordinator errors are temporary, so return NOT_ENOUGH_REPLICAS, which producers retry.
-        // OPERATION_NOT_ATTEMPTED means that the coordinator does not know another topic of the request yet.
+        // OPERATION_NOT_ATTEMPTED means that the coordinator skipped this partition because it does not know
+        // a different topic in the same request yet.
         ResponseError::NotEnoughReplicas
     } else {
         code.err()?
@@ -197,11 +202,12 @@ pub fn refusal_of(call: &Call, refused: &Codes, topic: &Arc<str>, index: i32) ->
     ))
 }
 
-/// Replaces UNKNOWN_PRODUCER_ID from the log with TRANSACTION_ABORTABLE if the producer bumps its epoch in
-/// every transaction (KIP-890).
+/// Replaces an append's UNKNOWN_PRODUCER_ID error with TRANSACTION_ABORTABLE if the producer bumps its epoch
+/// in every transaction (KIP-890).
 ///
-/// For such a producer, the error can only mean that the log has forgotten a batch that is being retried. The
-/// producer can recover by aborting the transaction, which gives it a new epoch.
+/// For such a producer, the error can only mean that it is retrying a batch that the partition's producer
+/// state no longer remembers. The producer can recover by aborting the transaction, which gives it a new
+/// epoch.
 pub fn to_recoverable_error(call: &Call, error: PartitionError) -> PartitionError {
     let has_epoch = call.head.api_version >= ADDS_PARTITIONS;
     match error.code {

@@ -184,8 +184,8 @@ async fn the_operator_asks_with_the_key_that_the_lease_names() {
             begun.elapsed()
         };
         let (operator, took) = tokio::join!(fixture.present(&key, Member::Operator), is_told);
-        // Retry only if the machine stalled, because the operator's key may then arrive after the broker has
-        // stopped waiting for it.
+        // The broker waits only a short time for the operator's key. If the test machine stalled, the key may
+        // have been published too late, so try again. Any other failure fails the test.
         if operator.is_ok() || took < Duration::from_secs(2) {
             break operator.unwrap();
         }

@@ -12,8 +12,8 @@ use crate::{Cluster, OffsetSpec, Record, Resource, Result, Span, Topic, Transact
 
 /// The read-only group config in which Milena reports when the group reached each committed offset.
 const OFFSETS_REACHED_SETTING: &str = "milena.offsets.reached";
-/// How long the results of a lag poll are cached, in milliseconds. Without the cache, an open web console
-/// would fetch the same record every 2 seconds.
+/// How long a group's observed committed offset and its next unconsumed record are cached, in milliseconds.
+/// Without the cache, an open web console would fetch the same record every 2 seconds.
 const POLL_CACHE_TTL_MS: i64 = 60_000;
 /// Commit interval to assume for a group without members until the group's actual interval is known, in
 /// milliseconds.
@@ -36,8 +36,8 @@ pub struct GroupWatch {
     next_records: HashMap<CommittedAt, NextRecord>,
 }
 
-/// The committed offset at which earlier polls saw a group. Needed because Apache Kafka does not report when
-/// a group reached an offset.
+/// A group's committed offset in one partition, with the times at which it was first and last observed. This
+/// client tracks these times itself, because Apache Kafka does not report when a group reached an offset.
 #[derive(Clone, Copy)]
 struct OffsetObservation {
     offset: i64,

@@ -93,7 +93,8 @@ impl Registry {
         }))
     }
 
-    /// Returns true if a request has ever failed without a response.
+    /// Returns true if any request of this client has got no response from the registry. The caller then
+    /// looks up the registry's address again.
     pub(super) fn is_lost(&self) -> bool {
         self.0.is_lost.load(Ordering::Relaxed)
     }

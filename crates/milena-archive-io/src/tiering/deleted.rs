@@ -1,6 +1,6 @@
 //! Removes the objects of deleted topics from the bucket. A topic counts as deleted only if the control plane
-//! has a record of its deletion (safety rule 12). One broker copies that record to the bucket, and removes
-//! the objects once no restore point contains the topic (safety rule 23).
+//! has recorded its deletion (safety rule 12). One broker first records the deletion in the bucket too. It
+//! removes the topic's objects later, once no restore point contains the topic (safety rule 23).
 
 use std::{collections::HashMap, sync::atomic::Ordering, time::Duration};
 
@@ -18,7 +18,8 @@ use crate::{RETRY_DELAYS, Storage, runs_cluster_tasks};
 
 /// Interval between checks for deleted topics.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// Delay before a deleted topic is checked again, by which time any upload in progress has ended.
+/// Delay before the bucket is checked a second time for objects of a deleted topic. Any upload that was in
+/// progress at the first check has ended by then.
 const RECHECK_DELAY: Duration = Duration::from_secs(120);
 
 /// The progress of a topic's deletion from the bucket.
@@ -36,8 +37,9 @@ pub(super) async fn run(node: &Node, storage: &Storage, archive: &Archive) {
     loop {
         sleep(INTERVAL).await;
         let image = node.view().image.clone();
-        // Keep tracking a deleted topic until its deletion is recorded in the bucket, because the control
-        // plane may forget the deletion while the bucket is unavailable.
+        // Keep tracking a deleted topic until its deletion is recorded in the bucket, even if `image.deleted`
+        // no longer lists it. The control plane may drop the topic from that list while the bucket is
+        // unavailable.
         topics.retain(|id, progress| image.deleted.contains(id) || !matches!(progress, Progress::Done));
         if !runs_cluster_tasks(node) {
             continue;
@@ -59,8 +61,8 @@ pub(super) async fn run(node: &Node, storage: &Storage, archive: &Archive) {
 async fn delete_unreferenced(node: &Node, storage: &Storage, archive: &Archive) -> Result<(), TierError> {
     let topics = std::mem::take(&mut *storage.unreferenced_topics.lock());
     for topic_id in topics {
-        // Check that the topic is still deleted, because restoring a backup of the custom resources can bring
-        // it back (safety rule 13).
+        // Check that the topic is still deleted. It may exist again if the Kubernetes resources were restored
+        // from a backup (safety rule 13).
         let image = node.view().image.clone();
         if image.deleted.contains(&topic_id) || !image.known.contains(&topic_id) {
             let objects = archive.delete_topic(topic_id).await?;

@@ -31,9 +31,9 @@ pub struct History {
     /// Sequence number of the latest restore point at which the partition's contents differed from the
     /// previous restore point.
     changed_at: u64,
-    /// The partition's log start offset and compacted offset over time, with one entry per change of its
-    /// contents. A restore point that an entry here covers also has its complete list of segments in
-    /// `segments`.
+    /// The partition's log start offset and compacted offset at each restore point, with one entry per change
+    /// of the partition's contents. If an entry here covers a restore point, `segments` is guaranteed to list
+    /// all segments of that restore point.
     states: Vec<Entry<State>>,
     segments: Vec<Entry<Segment>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -181,8 +181,8 @@ impl History {
         own.map(|entry| entry.value.id).collect()
     }
 
-    /// Returns the ranges of restore point sequence numbers for which the history keeps segments that are
-    /// no longer current.
+    /// Returns the range of restore points to which each past segment belongs, as `(since, until)` sequence
+    /// numbers. A past segment is one that the newest restore point no longer contains.
     pub(crate) fn past_ranges(&self) -> BTreeSet<(u64, u64)> {
         self.segments.iter().filter_map(|entry| Some((entry.since, entry.until?))).collect()
     }

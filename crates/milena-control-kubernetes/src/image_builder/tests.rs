@@ -135,8 +135,8 @@ fn a_new_topic_is_hidden_until_it_has_all_partitions() {
             apply_topic(&mut scene, name, 300, in_status);
             assert_eq!(visible_after(&mut scene, "demo-0", 0..256), None);
             assert_eq!(visible_after(&mut scene, "demo-1", 256..300), Some(300));
-            // Raise the partition count. The operator declines that for an internal topic, and has not acted
-            // yet for an ordinary topic.
+            // Ask for 400 partitions in the spec, while the status stays at 300. For an internal topic, this
+            // means that the operator declined the change. For an ordinary topic, it has not acted yet.
             apply_topic(&mut scene, name, 400, 300);
             assert_eq!(visible_after(&mut scene, "demo-1", 256..300), Some(300));
         }
@@ -178,7 +178,8 @@ fn the_image_is_complete_when_every_kind_was_listed() {
         scene.take(list);
     }
     assert!(scene.builder.is_complete());
-    // A failed watch does not make the image incomplete again.
+    // Once every watch has delivered its initial list, the metadata image stays complete even if a watch
+    // fails.
     scene.take(Change::Lease(ObjectChange::Broken));
     assert!(scene.builder.is_complete());
 }
@@ -373,7 +374,8 @@ fn a_broker_of_the_first_release_that_takes_over_has_no_key_and_none_of_the_new_
         (broker.internal, broker.operator, broker.features.clone())
     };
     assert_eq!(seen(&told), (Some(endpoint('b')), Some(endpoint('c').key), Features::own()));
-    // The broker is rolled back to an old release, which keeps the Lease annotations that it does not know.
+    // Simulate a restart of the broker with an older Milena version. That version leaves the annotations that
+    // it does not know on the Lease, so they are stale and must be ignored.
     told.spec.as_mut().unwrap().lease_transitions = Some(2);
     assert_eq!(seen(&told), (None, None, Features::default()));
 }
@@ -416,7 +418,7 @@ fn without_renewals_a_broker_lives_until_its_lease_says_otherwise() {
     assert_eq!(scene.alive(), [0, 2]);
     scene.second(&[0, 1]);
     assert_eq!(scene.alive(), [0, 1, 2], "a single write revives it");
-    // An operator of an earlier release is back.
+    // Simulate a rollback to an older operator version, which does not mark the Leases of dead brokers.
     judged_by_operator(&mut scene, "False");
     scene.second(&[0, 1]);
     assert_eq!(scene.alive(), [0, 1, 2], "the expiry timer restarts");

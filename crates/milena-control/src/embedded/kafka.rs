@@ -49,9 +49,9 @@ impl Adoption {
         self.topics.iter().any(|topic| topic.id == id)
     }
 
-    /// Finds the topics to adopt from Apache Kafka's data directories. `seen` is the previously read position
-    /// in Kafka's metadata log, and `fresh` is whether this process has just created standalone mode's
-    /// metadata store.
+    /// Finds the topics to adopt from data directories that Apache Kafka wrote. `seen` is the position up to
+    /// which an earlier startup read Kafka's metadata log. `fresh` is true if standalone mode had no metadata
+    /// store before this startup.
     ///
     /// # Errors
     /// The directory cannot be read.
@@ -103,8 +103,9 @@ impl OnDisk {
         let me = dirs.opened().first().map(|dir| dir.node_id());
         let mut adoption = Adoption { topics: Vec::new(), position: Some(position) };
         for (id, topic) in quorum.topics {
-            // Adopt a topic without local logs too if it has a replica on this broker and a log directory is
-            // unavailable, because its logs may be in that directory.
+            // If a log directory is unavailable, it may hold logs of this topic. So also adopt a topic for
+            // which no log was found, provided that Kafka's metadata assigns one of its replicas to this
+            // broker.
             let may_be_away = || {
                 let mut partitions = topic.partitions.values();
                 dirs.has_unavailable_dirs()

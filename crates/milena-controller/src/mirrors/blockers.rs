@@ -30,8 +30,8 @@ pub(super) fn store_topic_blockers(record: &mut MirrorRecord, snapshot: &MirrorS
     }
 }
 
-/// Returns the failed checks that block a cutover or failback, as one obstacle per failure reason. Omits the
-/// checks that match `skipped`.
+/// Returns the failed checks that block a cutover or failback. Checks that failed for the same reason are
+/// grouped into one [`Obstacle`]. Checks whose names match `skipped` are omitted.
 pub(super) fn obstacles(
     record: &MirrorRecord,
     snapshot: &MirrorSnapshot<'_>,

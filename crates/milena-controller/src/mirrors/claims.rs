@@ -34,8 +34,8 @@ const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(20), Duration
 /// with the source.
 type Outcomes<'a> = BTreeMap<Uuid, Vec<(&'a Partition<'a>, Option<ClaimOutcome>)>>;
 
-/// Drives one mirror's takeover of existing topics. It holds only timers, so a new operator can start without
-/// it.
+/// Drives one mirror's takeover of topics that already exist in this cluster. This struct holds only timers,
+/// so it need not be persisted across operator restarts.
 #[derive(Debug, Default)]
 pub(super) struct Claimer {
     /// The number of the mirror's current attempt to take over existing topics, and when this operator first
@@ -101,8 +101,8 @@ impl Claimer {
         let candidates = reports().flat_map(|report| &report.candidates).filter(|id| !claimed.contains(*id));
         let topics: BTreeSet<Uuid> = candidates.take(MAX_TOPICS).copied().collect();
         if !topics.is_empty() {
-            // Number this takeover attempt above every attempt that brokers report. The persisted number
-            // alone may be too low if the mirror's state was re-created or restored from a backup.
+            // Give this takeover attempt a higher number than any attempt that brokers report. The persisted
+            // number alone may be too low if the mirror's state was re-created or restored from a backup.
             let last = reports().map(|report| report.claim_round).fold(claims.round, i64::max);
             *claims = Claims { round: last.saturating_add(1), topics, decided: false };
         }
@@ -145,10 +145,10 @@ fn differs(partitions: &[(&Partition<'_>, Option<ClaimOutcome>)]) -> bool {
     partitions.iter().any(|(_, outcome)| *outcome == Some(ClaimOutcome::Differs))
 }
 
-/// Returns whether brokers can stop blocking writes to a topic that the mirror is taking over. They can if
-/// the takeover has failed because a log differs from the source's, or if all leaders know that their
-/// partitions now follow the source (`mirror=` in the partition state). A leader that was unblocked earlier
-/// would accept client writes until it learned that.
+/// Returns whether brokers can stop blocking writes to a topic that the mirror is taking over. That is the
+/// case if the takeover has failed because a log differs from the source's. It is also the case once all
+/// leaders have seen `mirror=` in their partition states. If the block were lifted before that, a leader
+/// would append client writes to a partition that should follow the source.
 fn is_finished(partitions: &[(&Partition<'_>, Option<ClaimOutcome>)]) -> bool {
     differs(partitions) || partitions.iter().all(|(_, outcome)| *outcome == Some(ClaimOutcome::Follows))
 }

@@ -67,8 +67,8 @@ pub fn refuse_files(client: ClientProperties) -> Result<ClientProperties, String
     let names_file = |(name, value): &(&String, &String)| {
         name.ends_with(".location")
             || name.ends_with(".endpoint.url")
-            // This JAAS option can hold a `file:` URL. Look for the option's name instead of the URL, because
-            // escapes can disguise the URL.
+            // The JAAS option `oauth.token.endpoint.uri` can hold a `file:` URL. Reject the option whatever
+            // its value, because escape sequences could hide `file:` from a text search.
             || *name == "sasl.jaas.config" && value.contains("oauth.token.endpoint.uri")
     };
     match client.0.iter().find(names_file).map(|(name, _)| name) {

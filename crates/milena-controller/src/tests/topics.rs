@@ -375,8 +375,9 @@ fn conflict_on_one_object_leaves_no_gap_in_a_new_or_growing_topic() {
             } else {
                 world.create("a", 530);
             }
-            // A new topic starts in KafkaPartitions object 1, because its first 64 partitions do not fit into
-            // object 0. In that case, add 1 to the index of the object whose write conflicts.
+            // If the topic is new (`initial == 0`), its partitions start in KafkaPartitions object 1, because
+            // the first 64 do not fit into object 0. The index of the object whose write should fail is then
+            // 1 higher.
             world.step_with_conflict(failing + u32::from(initial == 0));
             if restarts {
                 world.restart_controller();

@@ -31,8 +31,8 @@ pub struct Context<'a, 'b> {
 }
 
 impl<'a> Context<'a, '_> {
-    /// Returns the Strimzi listeners with supported authentication. The mirror can connect to any of them,
-    /// even to a listener that is omitted from the new KafkaCluster.
+    /// Returns the Strimzi listeners whose authentication Milena supports. The generated KafkaMirror can use
+    /// any of them to connect to the Strimzi cluster, even a listener that the new KafkaCluster omits.
     pub fn listeners(&mut self, all: Field<'a>) -> Vec<Listener<'a>> {
         if !all.is_list() {
             let given = FIXED.iter().filter(|(name, ..)| all.get(name).is_given());

@@ -74,7 +74,8 @@ impl TestCoordinator {
         self.act(Machine::tick);
     }
 
-    /// Moves the coordinator to another broker after `kept` uncommitted writes have reached the log.
+    /// Simulates a move of the coordinator to another broker, which replays the log. The first `kept`
+    /// uncommitted writes survive the move, and the others are lost.
     pub fn move_away(&mut self, kept: usize) {
         self.log.extend(self.uncommitted.drain(..).take(kept).flat_map(|write| write.records));
         let mut replay = Replay::default();

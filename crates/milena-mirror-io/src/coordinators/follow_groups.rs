@@ -80,9 +80,9 @@ pub fn keep_first_error(kept: &mut Result<(), Unfinished>, next: Result<(), Unfi
 }
 
 impl CoordinatorLink {
-    /// Finds the groups of both clusters. A source may omit idle groups from ListGroups, so its coordinators
-    /// are also asked for groups that exist locally, that the source listed earlier, or that `spec.groups`
-    /// names without a wildcard.
+    /// Finds the mirrored groups in this cluster and in the source cluster. The source may omit idle groups
+    /// from ListGroups. Its coordinators are therefore also asked about each group that exists locally, that
+    /// the source listed earlier, or that `spec.groups` names without a wildcard.
     pub async fn locate_groups(&self) -> Result<Groups, Unfinished> {
         let plan = self.mirror.plan();
         let mut found = Groups { by_broker: BTreeMap::new(), shares: BTreeMap::new(), complete: Ok(()) };
@@ -150,8 +150,8 @@ impl CoordinatorLink {
     }
 
     /// Handles a group that the source's ListGroups response omits. If the group has no offsets at the
-    /// source, the mirror stops tracking it. Otherwise the mirror's status may warn that a wildcard can miss
-    /// idle groups.
+    /// source, the mirror stops tracking it. If it has offsets and `spec.groups` has a wildcard, the mirror's
+    /// status may warn that the wildcard can miss other idle groups.
     fn track_unlisted(&self, group_id: &str, theirs: &SourceOffsets) {
         let mut unlisted = self.unlisted.lock();
         if theirs.values().all(|there| there.error.is_none() && there.offset < 0) {
@@ -257,9 +257,12 @@ impl CoordinatorLink {
 
     /// Copies the source's committed offsets to the local groups.
     ///
-    /// Before cutover, `follower` limits the changes to those that are safe if the source is lost. During
-    /// cutover, `follower` is `None` and all offsets are copied unchanged. The copy then fails on an
-    /// uncommitted transactional offset, unless its transaction stays open across the cutover.
+    /// Before cutover, `follower` allows only changes that would be safe if the source cluster failed now.
+    /// For example, it caps each offset at the local log end offset.
+    ///
+    /// During cutover, `follower` is `None` and all offsets are copied unchanged. An offset that is still
+    /// pending in an open transaction then makes this call fail, unless that transaction is allowed to stay
+    /// open across the cutover.
     pub async fn follow_offsets(
         &self,
         groups: &Groups,
@@ -349,8 +352,9 @@ impl CoordinatorLink {
         Ok(same.collect())
     }
 
-    /// Updates the local copies of the source's groups by removing members that have left at the source.
-    /// Returns the groups that have members connected directly to the source.
+    /// Asks the source for the members of `groups`, and removes from the local copy of each group the members
+    /// that have left. Returns the groups with members that connect directly to the source instead of through
+    /// this cluster.
     pub async fn survey_members(&self, groups: &Groups) -> Result<Vec<String>, Unfinished> {
         let mut groups_with_source_members = Vec::new();
         for (broker, groups) in &groups.by_broker {
@@ -370,7 +374,8 @@ impl CoordinatorLink {
                     let gone: Vec<String> =
                         group.members.iter().filter(|id| !there.contains(id)).cloned().collect();
                     if !gone.is_empty() {
-                        // If this fails, the member is removed when its local session expires.
+                        // Ignore a failure to remove these members from the local group. They are then
+                        // removed when their local sessions expire.
                         let _ = self.copy_members(&group.id, SourceResponse::Gone(gone)).await;
                     }
                 }

@@ -50,7 +50,8 @@ const FIND_ONE: i16 = 3;
 pub struct CoordinatorLink {
     pub relay: Arc<CoordinatorProxy>,
     pub mirror: Arc<Mirror>,
-    /// The source's latest listing of the groups that this broker coordinates locally.
+    /// The groups in the source's latest ListGroups responses, limited to groups whose coordinator in this
+    /// cluster is this broker.
     pub listed: Mutex<BTreeMap<String, ListedGroup>>,
     /// Groups that the source's ListGroups omits but that may still have offsets there, as on Azure Event
     /// Hubs, which lists only groups with members. The value counts how often the mirror has found offsets
@@ -60,12 +61,12 @@ pub struct CoordinatorLink {
     pub transactions_in_flight: AtomicUsize,
     /// Transactional ids whose transaction a task is ending.
     pub ending: Mutex<HashSet<String>>,
-    /// Commits whose outcome at the source is unknown and that only the user can resolve: the producer id and
-    /// epoch, by transactional id. This is not persisted, because a new coordinator finds these commits again
-    /// when it retries them.
+    /// Transactions for which it is unknown whether the source committed them, so that the user must decide
+    /// (`milena.dev/resolve-commits`). Maps the transactional id to the producer id and epoch. This is not
+    /// persisted, because a new coordinator finds these transactions again when it retries their commits.
     pub unknown_outcomes: Mutex<BTreeMap<Arc<str>, String>>,
-    /// The number of the last failback attempt in which this broker began to write group offsets to the
-    /// source. From then on, that attempt admits no more transactional offset commits.
+    /// The number of the last failback attempt in which this broker began to write group offsets back to the
+    /// source. Once that has begun, no more transactional offset commits are accepted during the attempt.
     pub offsets_frozen_in: AtomicI64,
     coordinators: Mutex<HashMap<(CoordinatorKind, String), i32>>,
     idle: Mutex<HashMap<i32, Vec<Connection>>>,
@@ -135,7 +136,8 @@ impl CoordinatorLink {
         image.mirrors.get(&*self.mirror.name).map_or(Stage::Here, |plan| self.relay.stage(&image, plan))
     }
 
-    /// Returns whether a group or transactional id belongs to this mirror, or did until the cutover.
+    /// Returns whether this mirror selects a group id or transactional id. The result stays true after the
+    /// cutover.
     pub fn owns(&self, image: &ClusterImage, kind: CoordinatorKind, key: &str) -> bool {
         match plan_of(image, kind, key) {
             Some(plan) => *plan.name == *self.mirror.name,
@@ -143,8 +145,8 @@ impl CoordinatorLink {
         }
     }
 
-    /// Returns the topic if it belongs to this mirror. While the source serves, topics that an earlier
-    /// cutover made local are excluded.
+    /// Returns the topic if it belongs to this mirror. While the source cluster serves the mirror's topics,
+    /// returns `None` for a topic that an earlier cutover has already switched to this cluster.
     pub fn topic<'a>(&self, image: &'a ClusterImage, name: &str) -> Option<&'a Arc<Topic>> {
         let plan = image.mirrors.get(&*self.mirror.name);
         let source_serves = plan.is_some_and(|plan| matches!(plan.phase, Phase::Following | Phase::Draining));
@@ -266,8 +268,8 @@ impl CoordinatorLink {
         troubles.iter().map(trouble).collect()
     }
 
-    /// Waits until a cutover makes the source's responses obsolete, and returns how to handle the pending
-    /// request instead.
+    /// Waits until a cutover has progressed so far that responses from the source must be ignored. Returns
+    /// what to do instead with the client request that is still waiting for the source.
     fn wait_for_cutover<'a>(&'a self, kind: CoordinatorKind, key: &'a str) -> BoxFuture<'a, NotProxied> {
         Box::pin(async move {
             let mut changes = self.relay.node.view_changes();

@@ -57,7 +57,8 @@ pub struct InTransaction<'a> {
     pub id: &'a str,
     /// The producer id and epoch.
     pub producer: Producer,
-    /// The check with which the append to the local offsets topic ensures that the transaction is still open.
+    /// The check that the append to the local `__consumer_offsets` must pass. It ensures that the transaction
+    /// is still open.
     pub guard: Guard,
     /// The version of the client's request.
     pub version: i16,
@@ -136,8 +137,9 @@ impl CoordinatorProxy {
         }
         let is_taken = |topic: &CommitTopic| topic.topic_id.is_none() && !topic.partitions.is_empty();
         if let Some(code) = codes.values().next().filter(|_| !taken.topics.iter().any(is_taken)) {
-            // The source accepted none of the offsets, possibly because it rejects the group member itself.
-            // So also reject the request's offsets for topics that are not mirrored.
+            // The source accepted none of the mirrored topics' offsets, possibly because it rejects the group
+            // member itself. If the request also has offsets for topics that are not mirrored, fail the whole
+            // request instead of committing those locally.
             if taken.topics.iter().any(|topic| !topic.partitions.is_empty()) {
                 return Err(NotProxied::Failed(*code));
             }
@@ -149,8 +151,8 @@ impl CoordinatorProxy {
             && let Some(partition) = groups.replica_of(group_id)
             && partition.check_producer(producer, None).is_err()
         {
-            // The offsets that the source accepted are not lost: the next periodic sync copies them to this
-            // cluster.
+            // Skipping the local write does not lose the offsets that the source accepted. The next periodic
+            // sync copies them to this cluster.
             let has_own = mirrored.topics.len() < asked.topics.len();
             return if has_own { Err(Error::InvalidProducerEpoch.into()) } else { Ok(codes) };
         }
@@ -184,9 +186,9 @@ impl CoordinatorProxy {
             return Ok(None);
         }
         let mut is_admitted = false;
-        // The failback reads the group's offsets under the same coordinator lock. So either it writes this
-        // commit back to the source, or it has already set `offsets_frozen_in` and the commit is not
-        // admitted.
+        // The failback reads the group's offsets under the same coordinator lock that this closure holds. If
+        // the commit comes first, the failback writes it back to the source. If the failback comes first, it
+        // has already set `offsets_frozen_in`, and the commit is not admitted.
         let committed = groups.ask(group_id, |here, token, now_ms, effects| {
             let (image, frozen_in) = (link.image(), link.offsets_frozen_in.load(Ordering::SeqCst));
             let plan = image.mirrors.get(&*link.mirror.name);
@@ -200,8 +202,8 @@ impl CoordinatorProxy {
         if is_admitted { rejected_partitions(committed?).map(Some) } else { Ok(None) }
     }
 
-    /// Proxies OffsetFetch for one group. While the source is unavailable, clients that do not require stable
-    /// offsets get the mirrored ones.
+    /// Proxies OffsetFetch for one group. While the source is unavailable, returns this cluster's copy of the
+    /// offsets instead, unless the client requires stable offsets.
     pub async fn fetch(
         &self,
         group_id: &str,
@@ -211,16 +213,17 @@ impl CoordinatorProxy {
     ) -> Result<Vec<FetchedTopic>, NotProxied> {
         let link = self.route(CoordinatorKind::Group, group_id).await?;
         let (image, plan) = (link.image(), link.mirror.plan());
-        // The source may assign a topic to a group member just before the mirror creates it locally. Fetch
-        // that topic's offsets from the source too, or else the member would apply `auto.offset.reset`.
+        // The source may assign a new topic to a group member just before the mirror creates that topic in
+        // this cluster. Treat such a topic as mirrored, so that its offsets are fetched from the source.
+        // Otherwise the member would find no offsets and apply `auto.offset.reset`.
         let is_mirrored = |name: &str| match image.topic(name) {
             Some(_) => link.topic(&image, name).is_some(),
             None => selects_topic(&plan, name),
         };
         let mirrored: Option<Vec<FetchTopic>> =
             topics.map(|topics| topics.iter().filter(|topic| is_mirrored(&topic.name)).cloned().collect());
-        // Read the local offsets before the source's. If a transaction ends here between the two reads, it
-        // has ended at the source too, so the source's response reflects it.
+        // Read the local offsets before the source's. If a transaction ends in this cluster between the two
+        // reads, it has already ended at the source, so the source's response includes its outcome.
         let found = self.coordinators.groups.with(group_id, |here, _, _| match topics {
             Some(topics) => here.fetch(group_id, topics, stable),
             None => here.fetch_all(group_id, stable),
@@ -264,8 +267,8 @@ impl CoordinatorProxy {
         Ok(found)
     }
 
-    /// Proxies OffsetDelete, and returns the error codes of the rejected partitions. The caller deletes the
-    /// other offsets locally afterward.
+    /// Proxies OffsetDelete, and returns the error codes of the partitions that the source rejected. The
+    /// caller then deletes the local offsets of all partitions that were not rejected.
     pub async fn delete_offsets(
         &self,
         group_id: &str,

@@ -23,7 +23,8 @@ impl CoordinatorProxy {
         plan_of(&self.node.view().image, CoordinatorKind::Group, group_id).is_some()
     }
 
-    /// Returns whether a mirror's patterns match a group, before or after cutover.
+    /// Returns whether `spec.groups` of any mirror matches the group id, whether or not that mirror has been
+    /// cut over.
     pub fn has_named_group(&self, group_id: &str) -> bool {
         self.node.view().image.mirrors.values().any(|plan| plan.groups.matches(group_id))
     }
@@ -45,10 +46,11 @@ impl CoordinatorProxy {
             });
         }
         let mut answer = call.ask(asked, version).await?;
-        // The response is returned even on error, so that the member gets the error message.
+        // Call `check` only for its side effects. Even a response with an error is passed on to the member,
+        // so that the member gets the source's error message.
         let _ = call.check(answer.error_code);
-        // Do not ask for the topology description. The member would send it to this cluster, which does not
-        // have the group.
+        // Clear the source's request for the topology description. The member would send the description to
+        // this cluster, which does not have the group.
         answer.topology_description_required = false;
         Ok(answer)
     }

@@ -12,8 +12,9 @@ use super::{follow::Unfinished, follow_groups::Group, link::CoordinatorLink};
 use crate::topics::{follow::run_concurrently, logs::Log};
 
 impl CoordinatorLink {
-    /// Removes the offset changes that must not be applied. A committed offset is rewound or deleted only
-    /// after the local log has been compared with the source's.
+    /// Removes from `changed` the offset changes that are unsafe to copy from the source. A change that moves
+    /// a committed offset back or deletes it is kept only if a comparison shows that the local log matches
+    /// the source's.
     ///
     /// # Errors
     /// Fails if some changes were removed because that comparison failed.
@@ -54,7 +55,8 @@ impl CoordinatorLink {
         })
     }
 
-    /// Returns the partitions whose logs here may be prefixes of the source's.
+    /// Compares the local log of each partition in `places` with the source's. Returns the partitions for
+    /// which the comparison did not rule out that the local log is a prefix of the source's.
     async fn matching_logs(
         &self,
         places: &BTreeSet<TopicPartition>,

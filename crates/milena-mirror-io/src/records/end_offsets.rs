@@ -59,7 +59,9 @@ pub(super) async fn watch_end_offsets(mirror: Arc<Mirror>) {
         let work = async {
             match plan.phase {
                 Phase::Holding => read_final_offsets(&mirror, plan.round).await,
-                // With `keepSourceInStep`, write-back writes to the source and detects other writers itself.
+                // After cutover, watch for clients that still write to the source. This is not needed with
+                // `keepSourceInStep`, because the task that writes records back to the source detects such
+                // clients itself.
                 Phase::Here if !plan.keep_source_in_step => watch.run(&mirror).await,
                 _ => std::future::pending().await,
             }
@@ -72,8 +74,8 @@ pub(super) async fn watch_end_offsets(mirror: Arc<Mirror>) {
 }
 
 async fn read_final_offsets(mirror: &Mirror, round: i64) {
-    // Wait for the proxied requests in flight. No new request is proxied in `Holding`, so the count can only
-    // fall.
+    // Wait until all requests that were proxied to the source have completed. In the `Holding` phase of a
+    // cutover no new request is proxied, so the count can only fall.
     while mirror.records.in_flight.load(Ordering::SeqCst) > 0 {
         sleep(CUTOVER_INTERVAL).await;
     }
@@ -201,7 +203,8 @@ impl SourceWatcher {
                 .filter(|replica| replica.is_leader() && !replica.is_mirrored())
                 .map(Arc::as_ref)
                 .collect();
-            // Errors are ignored, because the source may be shut down after cutover.
+            // Ignore failed requests to the source cluster, because it may have been shut down after the
+            // cutover.
             if !led.is_empty()
                 && let Ok(found) = SourceTopics::ask(mirror, led.iter().copied()).await
             {

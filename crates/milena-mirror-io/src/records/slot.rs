@@ -13,8 +13,8 @@ use super::{link::FetchLink, monotonic_ms};
 
 /// Retry delay in milliseconds for a partition whose records the source has lost or returns corrupt.
 const STOPPED_RETRY_MS: i64 = 30_000;
-/// Bounds in milliseconds of the retry delay for other faults. The delay is a quarter of the time that the
-/// fault has lasted.
+/// Minimum and maximum retry delay in milliseconds for faults to which `STOPPED_RETRY_MS` does not apply.
+/// Within these bounds, the delay is a quarter of the time that the fault has lasted.
 const RETRY_MS: (i64, i64) = (50, 2_000);
 
 /// A mirrored partition that this broker leads, and its mirroring status.
@@ -53,26 +53,28 @@ pub(super) struct Status {
     /// Set if the source has lost records that the local log has. It is separate from `fault`, so that a
     /// later fault cannot hide the loss.
     pub loss: Option<Fault>,
-    /// The records that the source deleted before they were fetched, and the time of detection.
+    /// The fault that describes records which the source deleted before the mirror could fetch them, and the
+    /// time at which it was detected.
     pub missed: Option<(Fault, i64)>,
     /// Whether the source may have removed tombstones before they were fetched.
     pub has_missed_tombstones: bool,
-    /// Estimated time at which the local log last had all of the source's records, before this broker became
-    /// the leader.
+    /// Estimated time at which the local log was last caught up with the source. It is used to compute the
+    /// lag until this broker, as the new leader, has its own measurement.
     pub resumed_from: Option<i64>,
     pub lag: LagClock,
     /// The source's log start offset and last stable offset, or -1 if it does not report them.
     pub source_start: i64,
     pub source_stable: i64,
-    /// The first offset of a transaction that has ended at the source but has no marker in the local log, and
-    /// the time at which that was detected.
+    /// Set if a transaction has ended at the source but the local log has no commit or abort marker for it.
+    /// Holds the transaction's first offset and the time at which this was detected.
     pub undecided: Option<(i64, i64)>,
     /// Batches that were proxied to the source and that the mirror has not fetched back yet.
     pub proxied: Vec<Fingerprint>,
-    /// The end offset and arrival time of the last fetched batch that this broker did not proxy. Such a batch
-    /// may come from a client that writes directly to the source.
+    /// The end offset and arrival time of the last batch fetched from the source that this broker had not
+    /// proxied there itself. Such a batch may come from a client that writes directly to the source.
     pub of_others: Option<(i64, i64)>,
-    /// The number of a cutover attempt, and the source's end offset after proxying stopped in that attempt.
+    /// The number of a cutover attempt, and the source's log end offset as read after that attempt had
+    /// stopped proxying writes to the source.
     pub asked_end: Option<(i64, i64)>,
     /// The number of a cutover attempt, and the log end offset up to which that attempt verified that all
     /// open transactions can stay open across the cutover.
@@ -115,13 +117,14 @@ impl Slot {
         }
     }
 
-    /// Returns whether no other broker has led the partition since this broker began to mirror it.
+    /// Returns whether this broker has been the partition's only leader since it began to mirror the
+    /// partition.
     pub fn is_current(&self) -> bool {
         self.replica.committed_end(self.leader_epoch).is_some()
     }
 
-    /// Records that the transactions that are open in the log up to offset `end` can stay open across the
-    /// cutover.
+    /// Records that cutover attempt number `round` has checked the log up to offset `end`, and found that all
+    /// its open transactions can stay open across the cutover.
     pub fn note_transactions_checked(&self, round: i64, end: i64) {
         self.status.lock().checked_end = Some((round, end));
     }
@@ -192,7 +195,8 @@ impl Status {
         self.route.as_ref().filter(|_| self.unverified_since.is_none())
     }
 
-    /// Returns the time of the source's last response, if the partition is following.
+    /// Returns the time of the source's last response. Returns `None` unless the partition is being fetched
+    /// and its log is verified as a prefix of the source's.
     pub fn heard(&self) -> Option<i64> {
         self.verified_route().map(|route| route.link.last_response_at())
     }

@@ -41,7 +41,7 @@ const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Bounds of the exponential backoff after a failure.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
-/// Interval between checks whether the source has written a marker.
+/// Polling interval while waiting for the source cluster to write a transaction's abort marker.
 const MARKER_PAUSE: Duration = Duration::from_millis(2);
 /// Interval between checks whether a failback has blocked writes yet.
 const WRITES_BLOCKED_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -56,8 +56,8 @@ pub struct WriterStatus {
     pub end: Option<i64>,
     /// The last time at which the source had all records below the local last stable offset.
     pub in_sync_at: Instant,
-    /// The number of the failback attempt for which this partition is ready: client writes are blocked, and
-    /// the source has all records.
+    /// The number of the failback attempt for which this partition is ready, if any. Ready means that client
+    /// writes are blocked and that the source has all local records.
     pub ready_in: Option<i64>,
     /// The reason why write-back makes no progress.
     pub trouble: Option<String>,
@@ -67,9 +67,11 @@ pub struct WriterStatus {
 pub enum WriterError {
     /// A request failed. A retry may succeed, for example after an election at the source.
     Failed(Error),
-    /// The writer is waiting for something. The reason is reported if it persists.
+    /// Write-back cannot proceed yet, for the given reason. The reason is reported only if retries keep
+    /// failing.
     Waits(String),
-    /// Offsets cannot be preserved. The reason is reported at once, and the writer checks again periodically.
+    /// The local records cannot be written to the source at the same offsets, for example because another
+    /// client wrote there. The reason is reported at once, and the writer checks again periodically.
     OutOfSync(String),
     /// A batch got a different offset at the source.
     Misplaced { wanted: i64, got: i64 },
@@ -88,13 +90,13 @@ pub struct Writer {
     link: Arc<WriteBackLink>,
     topic: Arc<Topic>,
     epoch: i32,
-    /// The offset that a written-back batch should have received at the source but that another client's
-    /// write took, or `i64::MAX` if that has not happened.
+    /// The offset at the source that another client's write took although it was meant for a written-back
+    /// batch. `i64::MAX` if there is no such conflict.
     conflict_offset: AtomicI64,
     status: Mutex<WriterStatus>,
 }
 
-/// The state that a partition's write-back keeps until something fails.
+/// The state of one write-back attempt for a partition. After any failure, the writer starts a new session.
 struct Session<'a> {
     source: &'a Cluster,
     place: PartitionLeader<'a>,
@@ -117,7 +119,8 @@ impl Writer {
         }
     }
 
-    /// Returns whether the writer still matches the replica, its leader epoch and the topic's origin.
+    /// Returns whether this writer was created for `replica`, and neither the replica's leader epoch nor the
+    /// topic's origin has changed since.
     pub fn is_for(&self, topic: &Topic, replica: &Arc<Partition>) -> bool {
         Arc::ptr_eq(&self.replica, replica)
             && self.epoch == replica.state().leader_epoch
@@ -206,8 +209,8 @@ impl Writer {
                     self.refresh_source_end(&mut session).await?;
                 }
             }
-            // The writer was idle because the source had every local record, so the source counts as in sync
-            // up to now.
+            // The writer waited above only because the source already had every local record. Record that the
+            // source was in sync until now.
             session.known.note_end(session.known.end());
             self.status.lock().in_sync_at = Instant::now();
         }
@@ -239,8 +242,9 @@ impl Writer {
         }
     }
 
-    /// Checks that the source's last batches match the local log. If the source has abort markers beyond the
-    /// end of the local log, the local log skips their offsets.
+    /// Checks that the source's last batches, up to its end offset `end`, match the local log. The source may
+    /// have extra abort markers beyond the end of the local log. Their offsets are then filled with
+    /// placeholders in the local log, so that both logs end at the same offset.
     async fn compare_tail(&self, source: Log<'_>, end: i64) -> Result<(), WriterError> {
         let reader = self.replica.reader();
         let (from, own_end) = ((end - COMPARED_OFFSETS).max(0), reader.log_end_offset());
@@ -285,8 +289,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Reads the source's end offset. If this writer did not write the last records, they must match the
-    /// local log.
+    /// Reads the source's end offset again. If it is not the offset that this writer expects, checks that the
+    /// source's last records match the local log.
     async fn refresh_source_end(&self, session: &mut Session<'_>) -> Result<(), WriterError> {
         let theirs = Log::Source(session.source, session.place);
         let end = theirs.end().await?;
@@ -357,9 +361,9 @@ impl Writer {
                 Ok(got) if got == batch.offset() => session.known.note_written(batch),
                 Ok(got) => return Err(WriterError::Misplaced { wanted: batch.offset(), got }),
                 Err(error) if error.kafka().is_some_and(|error| codes.iter().any(|code| error.is(*code))) => {
-                    // A former or newer leader of this partition may already have written these batches to
-                    // the source. Pause before reading the source's end offset, which includes such writes
-                    // only once the source has committed them.
+                    // A previous or later leader of this partition may already have written these batches to
+                    // the source. To find out, read the source's end offset again. Pause first, because that
+                    // offset includes the batches only once the source has committed them.
                     sleep(SHORTEST_PAUSE).await;
                     self.refresh_source_end(session).await?;
                     if session.known.end() == batch.offset() && !session.known.note_refused(batch) {
@@ -383,8 +387,8 @@ impl Writer {
             Ok(got) if got == wanted => batches.iter().for_each(|batch| session.known.note_written(batch)),
             Ok(got) => return Err(WriterError::Misplaced { wanted, got }),
             Err(error) => {
-                // The error does not say which batch was rejected or why. The writer next sends the first
-                // missing batch alone, and so gets the source's error for it.
+                // The error does not say which batch was rejected or why. In its next step, the writer sends
+                // only the first batch that the source lacks, and so gets the error for that batch.
                 debug!(partition = self.replica.name(), %error, "the source did not accept all written-back batches; retrying");
                 sleep(SHORTEST_PAUSE).await;
                 self.refresh_source_end(session).await?;

@@ -61,7 +61,8 @@ pub async fn wait_for_source_marker(partition: &Partition, producer: Producer) -
 /// the source's transactions open in the local logs, and no local coordinator will ever end them.
 #[derive(Default)]
 pub struct Orphans {
-    /// Partitions that have no orphaned transactions, with the leader epoch in which they were checked.
+    /// Partitions that were checked and found free of orphaned transactions, each with its leader epoch at
+    /// that time. They are skipped until the leader epoch changes.
     clean: HashSet<(PartitionKey, i32)>,
     /// Partition and first offset of each orphaned transaction found in the previous check.
     suspects: HashSet<(PartitionKey, i64)>,
@@ -70,9 +71,11 @@ pub struct Orphans {
 }
 
 impl Orphans {
-    /// Aborts the open transactions that no transaction coordinator knows, in the partitions of `mirror` that
-    /// this broker leads. A transaction is aborted only if two consecutive checks find it and no coordinator
-    /// moved in between, because a newly elected coordinator may not have loaded it yet.
+    /// Aborts the open transactions that no transaction coordinator knows about. Covers the partitions of
+    /// `mirror` that this broker leads.
+    ///
+    /// A transaction is aborted only if two consecutive calls find it, and no coordinator has moved in
+    /// between. A newly elected coordinator may not have loaded its transactions yet.
     pub async fn abort(&mut self, coordinators: &Coordinators, mirror: &str) {
         let view = coordinators.node.view();
         let mut open = Vec::new();
@@ -97,8 +100,8 @@ impl Orphans {
         if open.is_empty() {
             return;
         }
-        // Remove these partitions from `clean`, the set without orphaned transactions, before the await
-        // below. If the task is canceled there, the next call must check them again.
+        // The loop above added every partition to `clean`. Take out those with open transactions before the
+        // await below, so that the next call checks them again if this task is canceled there.
         open.iter().for_each(|(_, led, ..)| _ = self.clean.remove(led));
         let topic = view.image.topic(TRANSACTIONS_TOPIC).cloned();
         let is_settled = std::mem::replace(&mut self.coordinated_by, topic.clone()) == topic;
@@ -130,8 +133,8 @@ impl Orphans {
     }
 }
 
-/// Returns the producer ids with a transaction that this cluster will complete, or `None` unless all
-/// coordinators respond.
+/// Returns the producer ids of the unfinished transactions that this cluster's coordinators know about.
+/// Returns `None` if any coordinator does not respond.
 async fn open_producers(coordinators: &Coordinators, topic: Option<&Topic>) -> Option<BTreeSet<i64>> {
     let states = topic.into_iter().flat_map(|topic| &topic.partitions);
     let leaders: BTreeSet<i32> = states.map(|state| state.as_ref()?.leader).collect::<Option<_>>()?;

@@ -54,9 +54,9 @@ impl<'a> Handler<'a> {
             true => self.prepare_import(subject, given)?,
             false => self.prepare_version(subject, given, &config, number, wanted_number != 0)?,
         };
-        // Look for an existing version again, now that the definition is complete. A request with only
-        // metadata or rules has no schema text of its own, so the first lookup cannot tell that it repeats an
-        // earlier request.
+        // Search again for an identical version, now that the definition is complete. If the request has only
+        // metadata or rules, its schema text was filled in just above, so the earlier search
+        // (`find_registered`) could not recognize a repeated request.
         let is_same = |it: &&Arc<Version>| {
             !it.is_deleted && it.definition == definition && wanted_id.is_none_or(|id| id == it.id)
         };
@@ -66,8 +66,8 @@ impl<'a> Handler<'a> {
         }
     }
 
-    /// Finds an existing version that makes the registration unnecessary. If the client requests version
-    /// number -1, only the latest version qualifies.
+    /// Finds an existing version of the subject that matches `given`, so that no new version is needed. If
+    /// `wanted_number` is -1 (`LATEST`), only the subject's latest version can match.
     fn find_registered(
         &self,
         subject: &str,
@@ -76,8 +76,8 @@ impl<'a> Handler<'a> {
         wanted_number: i32,
     ) -> Result<Option<&'a Arc<Version>>> {
         let latest = self.registry.version(subject, LATEST, false);
-        // Add the config's default metadata and rules before the search. A version that was registered before
-        // those defaults lacks them, and must not match.
+        // Apply the default metadata and rules from the subject's config before searching. A version that was
+        // registered before those defaults were set lacks them, and must not count as a match.
         let inherits = config.has_defaults_or_overrides() && self.registry.mode_for(subject) != Mode::Import;
         let inherited = inherits.then(|| inherit(given.clone(), latest, config));
         let wanted = inherited.as_ref().unwrap_or(given);
@@ -262,8 +262,8 @@ impl<'a> Handler<'a> {
         let mut allowed = Ok(());
         for reference in &mut given.references {
             let name = qualify(context_of(subject), &reference.subject);
-            // Check access to every reference even after a denial, so that the authorization callback sees
-            // all the permissions that this request needs in one call of `answer`.
+            // Check access to every reference even after one is denied. That way, the authorization callback
+            // (`Rights`) is asked for all the permissions that this request needs in a single pass.
             allowed = allowed.and(self.require(Access::Read, &name));
             if reference.version == LATEST && allowed.is_ok() {
                 let latest = self.registry.version(&name, LATEST, false);
@@ -336,7 +336,8 @@ impl<'a> Handler<'a> {
         let registry = self.registry;
         let versions =
             || registry.versions(subject).iter().rev().filter(|it| include_deleted || !it.is_deleted);
-        // Most clients send the stored text, which can be matched without parsing.
+        // Try an exact match first, which needs no parsing. Most clients send the schema text exactly as it
+        // is stored.
         let exact = versions()
             .find(|version| version.definition == *given)
             .filter(|_| !self.request.flag("normalize"));

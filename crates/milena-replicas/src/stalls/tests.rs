@@ -14,8 +14,9 @@ use tokio::{
 use super::*;
 use crate::testing::{TEST_TIMEOUT, until};
 
-/// Returns a runtime with two workers and the stall watchdog, with neither worker recently blocked. Tests
-/// take turns, because they block both workers.
+/// Returns the shared test runtime, which has two worker threads and the stall watchdog. Waits until the
+/// watchdog no longer reports a blocked thread. The mutex lets only one test use the runtime at a time,
+/// because a test may block both workers.
 pub fn two_threads() -> MutexGuard<'static, Runtime> {
     static RUNTIME: LazyLock<Mutex<Runtime>> = LazyLock::new(|| {
         let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
@@ -59,7 +60,7 @@ fn connect(address: SocketAddr) -> TcpStream {
     client
 }
 
-/// More clients block, one after another, than there are workers.
+/// Four clients block on the disk one after another, although the runtime has only two worker threads.
 #[test]
 fn others_are_answered_while_some_wait_for_the_disk() {
     let runtime = two_threads();

@@ -9,7 +9,7 @@ use super::node::Node;
 use super::store::Store;
 use crate::{Leader, LogView};
 
-/// A violated invariant. The most severe comes first.
+/// A violated invariant. The variants are ordered from most to least severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Violation {
     AcknowledgedLost,
@@ -69,11 +69,11 @@ struct History {
     /// By offset: whether the record is exempt from the durability guarantee, because faults removed it from
     /// every ISR and ELR member.
     excused: Vec<bool>,
-    /// The records, with their offsets, that every ISR and ELR member has lost. A leader that is unaware of
-    /// the loss may still acknowledge such a record if no client had seen it committed, and a follower or
-    /// deposed leader may still serve it.
+    /// The records, with their offsets, that every ISR and ELR member has lost. It is not a violation if a
+    /// follower or deposed leader still serves such a record. Nor is it a violation if a leader that is
+    /// unaware of the loss acknowledges the record, provided that no client had seen it committed.
     doomed: BTreeSet<(i64, Record)>,
-    /// By leader epoch: the highest latest offset that was reported to clients.
+    /// By leader epoch: the highest value that was reported to clients as the partition's latest offset.
     told: BTreeMap<i32, i64>,
     /// By leader epoch: the broker that acknowledged records in it.
     acknowledgers: BTreeMap<i32, usize>,
@@ -149,7 +149,8 @@ impl Checker {
         self.seen[partition].void
     }
 
-    /// Stops checking the partition, because a broker changed its outdated state after an etcd restore.
+    /// Stops checking the partition. Call this if, after an etcd restore, a broker has written a change on
+    /// top of the outdated partition state. No guarantee holds from then on.
     pub fn void_guarantees(&mut self, partition: usize) {
         self.seen[partition].void = true;
     }
@@ -390,7 +391,8 @@ fn holds(state: &PartitionState, nodes: &[Node], partition: usize, offset: i64, 
     members_logs(state, nodes, partition).any(|log| log.record(offset) == Some(record))
 }
 
-/// Returns the logs of the ISR and ELR members that still have their disk.
+/// Returns the logs of the ISR and ELR members, except members whose disk was replaced since `state` listed
+/// them.
 fn members_logs<'a>(
     state: &'a PartitionState,
     nodes: &'a [Node],

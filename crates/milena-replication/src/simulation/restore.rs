@@ -194,8 +194,8 @@ impl World {
         controller.apply_known_state(id(broker), generation, key, recollection);
     }
 
-    /// Breaks the rule [`Broken::RestoreAbove`] on purpose: raises a recovered state's epochs only above the
-    /// state in etcd, not above all states that brokers reported.
+    /// Injects the bug [`Broken::RestoreAbove`]. The recovered partition state gets epochs just above those
+    /// in etcd, although they should exceed the epochs of all states that brokers reported.
     pub fn raise_epochs_by_one(old: &PartitionState, new: &mut PartitionState) {
         new.leader_epoch = old.leader_epoch + 1;
         new.partition_epoch = old.partition_epoch + 1;

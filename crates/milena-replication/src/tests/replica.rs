@@ -131,7 +131,8 @@ fn suspended_leader_resumes_with_pending_change() {
     let change =
         leader.propose(0, 1000, |id| if id == 2 { PeerHealth::Dead } else { PeerHealth::Well }).unwrap();
     assert!(replica.suspend() && replica.leader().is_none() && !replica.suspend());
-    // A suspended leader keeps its pending ISR change and still handles the response to it.
+    // While its leadership is suspended, the replica keeps its pending ISR change and still handles the
+    // response to that change.
     assert!(!replica.answered(&change, Outcome::Unknown));
     assert_eq!(learn(&mut replica, 0, 3, 5), Learned::Leads);
     let leader = replica.leader_mut().unwrap();
@@ -159,8 +160,9 @@ fn frozen_replica_accepts_only_newer_epochs() {
 fn late_freeze_does_not_fence_recovered_state() {
     let mut replica = Replica::new(member(ME), 2, false);
     assert_eq!(replica.freeze(0), 2);
-    // Simulate a restart. Then a follower that already has the recovered partition state sends leader epoch
-    // 4, which the repeated `freeze` must not fence.
+    // Simulate a restart. A follower that already has the recovered partition state then sends leader epoch
+    // 4. The second call to `freeze` must reject only epochs up to 3, so that the replica can still lead in
+    // epoch 4.
     let mut replica = Replica::new(member(ME), 2, false);
     replica.saw_epoch(4);
     assert_eq!(replica.freeze(0), 3);

@@ -156,7 +156,7 @@ struct Parser<'a> {
     names: &'a mut HashMap<String, Id>,
     /// The JSON of each named type that this document defines.
     defined: HashMap<String, &'a Json>,
-    /// Names that this document uses before it defines them.
+    /// Forward references: type names that the schema text uses before it defines them.
     forward: HashMap<String, ForwardReference<'a>>,
     /// Name of the innermost field that is being parsed.
     field: Option<&'a str>,

@@ -26,15 +26,16 @@ impl Log {
         self.shared.check_writable()?;
         let mut garbage = Garbage::default();
         let paused = self.shared.cleaning_paused.load(Ordering::Acquire);
-        // The result may belong to an earlier `Log` of this partition that was replaced during the cleaner
-        // run.
+        // This partition's `Log` may have been replaced while the cleaner ran. `cleaned` then belongs to the
+        // old `Log` and must be discarded.
         let other = !Arc::ptr_eq(&self.shared, &cleaned.shared);
         if paused || other || self.shared.truncations() != cleaned.truncations {
             return self.discard(&cleaned.groups).map(|()| garbage);
         }
         if let Some(last) = cleaned.groups.last().and_then(|group| group.sources.last()) {
-            // A producer snapshot inside the cleaned range may list a transaction whose marker is about to be
-            // removed. Recovery from that snapshot would consider the transaction open.
+            // Drop the producer snapshots inside the cleaned range. Such a snapshot may list an open
+            // transaction whose commit or abort marker the cleaner is about to remove. Recovery from it would
+            // never see that transaction end.
             self.forget_snapshots_within(last.base_offset, &mut garbage)?;
         }
         for mut group in cleaned.groups {
@@ -75,7 +76,8 @@ impl Log {
         let base = group.base();
         self.shared.cleaned.store(true, Ordering::Release);
         let path = |suffix| dir.join(file_name(base, suffix));
-        // Oldest first, because a tombstone must not be removed before the record that it deletes.
+        // Remove the old segments oldest first, so that a crash cannot leave a record behind while the
+        // tombstone that deletes it is gone.
         for source in &group.sources {
             garbage.track_readers(source);
             let stays = group.replacement.is_some() && source.base_offset == base;
@@ -124,8 +126,8 @@ pub(crate) fn adopt_swaps(
         for source in covered.into_iter().chain([base]) {
             logs.remove(&source);
             for suffix in ["log", "index", "timeindex", "txnindex"] {
-                // Keep the `.txnindex` file at `base`, because it was already rewritten for the compacted
-                // segment.
+                // Remove all files of the replaced segments except the `.txnindex` file at `base`, which was
+                // already rewritten for the compacted segment.
                 if source != base || suffix != "txnindex" {
                     fs::remove(&dir.join(file_name(source, suffix)))?;
                 }

@@ -21,7 +21,8 @@ use crate::{error::StorageError, flusher::Flusher, fs, log::Shared, segment::Seg
 /// Callback that runs once, on the thread that detected the failure.
 type Listener = Box<dyn Fn() + Send + Sync>;
 
-/// The parts of a data directory that its logs use.
+/// The state that all logs of one data directory share: its failure status, its free space, and its flush and
+/// write-back threads.
 pub(crate) struct Disk {
     path: PathBuf,
     /// The directory, opened before the first write, because the kernel reports a failed write-back only to
@@ -118,7 +119,8 @@ impl Disk {
         }
     }
 
-    /// Reports that a segment has grown, so that its new pages are written back soon.
+    /// Tells the write-back thread that a segment has grown, so that the new data moves from the page cache
+    /// to the disk soon.
     pub(crate) fn grown(self: &Arc<Disk>, log: &Arc<Shared>, segment: &Arc<Segment>) {
         self.write_back.grown(self, log, segment);
     }

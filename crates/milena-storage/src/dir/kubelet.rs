@@ -38,9 +38,9 @@ impl Eviction {
         let in_force = match self.in_force {
             None => !is_below,
             Some(true) => self.measurements_below <= MAX_MEASUREMENTS_BELOW,
-            // Resume reserving the kubelet's eviction threshold only once free space is well above it.
-            // Otherwise, gaining a little free space would make the broker reject writes that it accepted
-            // before.
+            // The kubelet's eviction threshold is currently ignored. Apply it again only once free space is
+            // well above it. Otherwise, freeing a little space would put the threshold back in force, and the
+            // broker would reject writes that it accepted with less free space.
             Some(false) => space.free >= threshold.saturating_add(reserve.saturating_mul(2)),
         };
         self.in_force = Some(in_force);
@@ -49,9 +49,11 @@ impl Eviction {
 }
 
 impl LogDir {
-    /// Reserves the kubelet's eviction threshold if this directory shares a file system with `of_kubelet` (a
-    /// file in the kubelet's directory) or `of_images` (a path on the image file system). Returns the
-    /// threshold in percent.
+    /// Keeps enough space free to avoid pod eviction, if this directory is on a file system that the kubelet
+    /// monitors. `of_kubelet` is a file in the kubelet's directory, and `of_images` is a path on the image
+    /// file system.
+    ///
+    /// Returns the eviction threshold in percent, or `None` if the directory is on neither file system.
     pub fn reserve_space_for_kubelet(&self, of_kubelet: &Path, of_images: &Path) -> Option<u64> {
         let shares = |other: &Path| {
             let other = fs::open_dir(other).and_then(|other| fs::space(&other));
@@ -64,8 +66,9 @@ impl LogDir {
     }
 }
 
-/// Returns whether two measurements are of the same file system. Compares sizes, because overlays and
-/// subvolumes have their own device numbers. Allows for concurrent writes between the measurements.
+/// Returns whether two disk space measurements appear to be of the same file system. Device numbers cannot
+/// tell, because overlays and subvolumes have their own. The free space may differ slightly because of writes
+/// between the measurements.
 fn is_same_file_system(one: Space, other: Space) -> bool {
     one.total == other.total && one.free.abs_diff(other.free) <= one.total / 200
 }

@@ -20,8 +20,8 @@ pub struct LogDirs {
     restored: bool,
 }
 
-/// For data that was restored from a volume snapshot: the values that the broker's counters had reached after
-/// the snapshot was taken.
+/// The values that the broker's counters had reached before its data was rolled back to a volume snapshot.
+/// The restored files have older values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotRestore {
     /// Broker epoch of the latest incarnation.
@@ -140,8 +140,9 @@ impl LogDirs {
         self.restored
     }
 
-    /// Records that the directories were restored from a snapshot and may lack acknowledged records. The next
-    /// startup verifies the logs, and uses a log generation that this broker has never used.
+    /// Records that the directories were restored from a volume snapshot and may lack acknowledged records.
+    /// The next startup verifies the logs. It also picks a log generation that this broker has never used,
+    /// which tells the cluster that the broker may have lost records.
     ///
     /// # Errors
     /// A file cannot be written.
@@ -151,15 +152,17 @@ impl LogDirs {
             self.dirs.iter().for_each(|other| boot.note_failure(other.directory_id()));
             boot.note_restored(since.unclean_starts);
             boot.store(dir.path())?;
-            // Write the broker epoch and the `log-mark` counter last. Their old values are what reveals the
-            // restore, so a startup after a crash before this point detects it again.
+            // Write the broker epoch and the `log-mark` counter last. Startup detects a restored snapshot by
+            // their outdated values, so if the process crashes before this point, the next startup detects
+            // the restore again.
             broker_epoch::write(dir.path(), since.epoch)?;
             dir.write_mark(since.mark)?;
         }
         Ok(())
     }
 
-    /// Makes the next startup raise the log generation and verify the logs, as after a power loss.
+    /// Makes the next startup behave as after a power loss: it verifies the logs and raises the log
+    /// generation, which tells the cluster that this broker may have lost records.
     ///
     /// # Errors
     /// A file cannot be written.

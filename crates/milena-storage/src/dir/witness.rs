@@ -46,7 +46,8 @@ pub enum WitnessCheck {
     /// No end offsets were ever recorded in shared memory for this data, because it is new or an earlier
     /// release wrote it.
     NeverUsed,
-    /// The shared-memory file with the end offsets is gone, so the data may be incomplete.
+    /// The shared-memory file with the log end offsets is gone, for example after a reboot. It is unknown
+    /// whether the logs are complete.
     Missing,
     /// The logs are older than the state recorded in shared memory, so the volume was rolled back.
     RolledBack,
@@ -69,7 +70,8 @@ struct State {
     /// The witness file and the `witness-sequence` file. `None` while appends are not recorded.
     files: Option<Files>,
     sequence: u64,
-    /// Number of per-log slots in the witness file, including released ones.
+    /// Number of slots in the shared-memory witness file, both used and free. Each slot holds one log's end
+    /// offset.
     slots: u64,
     /// Byte positions of the witness file's slots that logs have released and that can be reused.
     free: Vec<u64>,
@@ -82,9 +84,9 @@ struct Files {
 }
 
 impl State {
-    /// Increments the sequence number that ties the data directory to its shared-memory witness file. The
-    /// directory's copy is written first, so it is ahead by 1 if the process is killed between the two
-    /// writes.
+    /// Increments the sequence number that is stored both in the data directory and in the shared-memory
+    /// witness file, and that shows whether the two belong together. The data directory is written first, so
+    /// its number is ahead by 1 if the process is killed between the two writes.
     fn advance(&mut self) -> io::Result<()> {
         let Some(files) = &self.files else { return Ok(()) };
         self.sequence = self.sequence.wrapping_add(1);
@@ -133,19 +135,20 @@ impl Witness {
 
     fn start(&self, continues: bool) -> io::Result<()> {
         let mut state = self.state.write();
-        // If the shared-memory file was removed while logs still have entries in it, do not create a new one.
-        // Those logs' appends would not be recorded in it.
+        // Do nothing if recording has already started. Also do nothing if the shared-memory file was removed
+        // while open logs still had slots in it, because a new file would not record those logs' appends.
         if state.files.is_some() || state.slots > to_u64(state.free.len()) {
             return Ok(());
         }
-        // Keep the stored sequence number only if the startup check found the logs complete. Otherwise, pick
-        // a random one, so that no earlier snapshot of the volume matches the new shared-memory file.
+        // Keep the data directory's sequence number only if the startup check found the logs complete.
+        // Otherwise pick a random number, so that no earlier snapshot of the volume has the same number as
+        // the new shared-memory file.
         state.sequence = self.stored_sequence().filter(|_| continues).unwrap_or_else(rand::random);
         let open = |path: &Path, mode| {
             OpenOptions::new().write(true).create(true).truncate(false).mode(mode).open(path)
         };
-        // Write `witness-sequence` in the data directory first. If the shared-memory file then cannot be
-        // created, the next startup reports that file as missing rather than as never used.
+        // Write `witness-sequence` in the data directory first. If creating the shared-memory file then
+        // fails, the next startup reports `WitnessCheck::Missing` rather than `WitnessCheck::NeverUsed`.
         let sequence = open(&self.dir.join(SEQUENCE_FILE), 0o666)?;
         sequence.write_all_at(&state.sequence.to_le_bytes(), 0)?;
         state.files = Some(Files { witness: open(&self.path, 0o600)?, sequence });
@@ -280,8 +283,9 @@ mod tests {
     };
     use crate::Log;
 
-    /// Writes `before` batches, copies the directory like a volume snapshot, and applies `change` to the log.
-    /// Returns the result of the rollback check for the live directory and for the copy.
+    /// Writes `before` batches, copies the data directory to simulate a volume snapshot, and then applies
+    /// `change` to the original log. Returns the result of the startup check for rolled-back data, first for
+    /// the original directory and then for the copy.
     fn check_after(before: usize, change: impl FnOnce(&mut Option<Log>)) -> [WitnessCheck; 2] {
         let folder = tempfile::tempdir().unwrap();
         let [live, snapshot] = ["live", "snapshot"].map(|name| folder.path().join(name));

@@ -1,5 +1,5 @@
-//! A segment's transaction index: the aborted transactions whose markers are in the segment. It is cached in
-//! memory while in use.
+//! A segment's transaction index (`.txnindex`), which lists the transactions whose abort markers are in the
+//! segment. The index is cached in memory while it is in use.
 
 use std::sync::Arc;
 

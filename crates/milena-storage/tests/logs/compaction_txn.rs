@@ -167,8 +167,8 @@ impl Model {
         let limits = CleanerLimits { map_bytes: keys * SLOT, map_load_percent: 90, io_bytes: 100 };
         let cleaned = match task.run(&limits, &()) {
             Ok(cleaned) => cleaned,
-            // The cleaner stops if a transaction's marker is not below the high watermark. That is possible
-            // only if the high watermark is behind the log end.
+            // The cleaner stops if it needs a transaction marker that the high watermark has not passed yet.
+            // That can happen only if the test set the high watermark below the log end offset.
             Err(StorageError::CleaningStopped { reason, .. }) => {
                 assert!(behind > 0, "{reason}");
                 return;
@@ -193,7 +193,7 @@ impl Model {
         let first_dirty = self.log.first_dirty_offset();
         let point = if mode == OpenMode::Clean { self.log.close_clean().unwrap() } else { 0 };
         if mode == OpenMode::Recover {
-            // Without snapshots, producer state must be rebuilt from the log alone.
+            // Delete the producer snapshots, so that recovery must rebuild producer state from the log alone.
             let files = std::fs::read_dir(&self.dir).unwrap().map(|file| file.unwrap().path());
             let snapshots = files.filter(|path| path.extension().is_some_and(|suffix| suffix == "snapshot"));
             snapshots.for_each(|path| std::fs::remove_file(path).unwrap());

@@ -123,7 +123,7 @@ pub fn wait_for_write_back(file: &File, position: u64, len: u64) -> io::Result<(
     sync_file_range(file, position, len, SYNC_FILE_RANGE_WAIT_BEFORE)
 }
 
-// No crate offers a safe wrapper for this call.
+// `unsafe` is needed because no crate offers a safe wrapper for `sync_file_range`.
 #[allow(unsafe_code)]
 fn sync_file_range(file: &File, position: u64, len: u64, flags: c_uint) -> io::Result<()> {
     let invalid = |_| io::Error::from(io::ErrorKind::InvalidInput);

@@ -146,8 +146,9 @@ fn records_are_written_and_read_by_schema() {
     run(&broker, "produce orders --json", "{\"key\": \"k-7\", \"value\": null}\n");
     assert_eq!(last_record(&broker, "orders")["value"], Value::Null);
 
-    // Piping `consume -o json` into `produce --json` keeps a record's bytes, even in a cluster without its
-    // schemas. If the JSON was edited in between, it is encoded again.
+    // Piping `consume -o json` into `produce --json` reproduces a record byte for byte, even in a cluster
+    // that lacks the record's schemas. If the JSON value was edited in between, `produce` encodes the edited
+    // value instead.
     let line = run(&broker, "consume orders --from 1 --limit 1 -o json", "");
     let (other, _) = start();
     for cluster in [&broker, &other] {

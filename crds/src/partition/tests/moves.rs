@@ -34,7 +34,8 @@ fn completes_when_target_replicas_are_in_sync_and_one_leads() {
     let led = all.elect(1).unwrap();
     assert_eq!(led.complete(0), Err(TransitionError::LeaderEpoch { current: 1, claimed: 0 }));
     let done = led.complete(1).unwrap();
-    // A removed replica sees a leader epoch above any in which it was a replica.
+    // Completing the reassignment raises the leader epoch, so the removed broker was never a replica in the
+    // new epoch.
     assert_eq!(
         done.to_string(),
         "replicas=1,2 leader=1 leaderEpoch=2 partitionEpoch=4 isr=1.9f2c41d7-1,2.9f2c41d7-1 elr="
@@ -89,8 +90,8 @@ fn only_the_leader_removes_members() {
 }
 
 proptest! {
-    /// Removing a replica raises the leader epoch, and a member leaves ISR and ELR only if all remaining
-    /// replicas are in sync.
+    /// Checks two rules. Removing a replica raises the leader epoch. A reassignment drops a broker from the
+    /// ISR or ELR only if all remaining replicas are in sync.
     #[test]
     fn reassignments_are_legal_and_safe(
         state in any_state(), target in prop::collection::btree_set(0..1000i32, 1..5), known in any::<u8>()

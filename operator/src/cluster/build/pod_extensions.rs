@@ -78,7 +78,8 @@ pub fn add(template: &mut Value, options: &PodOptions) {
     }
 }
 
-/// Returns whether `securityContext: {}` leaves the pod's user and groups to the platform.
+/// Returns whether `spec.pod` has an empty `securityContext: {}`, which means that the Kubernetes platform,
+/// not the operator, chooses the pod's user and group IDs.
 pub fn leaves_user_to_platform(options: &PodOptions) -> bool {
     options.security_context.as_ref().is_some_and(|given| given.0 == json!({}))
 }

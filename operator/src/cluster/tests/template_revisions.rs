@@ -1,5 +1,6 @@
-//! Checks that an operator upgrade restarts no broker. `operator/tests/releases` has the objects that each
-//! release created for one KafkaCluster, as stored by the API server.
+//! Checks that upgrading the operator restarts no broker. For each earlier operator version,
+//! `operator/tests/releases` has the objects that it created for one KafkaCluster, as stored by the API
+//! server.
 
 use super::*;
 use crate::cluster::diff::contains;
@@ -31,8 +32,8 @@ impl ClusterObjects {
         let sets = live([self.stateful_set.clone()]);
         let mut cluster =
             validate(&cluster(self.spec.clone()), &defaults(), &sets, &BTreeSet::new()).unwrap();
-        // The operator may have been installed with image pull Secrets that earlier releases did not pass on
-        // to brokers. They must not restart brokers either.
+        // Earlier operator versions did not copy the operator's own image pull Secrets to broker pods. Having
+        // such a Secret must not cause a broker restart after the upgrade either.
         cluster.defaults.pull_secrets = vec!["registry".to_owned()];
         let before = Record::read(&cluster, Some(&self.config_map), &sets).unwrap();
         cluster.record.images = before.images.clone();

@@ -32,8 +32,9 @@ impl<R> Group<R> {
         for (id, metadata, _) in &members {
             group.put(ConsumerRecord::Member(id.clone(), Some(metadata.clone())), &mut records);
         }
-        // If assignments were reserved for a rolling restart, store a hash that does not match the topics.
-        // The first heartbeat then bumps the group epoch, which reassigns the reserved partitions.
+        // If the classic group had partitions reserved for members that are restarting, store a metadata hash
+        // that does not match the topics. The next heartbeat sees the mismatch and bumps the group epoch,
+        // which reassigns the reserved partitions.
         let metadata_hash = if has_reservations { 0 } else { group.state.metadata_hash(topics) };
         group.put(ConsumerRecord::Epoch(Some(GroupEpoch { epoch, metadata_hash })), &mut records);
         for (id, _, current) in &members {

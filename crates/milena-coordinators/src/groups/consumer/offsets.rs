@@ -17,12 +17,13 @@ impl<R> Group<R> {
             return Err(Error::CoordinatorNotAvailable);
         }
         if request.generation_id < 0 && self.is_empty() {
-            // A commit without an epoch comes from an admin client or a consumer with manual partition
-            // assignment. It is allowed while the group is empty.
+            // A commit without a member epoch comes from an admin client or a consumer with manual partition
+            // assignment. Such a commit is allowed while the group has no members.
             return Ok(());
         }
         if in_transaction && !request.names_member() {
-            // Older producers send no member id, so only the transaction fences them.
+            // Older transactional producers send no member id in TxnOffsetCommit, so membership cannot be
+            // checked. They are fenced only by their producer epoch.
             return Ok(());
         }
         let member = self.state.members.get(request.member_id.as_str()).ok_or(Error::UnknownMemberId)?;

@@ -108,7 +108,8 @@ impl State {
     }
 
     fn set_current(&mut self, id: Arc<str>, current: Option<CurrentAssignment>) {
-        // After compaction, the member's metadata record may come after its assignment record.
+        // In a compacted `__consumer_offsets`, a member's assignment record may come before its metadata
+        // record. Create the member with default metadata until that record is replayed.
         if current.is_some() && !self.members.contains_key(&id) {
             self.set_metadata(id.clone(), MemberMetadata::default());
         }

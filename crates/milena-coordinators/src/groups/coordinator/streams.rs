@@ -62,8 +62,8 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Handles StreamsGroupTopologyDescriptionUpdate. The description is kept only in memory, so the next
-    /// coordinator requests it again.
+    /// Handles StreamsGroupTopologyDescriptionUpdate. The topology description is kept only in memory, so
+    /// after a coordinator change, the new coordinator asks a member to send it again.
     ///
     /// # Errors
     /// The client is not a member of this Streams group, or runs a different topology.

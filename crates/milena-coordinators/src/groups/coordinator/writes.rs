@@ -73,8 +73,8 @@ impl<R> Writes<R> {
                 Completion::GroupDeleted(Some(token)) => {
                     replies.push((token, Response::DeleteGroup(Err(error))));
                 }
-                // For the other kinds of write, any waiting request is stored in the group, which fails the
-                // request itself.
+                // Nothing to do for the other kinds of write. A request that waits for such a write is stored
+                // in its group, and the group sends the error response.
                 _ => {}
             }
         }

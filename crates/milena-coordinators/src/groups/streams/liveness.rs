@@ -131,8 +131,8 @@ impl<R> Group<R> {
             let epoch = TargetEpoch { epoch: self.state.epoch(), timestamp_ms: 0 };
             self.put(StreamsRecord::TargetEpoch(Some(epoch)), &mut records);
             (self.assigning, self.shutdown_by) = (None, None);
-            // Reset the backoff for requesting the topology description, because the application may restart
-            // with a config that lets it send one.
+            // The last member has left, so reset the backoff for requesting the topology description. The
+            // application may restart with a config that allows it to send the description.
             (self.description_due_ms, self.description_wait_ms) = (i64::MIN, 0);
         }
         self.write(records, cx);

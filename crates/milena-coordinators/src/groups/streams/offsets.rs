@@ -1,4 +1,4 @@
-//! The group's rules for validating offset requests and expiring offsets.
+//! The rules by which a Streams group validates offset requests and expires its committed offsets.
 
 use super::Group;
 use super::state::Member;
@@ -15,14 +15,15 @@ impl<R> Group<R> {
         if self.is_dead {
             return Err(Error::CoordinatorNotAvailable);
         }
-        // Skip the membership check for an admin client's commit to an empty group, and for an older
-        // transactional producer that names no member and is fenced only by its transaction.
+        // Skip the membership check in two cases. An admin client may commit to a group without members. An
+        // older transactional producer sends no member id, and is fenced only by its producer epoch.
         if (request.generation_id < 0 && self.is_empty()) || (in_transaction && !request.names_member()) {
             return Ok(());
         }
         let member = self.state.members.get(request.member_id.as_str()).ok_or(Error::UnknownMemberId)?;
         let (named, own) = (request.generation_id, member.current.epoch);
-        // The member epoch may have been bumped while the request was in flight.
+        // Accept an older member epoch if the member has run all these tasks since that epoch, because the
+        // epoch may have been bumped while the request was in flight.
         let has_all = || request.topics.iter().all(|topic| self.has_run_since(member, topic, named));
         if named == own || (named < own && has_all()) { Ok(()) } else { Err(Error::StaleMemberEpoch) }
     }

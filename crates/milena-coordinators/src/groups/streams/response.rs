@@ -1,4 +1,5 @@
-//! Heartbeats that wait for the target assignment, and their responses.
+//! Builds StreamsGroupHeartbeat responses, and holds a heartbeat back while the target assignment is
+//! computed.
 
 use std::sync::Arc;
 
@@ -38,8 +39,9 @@ struct RequestContext {
     member_epoch: i32,
     endpoints_epoch: i32,
     owned: Option<Tasks>,
-    /// Whether the request has task offsets. Kafka Streams resends them after a failed request, so they are a
-    /// sign that the member may have missed its assignment.
+    /// Whether the heartbeat includes the member's task offsets. Kafka Streams sends them again after a
+    /// failed heartbeat, so their presence suggests that the member may have missed the response with its
+    /// assignment.
     has_offsets: bool,
     /// Whether this request created the group.
     is_first: bool,
@@ -104,9 +106,9 @@ impl<R> Group<R> {
         let epoch_before = self.member(&context.id)?.current.epoch;
         let layout = self.layout.clone().filter(|_| epoch_before != AWAY).ok_or(Error::UnknownMemberId)?;
         let has_new_tasks = self.reconcile(context, records, cx)?;
-        // A member's first response from this coordinator may have to repeat its tasks and endpoints. The
-        // previous coordinator's last response may have been lost, and each coordinator counts endpoint
-        // epochs separately.
+        // After a coordinator change, the first response to a member may have to include its tasks and
+        // endpoints again. The tasks are needed if the previous coordinator's last response was lost. The
+        // endpoints are needed because endpoint epochs from different coordinators cannot be compared.
         let is_first_here =
             self.sessions.get_mut(&context.id).is_some_and(|session| session.take_is_first_response());
         let member = self.member(&context.id)?;

@@ -13,7 +13,7 @@ use crate::{
 };
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
-/// Terminal lines that `--watch` needs in addition to the topic rows.
+/// Number of terminal lines that `--watch` reserves for output other than the rows of the topic table.
 const WATCH_HEAD_LINES: usize = 14;
 
 pub async fn run(name: Option<&str>, watch: bool, cluster: &Cluster, out: &mut Out) -> CommandResult {

@@ -2,8 +2,8 @@
 
 import re
 
-# A code fence can have tags after the language, such as `standalone stays`, which tests/readme reads. The
-# tags must be removed, because Python-Markdown allows only the language.
+# A code fence can have extra words after the language, as in `sh standalone stays`. They tell tests/readme
+# how to run the code block. Remove them, because Python-Markdown allows only the language.
 WALK_TAG = re.compile(r"^( *```\w+) [\w -]+$", re.MULTILINE)
 # In a table cell, GitHub needs `a\|b` to show `a|b`. Python-Markdown would show the backslash.
 TABLE_ROW = re.compile(r"^\|.*\|$", re.MULTILINE)

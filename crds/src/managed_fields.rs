@@ -34,8 +34,9 @@ pub fn release_patch(manager: &str, before: &KafkaTopic, after: &KafkaTopic) -> 
     if !is_applied || before.uid() != after.uid() {
         return None;
     }
-    // `manager` keeps a retention config that it owned before this change, even if this change lowered the
-    // value. The value in the user's YAML may be lower still, so applying it could delete records.
+    // If `manager` owned a retention config before this change, it keeps owning it, even if this change
+    // lowered the value. The value in the user's YAML may be lower still, so applying that YAML could delete
+    // records.
     let was_kept = |name: &str| entry_of(manager, before).is_some_and(|entry| owns_config(entry, name));
     let is_lowered =
         |name: &str| limit(before, name).zip(limit(after, name)).is_some_and(|(old, new)| new <= old);

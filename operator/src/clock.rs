@@ -20,8 +20,9 @@ pub fn record_api_server_time(written: &ObjectMeta) {
     }
 }
 
-/// Returns the wall-clock time, checked against the API server's. Soft-deleted topics expire by this time,
-/// and a node clock that is days ahead would otherwise expire them immediately.
+/// Returns the local wall-clock time, or the API server's time if the two differ by more than
+/// `CLOCK_TOLERANCE`. The expiry of soft-deleted topics uses this time, because a node clock that is days
+/// ahead would expire them immediately.
 pub fn checked_now() -> Timestamp {
     let heard = *API_SERVER_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     check_time(Timestamp::now(), heard.and_then(|(time, at)| time.checked_add(at.elapsed()).ok()))

@@ -62,7 +62,8 @@ const RECONCILE_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(250))
     .with_max_delay(Duration::from_secs(30))
     .without_max_times();
-/// Polling interval while a cluster waits for something that is not watched.
+/// Interval between reconciles while a cluster waits for a change that the operator does not watch for, such
+/// as a new StorageClass.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Time after which the operator diagnoses missing or unready pods.
@@ -89,7 +90,8 @@ struct ReconcilerState {
     listeners: listeners::ListenersState,
     upgrade: upgrade::UpgradeState,
     volumes: volumes::ClaimCache,
-    /// Whether the platform assigns user ids to pods.
+    /// Whether the Kubernetes distribution assigns Linux user ids to pods, as OpenShift does. `None` until
+    /// checked.
     assigns_users: Option<bool>,
     /// Since when at least one pod has been missing or unready.
     unready_since: Option<Instant>,
@@ -319,7 +321,8 @@ async fn apply_all(
     Ok((is_suspended, volumes))
 }
 
-/// Diagnoses pods that have been missing or unready for a while. Returns the brokers whose nodes are lost.
+/// Finds out why broker pods have been missing or unready for longer than `POD_START_TIMEOUT`, and records
+/// the reason in `findings`. Returns the brokers whose Kubernetes nodes are lost.
 async fn explain_unready_pods(
     context: &Context,
     observed: &Observed,

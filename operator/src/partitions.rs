@@ -1,7 +1,8 @@
 //! Runs the controller for one cluster's topics and partitions, and writes its decisions.
 //!
-//! Each reconcile confirms the brokers that seem dead, calls [`Controller::plan`], and writes the plan. The
-//! API server's responses are fed back into the controller before the next reconcile.
+//! Each reconcile calls [`Controller::plan`] and writes the resulting changes to the API server. If a broker
+//! has died, it first asks the live brokers to confirm that they are running. The API server's responses are
+//! fed back into the controller before the next reconcile.
 //!
 //! [`Controller::plan`]: milena_controller::Controller::plan
 
@@ -42,8 +43,8 @@ use summary::PublishedSummary;
 const CONFLICT_RETRY_DELAY: Duration = Duration::from_millis(20);
 /// Delay after a failed write.
 const PARTITIONS_WRITE_RETRY_DELAY: Duration = Duration::from_millis(250);
-/// Back-off in a terminating namespace. Every deleted object there triggers a write, but nothing can be
-/// created.
+/// Back-off between writes while the cluster's namespace is being deleted. Each object that Kubernetes
+/// deletes there triggers a write, which fails because nothing can be created in that namespace.
 const TERMINATING_NAMESPACE_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(250))
     .with_max_delay(Duration::from_secs(4))
@@ -114,7 +115,7 @@ struct Task {
     broker_client: BrokerClient,
     statuses: Arc<Statuses>,
     events: Events,
-    /// The brokers as they were last passed to the controller.
+    /// The state of the brokers, such as their liveness, that was last passed to the controller.
     last_brokers: Brokers,
     /// The summary of the cluster's partitions that was last passed to the KafkaCluster reconciler.
     summary: PublishedSummary,
@@ -122,8 +123,8 @@ struct Task {
     terminating_waits: backon::ExponentialBackoff,
 }
 
-/// The state from which the controller computed its writes: the KafkaCluster, if any, and the versions of the
-/// KafkaPartitions objects to change.
+/// The state from which the controller computed its writes: the KafkaCluster, if it exists, and the resource
+/// versions of the KafkaPartitions objects to change.
 struct PlanBasis {
     cluster: Option<Arc<KafkaCluster>>,
     versions: Versions,
@@ -179,8 +180,9 @@ impl Task {
                     sleep(self.terminating_waits.next().unwrap_or_default()).await;
                     return true;
                 }
-                // A routine error such as a conflict only needs a short delay, because the controller has
-                // already been given the KafkaPartitions object's current state.
+                // After a routine error such as a write conflict, retry soon. The controller has already been
+                // given the current state of the KafkaPartitions object, so its next plan is based on that
+                // state.
                 error if error.is_benign() => wait = wait.max(CONFLICT_RETRY_DELAY),
                 error => {
                     wait = PARTITIONS_WRITE_RETRY_DELAY;
@@ -217,7 +219,8 @@ impl Task {
         wait
     }
 
-    /// Removes the annotation of a finished etcd restore. Returns the delay before a retry, or zero.
+    /// Removes the annotation `milena.dev/restored` from the KafkaCluster after the recovery from an etcd
+    /// restore has finished. Returns the delay before a retry, or zero on success.
     async fn end_restore(&self, cluster: &KafkaCluster, declared: &str) -> Duration {
         let ended = annotations::end_restore(&self.context, &self.handle, cluster, declared).await;
         let Err(error) = ended else { return Duration::ZERO };
@@ -225,14 +228,14 @@ impl Task {
             let (namespace, name) = &self.handle.name;
             tracing::warn!(namespace, name, %error, "failed to remove the annotation {}; retrying", names::RESTORED);
         }
-        // Wake this task, so that the removal is retried after the delay.
+        // Schedule another reconcile, which retries removing the annotation after the returned delay.
         self.handle.wake_partitions.notify_one();
         PARTITIONS_WRITE_RETRY_DELAY
     }
 
-    /// Returns the controller's next writes and the state that they are based on, or None if the cluster is
-    /// being deleted. `confirmed` has the log generation of each broker that has just confirmed that it is
-    /// running.
+    /// Runs the controller. Returns its next writes and the state that they are based on, or None if the
+    /// cluster is being deleted. `confirmed` maps each broker that has just confirmed that it is running to
+    /// its log generation.
     fn plan(&mut self, confirmed: BTreeMap<i32, Generation>) -> Option<(Plan, PlanBasis)> {
         let now = self.clock.now();
         let handle = Arc::clone(&self.handle);
@@ -271,7 +274,8 @@ impl Task {
         }
     }
 
-    /// Waits for a change, a broker exit or a deadline. Lease renewals only postpone the next expiry check.
+    /// Waits until a watched object changes, a broker process exits, or a deadline passes. The renewal of a
+    /// broker's Lease does not end the wait; it only postpones that Lease's expiry.
     async fn wait(&mut self, gone: &mut mpsc::Receiver<ExitedProcess>) {
         loop {
             let (wait, is_due) = self.until_next_check();

@@ -123,7 +123,8 @@ def test_with_the_operator_gone(demo, operator):
     until("the topics are reported as missing", lambda: {kept, dropped} <= set(missing()))
     assert missing()[kept]["keepUntil"]
     until("a TopicMissing Event is recorded", lambda: "TopicMissing" in {event["reason"] for event in demo.events("demo")})
-    # A new KafkaTopic adopts one missing topic with its records. An annotation drops the other.
+    # Recover one missing topic, with its records, by creating a KafkaTopic with its ID. Drop the other topic
+    # by annotating the KafkaCluster.
     demo.apply(topic("kept", annotations={"milena.dev/topic-id": kept}))
     demo.wait_ready("kafkatopic", "kept")
     assert demo.get("kafkatopic", "kept")["status"]["topicId"] == kept

@@ -79,7 +79,8 @@ pub async fn handle(
     OffsetCommitResponse::default().with_topics(answers)
 }
 
-/// Returns whether the image has these partitions of a topic that a request gives by id or, if the id is nil, by name.
+/// Returns whether the metadata image has all these partitions of a topic. The topic is looked up by `id`, or
+/// by `name` if `id` is nil.
 pub fn has_partitions(
     image: &ClusterImage,
     name: &str,
@@ -90,8 +91,8 @@ pub fn has_partitions(
     name.is_some_and(|name| image.has_partitions(name, indexes))
 }
 
-/// Gives unknown partitions a retriable error, for when the metadata could not be refreshed. Consumers treat
-/// an unknown topic as fatal.
+/// Replaces the "unknown topic or partition" errors in `answers` with a retriable error. Call this if the
+/// broker could not refresh its metadata: the topic may exist, and consumers treat an unknown topic as fatal.
 pub fn retry_unknown(answers: &mut [OffsetCommitResponseTopic]) {
     let unknown = [ResponseError::UnknownTopicOrPartition.code(), ResponseError::UnknownTopicId.code()];
     for partition in answers.iter_mut().flat_map(|topic| &mut topic.partitions) {

@@ -122,8 +122,8 @@ pub async fn handle(
     response(answers)
 }
 
-/// Ensures that the group's partition of `__consumer_offsets` is part of the transaction. Returns the
-/// transaction check that the append must pass, or Kafka's error code.
+/// Ensures that the group's partition of `__consumer_offsets` is part of the transaction. Returns the check
+/// ([`Guard`]) that the log must make when it appends the offsets, or Kafka's error code.
 async fn join_transaction(
     call: &Call,
     coordinators: &Coordinators,

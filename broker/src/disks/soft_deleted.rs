@@ -78,8 +78,9 @@ pub fn relocate_by_topic_id(
     Ok(found)
 }
 
-/// Aborts the transactions that were open when a now restored topic was deleted, because their coordinators
-/// have forgotten them. Bumping the producer epoch fences any producer that still uses such a transaction.
+/// Aborts the open transactions in a partition of a topic that was soft-deleted and then restored. Their
+/// coordinators have forgotten these transactions and would never end them. The abort marker bumps the
+/// producer epoch, which fences a producer that still uses its transaction.
 pub fn end_open_transactions(replica: &Partition) {
     let Ok(producers) = replica.active_producers() else { return };
     for open in producers.iter().filter(|producer| producer.current_txn_first_offset.is_some()) {
@@ -123,8 +124,8 @@ pub fn sizes(dirs: &LogDirs, view: &View) -> Result<HashMap<Uuid, u64>, StorageE
 pub fn purge_if_low_on_space(dirs: &LogDirs, node: &Node) {
     let view = node.view();
     let mut short = dirs.in_service().filter(|dir| dir.is_low_on_space()).peekable();
-    // Do not purge another topic while files are still being removed, because that removal may free enough
-    // space.
+    // Do not purge a topic while deleted log files are still being removed from disk, because their removal
+    // may free enough space.
     if view.image.away.is_empty() || short.peek().is_none() || retention::is_being_removed() {
         return;
     }

@@ -36,8 +36,8 @@ pub struct Session {
 
 #[derive(Debug)]
 struct Slot {
-    /// The partition's fetch state, or `None` if it was removed from the session. The slot is reused for
-    /// another partition once it has left the queue.
+    /// The partition's fetch state, or `None` if the partition was removed from the session. An empty slot is
+    /// reused for another partition once the slot is no longer in the session's read queue.
     entry: Option<Entry>,
     queued: bool,
 }
@@ -204,9 +204,9 @@ impl Session {
                 break;
             }
             let Some(entry) = entry_of(&mut self.slots, number) else { break };
-            // Before Fetch version 3, a batch that exceeds the limit is normally cut off. Still return it
-            // whole if the client's own limit is higher than the broker's. Otherwise the client could never
-            // read past a batch that exceeds the broker's limit.
+            // Before Fetch version 3, a batch that exceeds the byte limit is normally cut off. The exception
+            // is a client whose own limit is higher than the broker's: it gets the whole batch. Otherwise
+            // that client could never read past a batch that exceeds the broker's limit.
             let takes_whole =
                 asking.version >= FIRST_BATCH_WHOLE || entry.wanted.max_bytes > asking.max_bytes;
             let limits = ReadLimits {
@@ -231,8 +231,10 @@ impl Session {
         round
     }
 
-    /// Returns the number of bytes that have become available since the last check, without reading them.
-    /// Returns `None` if the response must be sent now. If `exact` is false, any positive number may be
+    /// Returns how many record bytes have become available in the session's partitions since they were last
+    /// checked, without reading the records. Returns `None` if the fetch must respond now.
+    ///
+    /// If `exact` is false, the result only tells whether there are new bytes: any positive number may be
     /// reported as 1.
     pub fn look(&mut self, view: &View, asking: &FetchParams, exact: bool) -> Option<usize> {
         if self.decided != asking.rights.stamp() {

@@ -127,7 +127,8 @@ impl Cluster {
         response.await.unwrap()
     }
 
-    /// As [`Cluster::ask`], for an error code. It retries the codes with which a broker says that it has not caught up in time.
+    /// Sends `request` with [`Cluster::ask`] and returns its error code. Retries if the code means that the
+    /// broker's metadata did not catch up in time.
     async fn code(&self, api: &str, topic: &str, request: Request) -> i16 {
         use ResponseError::{CoordinatorLoadInProgress, LeaderNotAvailable, NotController};
         let retriable =
@@ -203,7 +204,8 @@ fn validate_growth(client: &mut Client, topic: &str) -> i16 {
     client.ask(3, &request).results[0].error_code
 }
 
-/// Does not wait for leaders: REQUEST_TIMED_OUT means that the KafkaTopic was created.
+/// Creates a topic without waiting for its partitions to get leaders, and returns the error code.
+/// REQUEST_TIMED_OUT therefore means that the KafkaTopic was created.
 fn create_topic(client: &mut Client, topic: &str) -> i16 {
     let topic =
         CreatableTopic::default().with_name(name(topic)).with_num_partitions(1).with_replication_factor(1);

@@ -157,8 +157,8 @@ impl Scene {
         let refused =
             timeout(TEST_TIMEOUT, wanted.wait_for(|wanted| wanted.refused.is_some())).await.unwrap();
         assert_eq!(port(&refused.unwrap()), Some(9094));
-        // Deleting the Secret also keeps the listeners, instead of falling back to an unauthenticated
-        // listener.
+        // If the Secret with the listener config is deleted, the broker keeps its listeners. It must not fall
+        // back to an unauthenticated listener.
         secrets.delete(&name, &DeleteParams::default()).await.unwrap();
         let other = secret(r#"{"listeners": [{"name": "plain", "port": 9095}]}"#);
         secrets.create(&PostParams::default(), &other).await.unwrap();
@@ -231,7 +231,7 @@ impl Scene {
             loop {
                 match broker.create_topic(topic("Claimed", 1)).await {
                     Err(refused) => return refused,
-                    // The creation succeeded because the broker has not seen the KafkaTopic
+                    // The name conflict went unnoticed, because the broker has not seen the KafkaTopic
                     // `claimed-by-kubectl` yet. Delete the KafkaTopic that the broker created, and retry.
                     Ok(_) => {
                         let object = names::object_name("Claimed");
@@ -371,8 +371,8 @@ impl Scene {
         sees(broker, |image| image.topic("mine").is_none()).await;
         broker.delete_topic(id).await.unwrap();
         assert!(broker.image().borrow().known.contains(&id), "its deletion is not recorded yet");
-        // Deletion through the Kafka API is permanent, unlike deletion through Kubernetes. The broker reports
-        // this to the operator in its Lease.
+        // Deletion through the Kafka API is permanent, whereas deletion through Kubernetes is a soft delete.
+        // The broker lists the topic in its Lease to tell the operator that the deletion is permanent.
         let said = async || {
             let lease = self.lease().await;
             lease.annotations().get(names::DELETED_FOR_GOOD).cloned()
@@ -508,8 +508,8 @@ impl Scene {
         let kept = known.topic("kept").unwrap();
         assert_eq!(kept.partition(0).unwrap().leader_epoch, 3);
         assert_eq!(known.settings.all["num.partitions"].as_str(), "3");
-        // With the API server down, the broker retries this request for longer than the Lease duration. It
-        // must keep its cached metadata image all that time.
+        // The API server is down, so the broker retries adding the partitions for longer than the Lease
+        // duration. The broker must keep its cached metadata image all that time.
         let refused = broker.grow_topic("kept", 9, Moves::default()).await.unwrap_err();
         assert_eq!(refused.code, ResponseError::NotController);
         assert!(Arc::ptr_eq(&known, &images.borrow()));

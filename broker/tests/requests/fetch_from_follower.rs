@@ -27,7 +27,8 @@ fn fetch_at(port: u16, version: i16, topic: Uuid, wait_ms: i32, offset: i64) -> 
     (data.error_code, data.high_watermark, data.records.map_or(0, |records| records.len()))
 }
 
-/// The replica selector only decides where leaders redirect consumers.
+/// `replica.selector.class` only decides to which replica a leader redirects consumers. It does not decide
+/// whether a follower accepts their fetches.
 #[test]
 fn followers_serve_consumers_with_and_without_a_selector() {
     use kafka_protocol::messages::{CreateTopicsRequest, create_topics_request::CreatableTopic};

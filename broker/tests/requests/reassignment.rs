@@ -188,7 +188,8 @@ fn one_replica_becomes_three_and_then_two() {
     move_all(&all);
     three.until("three are in sync", |partition| partition.isr_nodes.len() == 3);
     write();
-    // Change only one of two partitions and revert it. The other keeps its replica count.
+    // Shrink partition 0 to 2 replicas, then grow it back to 3. Partition 1 must keep its 3 replicas
+    // throughout.
     for count in [2, 3] {
         assert_eq!(move_to(&three, 0, Some(&all(0)[..count])), 0);
         three.until("each partition has its replica count", |partition| {

@@ -83,8 +83,9 @@ fn failover_neither_loses_nor_duplicates_records() {
     }
 }
 
-/// Clients that only see a closed connection find the new leader much later (librdkafka takes seconds).
-/// `run.rs` defines how long a stopping broker keeps redirecting them.
+/// A stopping broker responds with NOT_LEADER_OR_FOLLOWER for `REDIRECT_PERIOD` (in `run.rs`) before it
+/// closes its connections. A client that only sees a closed connection finds the new leader much later;
+/// librdkafka takes seconds.
 #[test]
 fn stopping_broker_redirects_its_clients() {
     // NOT_LEADER_OR_FOLLOWER
@@ -177,8 +178,8 @@ fn deleted_records_do_not_come_back_with_another_leader() {
             ![-1, leader.parse().unwrap()].contains(&partition.leader_id.0)
         });
         assert_eq!(earliest_at(&mut three.connect(three.leader(0)).unwrap(), -1), start);
-        // Restart the old leader and let it rejoin the ISR. The next iteration checks all replicas, and
-        // DeleteRecords does not wait for a stopped broker.
+        // Restart the old leader and wait until it rejoins the ISR. The next iteration expects the new log
+        // start offset on every replica, but DeleteRecords would not wait for a stopped broker.
         three.done(&["start", leader]);
         three.until("all replicas are in sync", all_in_sync);
     }

@@ -81,7 +81,8 @@ pub struct PossiblyMissingRecords {
     pub records: i64,
     /// The time from which records that were produced to the source cluster may be missing in this cluster.
     pub since: Option<String>,
-    /// The first offset that may be missing, by partition: `0:120,1:98`.
+    /// The first offset that may be missing in each partition, as `PARTITION:OFFSET` pairs such as
+    /// `0:120,1:98`.
     pub from_offsets: String,
 }
 

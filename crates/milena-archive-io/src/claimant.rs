@@ -28,10 +28,10 @@ pub struct Claimant {
     /// `namespace/name` of the KafkaCluster.
     pub(super) name: String,
     lineage: watch::Receiver<Lineage>,
-    /// The custom resource UIDs that `cluster.json` listed when this process last verified that it owns the
-    /// bucket prefix. They let a running broker recognize its own prefix after the resources are re-created
-    /// with new UIDs. They are never loaded from disk, because a cluster restored from a backup would then
-    /// have them too.
+    /// The custom resource UIDs that the bucket's `cluster.json` listed when this process last verified that
+    /// it owns the bucket prefix. If the resources are re-created with new UIDs, a running broker still
+    /// recognizes its prefix by these old UIDs. They are kept only in memory, because a cluster restored from
+    /// a backup would also have anything that is on disk.
     held: Mutex<Vec<String>>,
 }
 
@@ -70,8 +70,8 @@ impl Claimant {
         self.lineage.clone()
     }
 
-    /// Writes bucket ownership tokens to this broker's Lease, and waits until the Lease watch confirms the
-    /// write.
+    /// Shares bucket ownership tokens with the other brokers by writing them to this broker's Lease. Waits
+    /// until the broker's watch of the Leases shows them.
     pub(super) async fn share_tokens(
         &self,
         control: &dyn ControlPlane,
@@ -88,10 +88,11 @@ impl Claimant {
         }
     }
 
-    /// Decides whether the ownership token in the bucket belongs to this cluster, by looking for it on this
-    /// broker's volumes (`is_saved`) and in the brokers' Leases. A cluster restored from an etcd backup has
-    /// only old tokens there. Resource UIDs cannot decide this, because such a cluster has the original's
-    /// UIDs.
+    /// Decides whether `token`, the ownership token found in the bucket, belongs to this cluster. It does if
+    /// it is saved on this broker's volumes (`is_saved`) or listed in a broker's Lease.
+    ///
+    /// A cluster restored from an etcd backup fails this check, because its volumes and Leases have only old
+    /// tokens. Comparing resource UIDs would not detect such a cluster, because it has the original's UIDs.
     pub(super) async fn standing(&self, token: Token, is_saved: bool, url: &Location) -> Standing {
         let series = token.series.to_string();
         if self.lineage.borrow().takes_over.as_ref() == Some(&series) {
@@ -114,8 +115,8 @@ impl Claimant {
     }
 
     /// Waits up to `limit` before using the bucket prefix, in case this cluster was restored from a recent
-    /// backup and the original cluster still runs. The original then replaces the prefix's ownership token
-    /// during the wait, which blocks this cluster's writes.
+    /// backup. If the original cluster still runs, it replaces the ownership token in the bucket during the
+    /// wait. This cluster does not know the new token, and so may not write.
     ///
     /// The wait ends early if a new token appears in a Lease, because another broker of this cluster then
     /// already uses the prefix.
@@ -139,17 +140,19 @@ impl Claimant {
         format!("kubectl -n {namespace} annotate --overwrite kc {name} {TAKES_OVER}={owner}")
     }
 
-    /// Returns whether the prefix's claim lists the UID of one of this cluster's custom resources.
+    /// Returns whether `claim`, the content of the bucket prefix's `cluster.json`, lists the UID of one of
+    /// this cluster's custom resources.
     pub(super) fn shares_uid_with(&self, claim: &Claim) -> bool {
         self.known_uids().iter().any(|uid| claim.uids.contains(uid))
     }
 
-    /// Fails if `cluster.json` has this cluster's name and ID but none of its custom resource UIDs, because
-    /// this cluster may then be a restored backup of the bucket prefix's owner.
+    /// Fails if the bucket's `cluster.json` has this cluster's name and ID but none of its custom resource
+    /// UIDs. This cluster may then have been restored from a backup of the cluster that owns the bucket
+    /// prefix.
     ///
-    /// The takeover annotation on the KafkaCluster overrides the check. Its value is the UID of the owner to
-    /// replace, so a leftover annotation cannot take the prefix from a later owner, even if it is restored
-    /// from a backup.
+    /// The KafkaCluster annotation `milena.dev/takes-over` overrides the check. Its value must be the UID of
+    /// the current owner. An annotation that was left over, or restored from a backup, therefore cannot take
+    /// the prefix from a later owner.
     pub(super) fn check_resource_uids(&self, claim: &Claim, url: &Location) -> Result<(), BucketError> {
         let Some(owner) = claim.uids.first() else { return Ok(()) };
         if self.shares_uid_with(claim) || self.lineage.borrow().takes_over.as_ref() == Some(owner) {

@@ -42,7 +42,8 @@ impl Values {
         self.cluster_default(name).or_else(|| settings::broker_setting(name)?.default)
     }
 
-    /// Returns the cluster-specific default for `name`, if there is one.
+    /// Returns the value that replaces the built-in default of `name` in this cluster, if any. For example, a
+    /// cluster of 3 or more brokers defaults to `min.insync.replicas=2`.
     pub fn cluster_default(&self, name: &str) -> Option<&str> {
         self.cluster_defaults.get(name).map(|value| value.as_str())
     }

@@ -258,11 +258,13 @@ impl ChunkAllocator {
         Self { used }
     }
 
-    /// Assigns a topic's `new` partitions to KafkaPartitions objects, in runs: groups of up to [`RUN`]
-    /// consecutive partitions that share an object. Returns the object index and the partitions of each run.
+    /// Assigns a topic's `new` partitions to KafkaPartitions objects. The partitions are split into *runs* of
+    /// up to [`RUN`] consecutive partitions, and each run is stored in one object. Returns the object index
+    /// and the partitions of each run.
     ///
-    /// `last` is the index of the object that holds the topic's last existing partitions, and how many of
-    /// them it holds. That run is extended first, while its object has free space.
+    /// If the topic already has partitions, `last` is the index of the object that holds the highest of them,
+    /// and the number of the topic's partitions in that object. The topic's last run is filled up first, as
+    /// far as that object has free space.
     ///
     /// Each further run goes into the first object that can hold all of it, but never into an earlier object
     /// than the previous new run. Writing the objects in ascending order therefore stores a new topic's

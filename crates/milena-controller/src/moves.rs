@@ -153,8 +153,8 @@ impl Controller {
     }
 }
 
-/// Returns the entry for the controller's plan that tells the operator to remove a handled annotation from a
-/// KafkaTopic.
+/// Returns an instruction to the operator to remove `annotation` from a KafkaTopic, because the controller
+/// has handled the request in it (`text`).
 pub(crate) fn answer(
     name: &str,
     object: &KafkaTopic,
@@ -165,8 +165,9 @@ pub(crate) fn answer(
     HandledAnnotation { topic, uid, annotation, value: text.to_owned(), placed: BTreeSet::new() }
 }
 
-/// Writes the state that starts a reassignment. A partition that is on hold after an etcd restore, or that
-/// already has a pending change in `writes`, is left for a later call to `Controller::plan`.
+/// Adds to `writes` the partition state that starts a reassignment to `target`. The partition is left for a
+/// later call to `Controller::plan` if `writes` already changes it, or if it is on hold after an etcd
+/// restore.
 pub(crate) fn reassign(
     there: &StoredPartition,
     key: PartitionKey,

@@ -68,11 +68,12 @@ pub struct TooFew {
     pub there: usize,
 }
 
-/// Returns the replicas of `partitions` new partitions, preferred leader first, and adds them to `load`.
+/// Chooses the replicas for a number of new partitions, and adds them to `load`. Returns one replica list per
+/// partition, with the preferred leader first.
 ///
 /// Uses live brokers with ids below `size`. Brokers that are handing over leadership are used only if there
-/// are too few others. After that, as in Kafka, brokers that are down are used if at least one broker is up;
-/// they catch up when they return.
+/// are too few others. If there are still too few and at least one broker is up, brokers that are down are
+/// used too, as in Kafka. They catch up when they return.
 ///
 /// # Errors
 /// Returns [`TooFew`] and leaves `load` unchanged if there are fewer brokers than replicas.

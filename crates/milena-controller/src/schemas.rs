@@ -134,8 +134,9 @@ impl<'a> Registration<'a> {
                 let holds = |level: &Compatibility| text("compatibilityLevel") == Some(level.name());
                 match wanted {
                     Some(level) if !holds(&level) => Stage::SetCompatibility(level),
-                    // Reset only the compatibility level that this resource set. A different level was set by
-                    // someone else and stays.
+                    // The KafkaSchema no longer specifies a compatibility level. Reset the subject's level
+                    // only if it is still the level that this KafkaSchema set. Keep a level that someone else
+                    // has set.
                     None if self.compatibility.as_ref().is_some_and(holds) => Stage::ResetCompatibility,
                     _ => {
                         self.compatibility = wanted;

@@ -16,7 +16,7 @@ pub const DEFAULT_MIRROR_USER: &str = "milena-mirror";
 pub const ACL_HINT: &str = "docs/reference/mirrors.md lists the required ACLs";
 const MECHANISMS: &[&str] = &["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
 const PROTOCOLS: &[&str] = &["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
-/// Pairs of key names in a Secret that mean the same to a mirror. It reads either name of a pair.
+/// Pairs of interchangeable key names in a Secret: a mirror accepts the value under either name.
 const EQUIVALENT_KEYS: &[(&str, &str)] = &[("tls.crt", "user.crt"), ("tls.key", "user.key")];
 
 /// Where a Kafka client config entry goes in the generated KafkaMirror or its Secret.
@@ -93,9 +93,12 @@ impl Source {
         self.config.extend(mechanism.map(|name| ("sasl.mechanism".to_owned(), name.to_ascii_uppercase())));
     }
 
-    /// Makes one key of a Secret available to the mirror, which expects the key name `wanted`. If the Secret
-    /// is in the input, copies the value into the mirror's own Secret. Otherwise references the existing
-    /// Secret, and warns the user if its key has a name that the mirror does not read.
+    /// Gives the mirror the value of one key of a Secret. `wanted` is the key name under which a mirror looks
+    /// for that value.
+    ///
+    /// If the Secret is among the resources being converted, copies the value into the Secret generated for
+    /// the mirror. Otherwise references the existing Secret, and warns the user if a mirror does not read a
+    /// key of that name.
     pub fn take_key(
         &mut self,
         secrets: &Secrets<'_>,

@@ -53,21 +53,22 @@ pub struct InTransaction {
     pub guard: Guard,
 }
 
-/// The check that protects a transaction's first append to a partition. Records appended after the
-/// transaction's marker would start a hanging transaction.
+/// The check that the log makes before a transaction's first append to a partition. It guards against an
+/// append that arrives after the transaction's commit or abort marker, which would start a hanging
+/// transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Guard {
-    /// The append checks only the producer epoch, not whether the partition is part of the transaction.
+    /// Check only the producer epoch, not whether the partition is part of the transaction.
     Epoch,
-    /// The append is rejected unless the producer already has an open transaction in the partition.
+    /// Reject the append unless the producer already has an open transaction in the partition.
     Open,
-    /// The transaction coordinator verified that the partition is part of the transaction. The verification
-    /// stays valid while the leader epoch and the producer's last transaction marker are unchanged.
+    /// The transaction coordinator has verified that the partition is part of the transaction. Reject the
+    /// append if the leader epoch or the producer's last transaction marker has changed since then.
     Verified {
         /// The partition's leader epoch when the transaction coordinator verified the partition.
         leader_epoch: i32,
-        /// The offset of the producer's last commit or abort marker in the partition when the transaction
-        /// coordinator verified the partition.
+        /// The offset of the producer's last commit or abort marker in the partition, at the time of the
+        /// verification.
         last_marker: Option<i64>,
     },
 }

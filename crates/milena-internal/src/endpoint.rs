@@ -55,8 +55,8 @@ pub fn operator_annotation(key: PublicKey, epoch: i32) -> String {
     format!("epoch={epoch} key={key}")
 }
 
-/// Parses the operator's key from its annotation. Returns `None` if it is malformed or belongs to another
-/// broker epoch.
+/// Parses the operator's public key from the annotation on a broker's Lease. Returns `None` if the annotation
+/// is malformed or was not written for broker epoch `epoch`.
 #[must_use]
 pub fn read_operator(annotation: &str, epoch: i32) -> Option<PublicKey> {
     field(annotation, "key")?.parse().ok().filter(|_| has_epoch(annotation, epoch))

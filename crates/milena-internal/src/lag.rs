@@ -34,7 +34,7 @@ pub enum Request {
         /// If set, limits the response to this topic.
         topic: Option<String>,
     },
-    /// Requests the lag behind the given offsets, in partitions that the broker leads.
+    /// Requests the group's lag in the partitions that the broker leads, measured from the given offsets.
     Behind {
         /// The group's offsets.
         positions: Vec<Position>,
@@ -79,7 +79,7 @@ pub enum Response {
         /// milliseconds.
         age_ms: i64,
     },
-    /// The broker cannot respond at the moment. The text gives the reason.
+    /// The broker cannot provide the offsets or the lag at the moment. The text gives the reason.
     Unknown(String),
 }
 

@@ -41,7 +41,8 @@ pub struct Access {
     pub namespace: String,
     /// Time limit for connecting, including the TLS handshake.
     pub connect: Duration,
-    /// Time limit for the response headers, which also arrive promptly for a watch. `None` means no limit.
+    /// Time limit for receiving the response headers, or `None` for no limit. It applies to watches too,
+    /// because the API server sends their headers right away.
     pub answer: Option<Duration>,
     /// Read timeout during a response or a watch. `None` means no limit.
     pub silence: Option<Duration>,

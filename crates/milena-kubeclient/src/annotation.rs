@@ -27,8 +27,8 @@ impl Annotation<'_> {
     /// object.
     ///
     /// # Errors
-    /// The API server rejects the patch if the value or the object's uid has changed, so a newer request is
-    /// never lost.
+    /// The API server rejects the patch if the annotation's value or the object's uid has changed since it
+    /// was read. A newer request in the annotation is therefore never overwritten.
     pub async fn replace<K>(&self, api: &Api<K>, manager: &str, value: Option<&str>) -> Result<K, kube::Error>
     where
         K: Clone + DeserializeOwned + Debug,

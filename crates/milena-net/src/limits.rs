@@ -114,7 +114,8 @@ impl Responses {
         }
     }
 
-    /// Registers a waiting response that holds no memory yet.
+    /// Creates an empty share of the response budget for a response that waits to be sent. Set its size with
+    /// [`QueuedResponse::holds`].
     pub fn waiting(&self) -> QueuedResponse<'_> {
         QueuedResponse { responses: self, bytes: 0 }
     }

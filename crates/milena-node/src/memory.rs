@@ -1,7 +1,10 @@
-//! Divides a broker's memory limit into budgets. Buffers get up to 10/16 of the limit. Another 5/16 is shared
-//! by requests in progress, unread responses of the non-Kafka listeners, and producer, transaction and group
-//! state. The rest is for the program and its partitions. Without a memory limit, only the sizes in the
-//! broker config apply.
+//! Divides a broker's memory limit into budgets.
+//!
+//! Buffers get up to 10/16 of the limit. Another 5/16 is shared by three uses: requests in progress;
+//! responses that clients of the non-Kafka listeners have not read yet; and the state of producers,
+//! transactions and groups. The rest is for the program and its partitions.
+//!
+//! Without a memory limit, only the sizes in the broker config apply.
 
 mod pool;
 mod state;
@@ -20,8 +23,8 @@ pub const REQUEST_BUDGET: &str = "requests";
 /// The smallest memory limit that budgets are computed from, in bytes. A lower limit is rounded up to it.
 pub const SMALLEST_LIMIT: usize = 32 << 20;
 
-// The following constants are divisors of the memory limit. Memory outside these budgets is left for the
-// program, partitions and the OS page cache.
+// Each of the following constants is a divisor that defines a budget: 4 means a quarter of the memory limit.
+// Memory outside these budgets is left for the program, partitions and the OS page cache.
 /// Requests that are being read or handled may use the memory limit divided by this number.
 const REQUESTS: usize = 4;
 /// The decompressed records of one batch may use the memory limit divided by this number. Converting the
@@ -58,12 +61,12 @@ const ONE_SIDE_RESPONSE: usize = 16;
 const CLIENT_STATE: usize = 8;
 /// Producer, transaction and group state together may use the memory limit divided by this number.
 const ALL_CLIENT_STATE: usize = 4;
-/// Large requests can still use the memory limit divided by this number when producer, transaction and group
-/// state have filled their budget.
+/// The memory limit divided by this number stays available for large requests, even when producer,
+/// transaction and group state have filled their budget.
 const REQUEST_HEADROOM: usize = 16;
 
-/// Substitute for the memory limit when sizing request memory pools on a broker that has no limit, in bytes.
-/// The machine's memory is used instead if it is smaller.
+/// The memory limit to assume, in bytes, when sizing the request memory pools of a broker that has no limit.
+/// If the machine has less memory, that amount is used instead.
 const ASSUMED_MEMORY: usize = 4 * (1 << 30);
 /// Estimated memory that a fetch session uses for each of its partitions, in bytes.
 const SESSION_PARTITION_BYTES: usize = 200;
@@ -139,8 +142,8 @@ impl Budgets {
         self.limit.map_or(usize::MAX, |limit| limit / divisor)
     }
 
-    /// Creates a memory pool that is bounded even if the broker has no memory limit, because a small request
-    /// can ask for any amount of memory.
+    /// Creates a memory pool with the memory limit divided by `divisor`. Without a limit it assumes one
+    /// (`ASSUMED_MEMORY`), because even a small request can need any amount of memory.
     fn pool(self, divisor: usize) -> Arc<MemoryPool> {
         let assumed = || milena_system::available_memory().unwrap_or(usize::MAX).min(ASSUMED_MEMORY);
         MemoryPool::new(self.limit.unwrap_or_else(assumed) / divisor)

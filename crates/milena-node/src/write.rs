@@ -26,8 +26,9 @@ pub async fn write_bytes(connection: &Connection, node: &Node, mut bytes: &[u8])
             Ok(written) => bytes = bytes.get(written..).unwrap_or_default(),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 if waits.is_none() {
-                    // Produce requests are not held back by the memory limit for unread responses, so their
-                    // unread responses count against the request memory pool instead.
+                    // The client is not reading. A full response budget does not stop the broker from
+                    // handling Produce requests, so it cannot bound their unread responses. Charge the
+                    // response to the request memory pool too.
                     let reservation = node.request_memory.reserve(memory).map_err(io::Error::other)?;
                     let mut waiting = node.limits.responses.waiting();
                     waiting.holds(memory);

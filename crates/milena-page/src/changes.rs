@@ -215,7 +215,8 @@ async fn produce(session: &Session, asked: Produce) -> ApiResult {
 /// console reads it from the topic, because the browser may have only a truncated version.
 async fn send_again(session: &Session, asked: SendAgain) -> ApiResult {
     let old = record_at(session, &asked.topic, asked.partition, asked.offset).await?;
-    // Keep the partition, because the original producer may use a different partitioner.
+    // A copy to the same topic stays in the original's partition. The console's partitioner might choose a
+    // different partition than the original producer's did.
     let partition = (asked.to == asked.topic).then_some(asked.partition);
     let record =
         NewRecord { partition, timestamp: None, key: old.key, value: old.value, headers: old.headers };

@@ -261,8 +261,8 @@ impl RecordsError {
             Self::UnknownCompression { .. } | Self::CompressionNotAllowed { .. } => {
                 KafkaError::UnsupportedCompressionType
             }
-            // Kafka skips a truncated batch and then rejects the request with INVALID_RECORD because no batch
-            // is left.
+            // A truncated batch maps to INVALID_RECORD, because Kafka skips such a batch and then rejects the
+            // request for having no batch.
             Self::Incomplete { .. }
             | Self::LengthMismatch { .. }
             | Self::UnexpectedMagic { .. }
@@ -275,8 +275,8 @@ impl RecordsError {
             | Self::TransactionalWithoutProducer
             | Self::OffsetOrder { .. }
             | Self::RecordTooLarge { .. }
-            // The batch's CRC is valid in these cases, so the producer sent bad data. CORRUPT_MESSAGE would
-            // make it retry in vain.
+            // In the following cases the batch's CRC is valid, so the producer itself built a bad batch.
+            // CORRUPT_MESSAGE is retriable, and would make the producer resend the batch in vain.
             | Self::Decompress { .. }
             | Self::Malformed { .. }
             | Self::BytesAfterRecords { .. } => KafkaError::InvalidRecord,

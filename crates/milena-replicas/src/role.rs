@@ -45,13 +45,15 @@ impl Partition {
                 let before = self.state.swap(Arc::new(state.clone()));
                 self.publish(&replica, moved);
                 if before.in_isr(self.me.broker).is_some() && state.in_isr(self.me.broker).is_none() {
-                    // Consumers that were redirected here must return to the leader.
+                    // This follower has left the ISR. Wake the consumers that fetch from it, because they
+                    // must return to the leader.
                     self.announce_change();
                 }
                 return;
             }
             Learned::Leads => {
-                // If an epoch was skipped, another broker may have led in it.
+                // If this broker's leader epochs are not consecutive, another broker may have led in between,
+                // so the earlier leadership must end.
                 self.leadership.end_before(state.leader_epoch);
                 self.durable_end.store(conditions.durable_end, Ordering::Release);
                 self.begin_to_lead(&mut replica, log);
@@ -146,7 +148,8 @@ mod tests {
     fn follower_may_fetch_past_an_unreported_append() {
         let partition = leads(4);
         partition.act_on(&state(6, &format!("{ME},{OTHER}")), Source::Store);
-        // Readers see this append, but the leader state machine does not know of it yet.
+        // Append directly to the log, so that readers see the record before the leader's replication state
+        // machine is told about it.
         let append = |log: &mut Log| log.append(&Batch::parse(&one_record()).unwrap(), Origin::Client, 6, 0);
         partition.with_log(append).unwrap().unwrap();
         assert!(partition.serve_follower(&ask(2)).moved);

@@ -49,8 +49,8 @@ fn run(seed: u64, case: Option<&Case>, trace: bool) -> RunResult {
     let broken = case.map(|case| case.broken);
     let rule = match broken {
         Some(Broken::Machine(rule)) => Some(rule),
-        // Also disable the rule that the high watermark waits for the ELR. That rule would hide the failures
-        // caused by never clearing the ELR.
+        // This run never clears the ELR. Also disable the rule that the high watermark waits for ELR members,
+        // because that rule would hide the resulting failures.
         Some(Broken::ElrCleared) => Some(crate::rules::Rule::WaitsForElr),
         _ => None,
     };

@@ -58,8 +58,8 @@ struct State {
 
 #[derive(Default)]
 struct Entry {
-    /// Whether the consumer fetches the partition. If not, the entry is kept for the records that the
-    /// consumer still holds.
+    /// Whether the consumer still fetches from the partition. If not, the entry remains only to track the
+    /// records that the consumer has acquired there.
     is_fetched: bool,
     /// Whether the consumer has received a successful response for the partition.
     is_reported: bool,
@@ -86,8 +86,8 @@ pub struct FetchParams<'a> {
 pub enum FetchAttempt {
     /// The response is ready.
     Answer(Vec<(PartitionId, Outcome)>),
-    /// The records read were aborted, deleted or acquired by another consumer. Try again, because more may
-    /// follow.
+    /// All records that were read turned out to be aborted, deleted or acquired by another consumer. Try
+    /// again at once, because more records may follow.
     Again,
     /// No records are available. Try again after [`Session::woken`] completes.
     Wait,
@@ -329,8 +329,8 @@ impl Session {
         }
     }
 
-    /// Returns the session's handle to the group's queue for a partition. Joins the queue if the session has
-    /// no usable handle.
+    /// Returns the session's handle to a share partition (the group's queue of records in one partition).
+    /// Gets a new handle if the session has none that is usable.
     fn handle<'a>(
         &self,
         queues: &Arc<Queues>,
@@ -343,9 +343,9 @@ impl Session {
             *handle = None;
         }
         let replica = led_replica(view, id, params.may_read)?;
-        // If the share partition was unloaded because the group's offsets were reset, load the new state.
-        // Return any other cause as the error: if a newer leader fenced this broker, reloading would only be
-        // fenced again.
+        // If the share partition was unloaded because the group's offsets were reset (`FencedStateEpoch`),
+        // load its new state. If it was unloaded for any other reason, return that error. For example, if a
+        // newer leader has fenced this broker, a reload would be fenced too.
         match ended {
             Some(why) if why.code != ResponseError::FencedStateEpoch => Err(why),
             _ => Ok(handle.get_or_insert_with(|| queues.join(self.key_of(id), replica))),
@@ -354,8 +354,8 @@ impl Session {
 }
 
 impl State {
-    /// Builds the response from `found`, plus empty entries for partitions that are new or have recovered
-    /// from an error.
+    /// Builds the fetch response from the per-partition results in `found`. Adds an empty result for each
+    /// partition that is new in the session or has recovered from an error.
     fn answer(&mut self, mut found: BTreeMap<PartitionId, Outcome>) -> Vec<(PartitionId, Outcome)> {
         let mut answer = Vec::with_capacity(found.len());
         for (id, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.is_fetched) {

@@ -83,14 +83,15 @@ impl Pace for () {
 #[must_use = "the old segments remain until this is passed to `Log::install`"]
 pub struct Cleaned {
     groups: Vec<Group>,
-    /// Offset at which the next cleaner run starts. If [`Cleaned::parts`] has split the result, only the last
-    /// part has this offset.
+    /// The first offset that is not compacted yet, where the next cleaner run starts. After
+    /// [`Cleaned::parts`] has split the result, it is `None` in all parts but the last.
     first_dirty: Option<i64>,
     /// Shared state of the log that was cleaned.
     shared: Arc<Shared>,
     truncations: u64,
     stats: CleanStats,
-    /// A clone of `Shared::cleaning`. Retention deletes no segments of the log while this clone exists.
+    /// A guard that keeps retention from deleting segments of the log until it is dropped. It is a clone of
+    /// `Shared::cleaning`.
     retention_guard: Arc<()>,
 }
 

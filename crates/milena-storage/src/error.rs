@@ -145,7 +145,8 @@ pub enum StorageError {
     /// A batch's producer epoch or sequence number conflicts with the producer's earlier batches.
     #[error(transparent)]
     Producer(#[from] ProducerError),
-    /// A batch with preassigned offsets does not follow the log end offset.
+    /// A batch that already has its offsets, such as a replicated batch, does not continue the log at the log
+    /// end offset.
     #[error("batch has base offset {got}, but the log end offset is {expected}")]
     UnexpectedOffset {
         /// Log end offset.

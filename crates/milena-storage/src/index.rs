@@ -25,7 +25,7 @@ pub(crate) struct IndexedTimestamp {
 }
 
 impl IndexedTimestamp {
-    /// The largest timestamp of a segment that has no batch with a timestamp.
+    /// The value used as a segment's largest timestamp if none of its batches has a timestamp.
     pub(crate) const NONE: IndexedTimestamp = IndexedTimestamp { timestamp: -1, relative: 0 };
 }
 
@@ -142,8 +142,8 @@ impl SegmentIndex {
             || self.times.bytes() >= u64::from(max_bytes).saturating_sub(TimeEntry::LEN_U64.saturating_mul(2))
     }
 
-    /// Removes the entries of batches at or after `position`, or whose last relative offset is at least
-    /// `relative`.
+    /// Removes the index entries for a truncated tail of the segment. The tail starts at the relative offset
+    /// `relative` and at the file position `position`.
     pub(crate) fn truncate(
         &mut self,
         dir: &Path,
@@ -166,7 +166,8 @@ impl SegmentIndex {
         self.times.truncate_stale_entries(dir, base_offset)
     }
 
-    /// Like [`SegmentIndex::truncate`], but leaves the files unchanged until [`SegmentIndex::truncate_stale_entries`].
+    /// Like [`SegmentIndex::truncate`], but removes the entries only in memory. Call
+    /// [`SegmentIndex::truncate_stale_entries`] later to remove them from the files.
     pub(crate) fn forget(
         &mut self,
         dir: &Path,

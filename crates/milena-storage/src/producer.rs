@@ -142,8 +142,9 @@ pub struct ActiveProducer {
     pub current_txn_first_offset: Option<i64>,
 }
 
-/// Identifies a producer's last record in the log: its newest data record, or a transaction marker with its
-/// current epoch if it has no data record.
+/// Identifies a producer's last record in the log, so that compaction keeps the batch that holds the
+/// producer's state. The last record is the producer's newest data record. If it has none, it is a
+/// transaction marker with the producer's current epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LastRecord {
     /// Offset of the producer's newest data record.
@@ -226,8 +227,8 @@ impl ProducerState {
         self.producers.get(&producer_id)?.last_marker
     }
 
-    /// Checks that a coordinator may write for a producer in `epoch`. For a marker, `marker_epoch` is the
-    /// transaction coordinator's epoch, which is checked too.
+    /// Checks that the producer epoch `epoch` of a batch from a coordinator is not stale. If the batch is a
+    /// transaction marker, also checks `marker_epoch`, the epoch of the transaction coordinator.
     pub fn check_epochs(
         &self,
         producer_id: i64,

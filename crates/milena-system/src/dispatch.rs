@@ -18,8 +18,8 @@ use crate::{linux, portable};
 
 static IS_PORTABLE: LazyLock<bool> = LazyLock::new(|| std::env::var_os("MILENA_PORTABLE").is_some());
 
-// An allocator cannot read the environment, so this always uses the Linux allocator. The fallback is the
-// standard allocator, and only needs to compile.
+// Always use the Linux allocator, because an allocator cannot read `MILENA_PORTABLE` from the environment.
+// The portable allocator is just the standard one, so it is enough to check that it compiles.
 pub use linux::Heap;
 const _: portable::Heap = portable::Heap;
 

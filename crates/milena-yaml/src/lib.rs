@@ -44,8 +44,8 @@ pub fn check(text: &str) -> Result<(), Error> {
 /// The memory that parsing the documents of one YAML file may use.
 #[derive(Debug)]
 pub struct Budget {
-    /// The memory limit in bytes. It applies separately to each document's parsed tree, and to `content`, the
-    /// total size of keys and values in the documents that use YAML aliases.
+    /// The memory limit in bytes. Each document's parsed tree must fit in it. Separately, the keys and values
+    /// of all documents that use YAML aliases (`content`) must fit in it together.
     limit: usize,
     /// Total bytes of the YAML keys and values checked so far. The total spans all documents of the file,
     /// because the deserialized objects keep these strings after each document's parsed tree is dropped.
@@ -86,8 +86,8 @@ impl Budget {
     }
 
     fn fits_without_aliases(&self, text: &str) -> bool {
-        // Set memory aside for YAML tags (`!name`), because the parser can copy the prefix of a `%TAG`
-        // directive into every tag.
+        // Subtract the worst-case memory of YAML tags (`!name`) from the limit. A `%TAG` directive defines a
+        // prefix, which the parser may copy into every tag.
         let prefix = text.split("%TAG").skip(1).filter_map(|rest| rest.lines().next()).map(str::len).max();
         let tags = prefix.map_or(0, |length| length.saturating_mul(text.matches('!').count()));
         let max_nodes = self.limit.saturating_sub(tags).saturating_sub(text.len()) / BYTES_PER_NODE;

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use crate::names;
 
 /// The brokers' schema registry.
-// The schema marks this object as atomic. Otherwise, if a user removes the last field, server-side apply
-// stores null instead of `{}`.
+// The CRD's OpenAPI schema marks this object as atomic. Otherwise, if a user removes its last field,
+// server-side apply stores null instead of `{}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
 pub struct SchemaRegistry {

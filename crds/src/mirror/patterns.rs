@@ -71,8 +71,8 @@ impl Patterns {
     }
 }
 
-/// Builds an example of a name that matches both patterns, with `~` for the wildcards. If no name matches
-/// both, the result does not either, so the caller must check it.
+/// Builds an example of a name that matches both patterns, with `~` for the wildcards. It returns a name even
+/// if the patterns have none in common, so the caller must check that the result matches both.
 fn example_matching_both(one: &str, other: &str) -> String {
     fn parts(pattern: &str) -> Option<(&str, &str, &str)> {
         let (start, rest) = pattern.split_once('*')?;

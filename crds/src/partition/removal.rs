@@ -1,8 +1,10 @@
-//! The operator's removal of dead brokers from the ISR, either as part of an election or under the current
-//! leader. It lets `acks=all` writes continue without an additional ISR update from each leader (rule 7).
+//! Lets the operator remove dead brokers from the ISR, either as part of an election or without changing the
+//! leader. Writes with `acks=all` can then continue without waiting for each leader to shrink its ISR (rule
+//! 7).
 //!
-//! The operator acts on the leader's behalf. The caller must ensure that the leader has just confirmed that
-//! it is running with the log generation in its ISR entry.
+//! The operator acts on the leader's behalf. The caller must therefore ensure that the leader has just
+//! confirmed two things: it is running, and it still has the log generation in its ISR entry, so it has lost
+//! no records.
 
 use super::{Member, PartitionState, TransitionError};
 
@@ -17,8 +19,9 @@ impl PartitionState {
         leader_stays && self.elr.is_empty() && stay < self.isr.len() && stay >= min_insync_replicas
     }
 
-    /// Removes the `dead` members from the ISR if [`PartitionState::can_remove_dead`] allows it. No epoch
-    /// changes, because the removal is written together with the election that produced `self`.
+    /// Removes the `dead` members from the ISR if [`PartitionState::can_remove_dead`] allows it. This raises
+    /// no epoch, because the removal is written together with the change that produced `self`, such as an
+    /// election.
     #[must_use]
     pub fn without_dead(mut self, dead: impl Fn(i32) -> bool, min_insync_replicas: usize) -> Self {
         if self.can_remove_dead(&dead, min_insync_replicas) {
@@ -42,9 +45,9 @@ impl PartitionState {
         self.bump()?.without_dead(dead, min_insync_replicas).checked()
     }
 
-    /// Returns `self` with the dead brokers put back into the ISR, if the change from `old` combined an
-    /// election with their removal. This lets the election be checked separately. Returns `None` for any
-    /// other change.
+    /// If the change from `old` to `self` combined an election with the removal of dead ISR members, returns
+    /// the state after the election alone, so that the election can be checked separately. Returns `None` for
+    /// any other change.
     pub(super) fn before_removal(&self, old: &Self) -> Option<Self> {
         let by_election = self.leader_epoch > old.leader_epoch && old.in_isr(self.leader?).is_some();
         let gone = |member: &&Member| self.in_isr(member.broker).or(self.in_elr(member.broker)).is_none();

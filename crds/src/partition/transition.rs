@@ -75,11 +75,12 @@ impl PartitionState {
         state.checked()
     }
 
-    /// Elects `broker` (rule 7), which may be the restarted previous leader (rule 2), and increments the
-    /// leader epoch.
+    /// Elects `broker` (rule 7) and increments the leader epoch. `broker` may be the previous leader after a
+    /// restart (rule 2).
     ///
-    /// An election from the ISR keeps the ISR. An election from the ELR makes `broker` the only ISR member.
-    /// No replica leaves both sets; only [`PartitionState::without_dead`] removes dead ones.
+    /// If `broker` is in the ISR, the ISR is unchanged. If it is in the ELR, it becomes the only ISR member,
+    /// and the former ISR members move to the ELR. An election never drops a replica entirely; use
+    /// [`PartitionState::without_dead`] to drop dead replicas.
     ///
     /// # Errors
     /// [`TransitionError::NotEligible`] if `broker` is in neither ISR nor ELR.
@@ -144,12 +145,15 @@ impl PartitionState {
 
     /// Applies a recovery election (rule 8). It is needed when every ISR and ELR member may have lost
     /// records, as after a power failure, and so has a new log generation. All members must have reported
-    /// their log end.
+    /// their log end offset.
     ///
-    /// `broker` has the longest log and still has its disk. It becomes leader, its entry gets the new
-    /// `generation`, and the other entries are unchanged. If the ISR is unknown, all replicas must have
-    /// reported, and `broker` becomes the only member. `refused` is the highest leader epoch that any of the
-    /// replicas has promised to reject.
+    /// `broker` must have the longest log and must still have its disk. It becomes leader, and its ISR or ELR
+    /// entry gets the new `generation`. The other members' entries are unchanged.
+    ///
+    /// If the ISR is unknown because the partition's state was lost, all replicas must have reported their
+    /// log end offset, and `broker` becomes the only ISR member.
+    ///
+    /// `refused` is the highest leader epoch that any of the replicas has promised to reject.
     ///
     /// # Errors
     /// [`TransitionError::NotEligible`], or [`TransitionError::OtherDisk`] if `generation` is not a later one of the same disk.

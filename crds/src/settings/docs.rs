@@ -164,7 +164,7 @@ fn row(page: &mut String, setting: &Setting, column: &str) {
         Some(default) => format!("`{default}`"),
     };
     let allowed = format!("{}: {}", setting.kind.type_name().to_lowercase(), setting.kind.allowed());
-    // Omit the maximum of a 32-bit integer, which every such config has.
+    // Omit the upper bound if it is just `i32::MAX`, because it would be repeated for every integer config.
     let allowed = allowed.replace(", at most 2147483647", "");
     line(
         page,

@@ -1,6 +1,6 @@
 //! Kafka broker configs that Milena rejects, with the reasons.
 
-/// A rejected Kafka config, or a rejected prefix.
+/// A Kafka config key that Milena rejects, or a prefix of such keys, with the reason.
 #[derive(Clone, Copy, Debug)]
 pub struct Refusal {
     /// The config key, or a prefix if it ends with a dot.
@@ -109,8 +109,8 @@ pub const REFUSED: &[Refusal] = &[
     refused("zookeeper.", "Milena does not use ZooKeeper; remove this config"),
 ];
 
-/// Returns the reason for rejecting `name`. Look up supported configs first, because some match a rejected
-/// prefix.
+/// Returns the reason for rejecting the config `name`. The caller must first check that `name` is not a
+/// supported config, because some supported configs start with a rejected prefix.
 pub(super) fn refusal(table: &'static [Refusal], name: &str) -> Option<&'static Refusal> {
     table.iter().find(|refusal| match refusal.name.strip_suffix('.') {
         Some(_) => name.starts_with(refusal.name),

@@ -207,8 +207,8 @@ fn inline_stores_as_pem(properties: &mut Properties) -> CliResult {
         let bytes = std::fs::read(name).map_err(|error| format!("{name} cannot be read: {error}"))?;
         properties
             .set(setting, keystore::to_pem(&Store { name: name.to_owned(), bytes, password, key_password })?);
-        // Replace the store's location, because the original file would otherwise be read in addition to the
-        // inline PEM.
+        // Point the keystore or truststore location at an empty file. The client would otherwise read the
+        // original file in addition to the inline PEM.
         properties.set(&format!("ssl.{kind}.location"), "/dev/null");
         properties.set(&format!("ssl.{kind}.type"), "PEM");
         properties.set("ssl.key.password", "");

@@ -1,6 +1,8 @@
-//! Gives the Kubernetes objects that brokers depend on two owners: the KafkaCluster, and the first of the
-//! Secrets that back up the cluster's custom resources. That Secret survives deletion of the CRDs, so the
-//! objects are not garbage collected then.
+//! Sets two owners on the Kubernetes objects that brokers depend on: the KafkaCluster and the *backup
+//! Secret*, which is the first of the Secrets that hold a backup of the cluster's custom resources.
+//!
+//! Deleting the CRDs deletes the KafkaCluster but not the backup Secret, so Kubernetes does not garbage
+//! collect the objects.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Secret;
@@ -20,9 +22,10 @@ use crate::state::backup_ledger::{Name, Owned, OwnerPolicy};
 
 /// The change to make to an object's owners.
 enum OwnerChange {
-    /// Set this owner, plus the first backup Secret as a second owner.
+    /// Set two owners: this one, and the first Secret that holds the backup of the cluster's custom
+    /// resources.
     SetBoth(OwnerReference),
-    /// Set this owner, without the backup Secret as a second owner.
+    /// Set only this owner.
     Adopt(OwnerReference),
     /// Delete the object, which is the Secret of a deleted KafkaUser.
     Delete,
@@ -55,8 +58,8 @@ pub async fn add_missing_owners(
                 }
             }
             Err(Error::NotFound) => {}
-            // The owner patch often conflicts on a broker's Lease, which is renewed every second. Update the
-            // other objects before returning the conflict.
+            // Patching the owners of a broker's Lease often conflicts, because the Lease is renewed every
+            // second. Update the other objects before returning the conflict.
             Err(Error::Conflict) => result = Err(Error::Conflict),
             Err(error) => return Err(error),
         }
@@ -97,13 +100,13 @@ fn pending_owner_changes(
             }
             OwnerPolicy::Members => (!has(&main)).then(|| OwnerChange::Adopt(main.clone())),
             OwnerPolicy::Users if !knows_users => None,
-            // Leave a Secret that its KafkaUser does not own yet to the user reconciler, which adopts it
-            // after checking the content.
+            // Skip a user's Secret that the KafkaUser does not own yet. The KafkaUser reconciler adopts that
+            // Secret after checking its content.
             OwnerPolicy::Users => {
                 match state.users.get(&name.1).and_then(|user| user.controller_owner_ref(&())) {
                     Some(user) => (has(&user) && !has(first)).then_some(OwnerChange::SetBoth(user)),
-                    // The KafkaUser is gone. If the backup Secret is a second owner of the user's Secret,
-                    // Kubernetes does not garbage collect the user's Secret, so the operator deletes it.
+                    // The KafkaUser is gone. Kubernetes does not garbage collect the user's Secret while it
+                    // has a second owner (`first`, the backup Secret), so the operator must delete it.
                     None => has(first).then_some(OwnerChange::Delete),
                 }
             }

@@ -56,7 +56,8 @@ pub struct DesiredObject {
     pub resource: ApiResource,
     /// The object as it is sent to the API server.
     pub object: DynamicObject,
-    /// A reduced version to apply if the API server rejects `object`.
+    /// A reduced object to apply instead if the operator may not apply `object`, such as a Role with fewer
+    /// permissions.
     pub fallback: Option<DynamicObject>,
 }
 

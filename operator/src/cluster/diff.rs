@@ -32,7 +32,8 @@ pub enum Reason {
 /// Returns why the `desired` object must be applied over the `live` object, or None if the live object is up
 /// to date. `sent` is the hash of the desired object.
 ///
-/// An apply leaves fields of other managers alone, so the result of an apply always counts as up to date.
+/// An object that is unchanged since the last apply counts as up to date even if it has fields of other field
+/// managers, because another apply would not remove them.
 pub fn decide(
     desired: &DynamicObject,
     sent: u64,
@@ -42,8 +43,9 @@ pub fn decide(
     let Some(live) = live else { return Some(Reason::Absent) };
     let known = last.filter(|last| last.sent == sent);
     if live.annotations().get(names::APPLIED) != Some(&format_hash(sent)) {
-        // The hash annotation differs. If this process already applied the desired object, another writer
-        // changed the annotation. Otherwise the spec changed.
+        // The live object's `milena.dev/applied` annotation is not the hash of the desired object. If this
+        // process has already applied the desired object, another writer changed the annotation. Otherwise
+        // the spec changed.
         return Some(if known.is_some() { Reason::Edited } else { Reason::SpecChanged });
     }
     let right = match known {
@@ -64,8 +66,9 @@ pub fn reverted_drift(
 ) -> bool {
     match reason {
         Reason::Absent => was_applied,
-        // An apply does not remove what other writers added, such as the timestamp of `kubectl rollout
-        // restart`. So an edit was undone only if the apply changed the object.
+        // Server-side apply does not remove fields that other writers added, such as the annotation from
+        // `kubectl rollout restart`. So the other writer's edit was undone only if the apply changed the
+        // object.
         Reason::Edited => live.is_some_and(|live| fingerprint(live) != fingerprint(got)),
         Reason::SpecChanged => false,
     }
@@ -93,8 +96,8 @@ pub fn fingerprint(live: &DynamicObject) -> u64 {
 fn hash_content(object: &DynamicObject, counts: impl Fn(&str) -> bool) -> u64 {
     let fields = object.data.as_object().into_iter().flatten();
     let data: BTreeMap<&String, &Value> = fields.filter(|(name, _)| counts(name)).collect();
-    // Hash only the owner reference with `controller: true`. The operator adds the backup Secret as a second
-    // owner in a separate write.
+    // Hash only the owner reference with `controller: true`. The object's second owner, the Secret that backs
+    // up the custom resources, is added by a separate write and is not part of the desired object.
     let main = object.owner_references().iter().filter(|owner| owner.controller == Some(true));
     let owners: Vec<&String> = main.map(|owner| &owner.uid).collect();
     fnv1a(json!({ "data": data, "labels": object.labels(), "owners": owners }).to_string().as_bytes())

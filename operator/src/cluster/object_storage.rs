@@ -98,8 +98,8 @@ pub fn add_workload_identity(
 /// Builds the `ObjectStorage` condition from the status in each broker's Lease, which is `Ready` or `Reason:
 /// message`.
 pub fn condition(cluster: &KafkaCluster, reported: &BTreeMap<i32, String>) -> Option<Condition> {
-    // If `spec.objectStorage` is unset, the `ObjectStorage` condition only exists while a broker reports that
-    // it needs a bucket.
+    // The cluster may have no bucket (`spec.objectStorage`). It then has this condition only while a broker
+    // reports that it needs one.
     let url = || cluster.spec.object_storage.as_ref().map(|storage| &storage.url);
     let brokers = cluster.spec.broker_ids();
     let mut failing_brokers = reported.iter().filter(|(id, text)| brokers.contains(id) && *text != READY);

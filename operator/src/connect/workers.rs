@@ -51,12 +51,14 @@ pub struct ConnectReconciler {
     /// The newest version of the KafkaConnect that the running reconcile knows.
     object: Arc<KafkaConnect>,
     context: Context,
-    /// A guard that makes the operator keep renewing the Lease that lets it manage this namespace.
+    /// A guard for the operator's Lease in this namespace, which entitles the operator to manage the
+    /// namespace. The Lease is renewed while the guard exists.
     _claim: Arc<()>,
     applier: Applier,
     /// The values of the `${secrets:NAME:KEY}` references, as last copied into the Secret that workers mount.
     secrets: Values,
-    /// Whether the platform assigns user ids to pods.
+    /// Whether the Kubernetes distribution assigns Linux user ids to pods, as OpenShift does. `None` until
+    /// checked.
     assigns_users: Option<bool>,
     /// Whether the last reconcile found all workers ready and up to date.
     is_settled: bool,
@@ -165,8 +167,8 @@ impl ConnectReconciler {
         Ok(())
     }
 
-    /// Applies all objects and returns the StatefulSet. Connectors get their Secrets even if the workers'
-    /// spec is invalid.
+    /// Applies the workers' Kubernetes objects and returns the StatefulSet. The Secret values that connectors
+    /// reference are copied to the workers even if the KafkaConnect's spec is invalid.
     async fn apply(
         &mut self,
         connectors: &[Arc<KafkaConnector>],
@@ -286,8 +288,8 @@ impl ConnectReconciler {
         let content = worker_secrets::content(&values, before.as_ref(), is_used);
         let got = self.applier.apply(&context, &objects::secret(&connect, &content)).await?;
         self.secrets = values;
-        // If the Secret just changed, annotate the pods only in the next reconcile. The annotation makes the
-        // kubelet refresh the mount, so the kubelet must see the new Secret first.
+        // Annotating a pod makes the kubelet refresh its Secret mount. If the Secret just changed, leave that
+        // to the next reconcile, so that the kubelet has seen the new content by then.
         match before.filter(|before| before.resource_version() == got.resource_version()) {
             Some(secret) => worker_secrets::refresh_mounts(&context, pods, &secret).await?,
             None => self.has_new_secrets = true,

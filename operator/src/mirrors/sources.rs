@@ -28,8 +28,9 @@ pub struct Sources {
 }
 
 impl Sources {
-    /// Returns the mirrors with their resolved client configs. Cached Secrets are only read again while
-    /// `is_stable`, that is, outside a cutover or failback.
+    /// Returns the mirrors with their client configs, including the values from their Secrets. The Secrets
+    /// are cached. They are refreshed periodically only if `is_stable` is true, which means that no cutover
+    /// or failback is in progress.
     pub async fn resolve(
         &mut self,
         context: &Context,

@@ -36,8 +36,9 @@ fn object<K: DeserializeOwned + Kind>(at: &str, rest: &str) -> K {
     serde_json::from_value(object).unwrap()
 }
 
-/// Returns the delegate of the object `of`: the object `kafka/NAMESPACE.NAME` that represents it in the
-/// cluster's namespace. The delegate refers to the UID of `of`, unless `edit` changes that.
+/// Returns a delegate, which is the operator's copy of another namespace's object in the cluster's namespace.
+/// `of` is the original's `NAMESPACE/NAME`, and the delegate is `kafka/NAMESPACE.NAME`. The delegate records
+/// the original's UID, unless `edit` changes that.
 fn delegate<K: Kind>(of: &str, rest: &str, edit: impl FnOnce(&mut DelegateRecord)) -> Arc<Delegate<K>> {
     let mut object: K = object(&format!("kafka/{}", of.replace('/', ".")), rest);
     let (namespace, name) = of.split_once('/').unwrap();

@@ -52,8 +52,9 @@ struct Queues {
     /// Topics with a delayed write that only reports out-of-sync replicas, ordered by when to evaluate them
     /// again.
     minor: VecDeque<(Instant, String)>,
-    /// Topics whose status write about out-of-sync replicas has just waited for [`MINOR_WAIT`]. If the
-    /// controller issues the write again before the given time, it is queued without a second wait.
+    /// Topics whose status write about out-of-sync replicas has just been delayed by [`MINOR_WAIT`], each
+    /// with an expiry time. If the controller issues the write again before that time, the write is not
+    /// delayed a second time.
     waited: HashMap<String, Instant>,
 }
 
@@ -81,8 +82,8 @@ impl Queues {
         let count = self.minor.partition_point(|(until, _)| *until <= now);
         let names: Vec<String> = self.minor.drain(..count).map(|(_, name)| name).collect();
         if !names.is_empty() {
-            // Drop expired entries from `waited`. Most topics are back in sync after the delay, so no later
-            // write removes their entries.
+            // Drop expired entries from `waited`. An entry is normally removed by the topic's next status
+            // write, but most topics are back in sync after the delay and have nothing to write.
             self.waited.retain(|_, until| now < *until);
             self.waited.extend(names.iter().map(|name| (name.clone(), now + MINOR_WAIT)));
         }
@@ -171,8 +172,8 @@ async fn write_status(
             if !error.is_benign() {
                 tracing::warn!(topic = write.name, %error, "failed to write a KafkaTopic's status");
             }
-            // Also wait if the KafkaTopic is gone or this operator replica is no longer the leader; a fast
-            // retry would not help.
+            // Delay the retry after routine errors too. If the KafkaTopic is gone or this operator replica is
+            // no longer the leader, a fast retry would not help.
             tokio::time::sleep(STATUS_WRITE_RETRY_DELAY).await;
             None
         }
@@ -229,8 +230,8 @@ mod tests {
         // The next write is delayed again.
         queues.put(write("behind", true), begun + MINOR_WAIT);
         assert_eq!((queues.due.len(), queues.due_minor.len()), (1, 1));
-        // The topic "passing" has nothing to write when its delay ends, so a later write for it is delayed
-        // again.
+        // No write for the topic "passing" is issued again when its delay ends, as if it were back in sync. A
+        // later write for that topic is therefore delayed again.
         assert_eq!(queues.take_elapsed(begun + 2 * MINOR_WAIT), ["passing", "behind"]);
         queues.put(write("passing", true), begun + 3 * MINOR_WAIT);
         assert_eq!((queues.due_minor.len(), queues.minor.len()), (1, 1));

@@ -35,8 +35,8 @@ async fn clusters_are_restored_and_recreated() {
     let (early, late) =
         objects.split_at(objects.iter().position(|one| one["kind"] == "KafkaCluster").unwrap());
 
-    // While no operator runs, delete two KafkaClusters, and restore everything that precedes the custom
-    // resources.
+    // While no operator runs, delete two KafkaClusters. Also restore, into a new namespace, the objects that
+    // come before the KafkaCluster in the backup.
     drop(operator);
     give_owners_of_earlier_releases(&again).await;
     again.delete("KafkaCluster", "demo", DeleteParams::background()).await;
@@ -58,8 +58,8 @@ async fn clusters_are_restored_and_recreated() {
     );
 }
 
-/// Takes a backup and edits it so that it appears to come from another Kubernetes cluster. Also adds objects
-/// that the KafkaCluster does not need, to test pruning.
+/// Backs up the namespace's objects, and edits the backup so that it appears to come from another Kubernetes
+/// cluster. Also adds objects that the KafkaCluster does not need, to test that the operator deletes them.
 async fn take_backup(space: &TestNamespace) -> Vec<Value> {
     space.found("Pod", "demo-0").await;
     let mut objects = backup::take(&space.client, space.name).await;
@@ -225,8 +225,9 @@ async fn cluster_is_restored_from_git(client: &Client, objects: &[Value], before
 /// have no owners.
 async fn ca_survives_stale_owner_references(client: &Client, objects: &[Value], before: &Identity) {
     let space = TestNamespace::empty(client, "stale").await;
-    // Replace the owner UIDs with UIDs that no object has. The original owners still exist in another
-    // namespace, so the garbage collector would skip objects that refer to them.
+    // Make the owner references dangle by giving them UIDs that no object has. With the original UIDs, the
+    // garbage collector would skip these objects, because the original owners still exist in another
+    // namespace.
     let mut objects = objects.to_vec();
     for one in
         objects.iter_mut().filter_map(|one| one.pointer_mut("/metadata/ownerReferences")?.as_array_mut())
@@ -255,7 +256,7 @@ async fn foreign_objects_are_not_adopted(client: &Client) {
     space.apply("KafkaUser", "demo-ca", json!({ "spec": spec })).await;
     space.wait_for_reason("KafkaUser", "demo-ca", "SecretNotMade").await;
     assert_eq!(space.found("Secret", "demo-ca").await, authority);
-    // An invalid cluster id is replaced with the previous id.
+    // If a user sets the cluster id annotation to an invalid value, the operator restores the previous id.
     let id = annotation(&space.found("KafkaCluster", "demo").await, names::CLUSTER_ID).clone();
     space
         .patch(

@@ -116,8 +116,8 @@ pub async fn passwords_and_certificates(plane: &ControlPlane) {
     apply(client, "KafkaUser", "lost", json!({ "cluster": "nowhere", "authentication": scram })).await;
     fixture.wait_for_reason("lost", "ClusterNotFound").await;
 
-    // In the credentials Secret, a deleted KafkaUser's entry is removed. An entry that a broker wrote for a
-    // user created with Kafka's tools is kept.
+    // Deleting a KafkaUser removes its entry from the credentials Secret. The entry of "dave" stays: he has
+    // no KafkaUser, like a user whom a broker added for Kafka's tools.
     let tools = json!({ "stringData": { "dave": r#"{"user": "dave"}"# } });
     fixture.secrets.patch("demo-credentials", &PatchParams::default(), &Patch::Merge(tools)).await.unwrap();
     fixture.users.delete("alice", &DeleteParams::default()).await.unwrap();

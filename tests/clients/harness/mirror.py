@@ -148,7 +148,10 @@ class Mirroring(Broker):
 
 
 def ask_leader(server, api, version, head, topic, body):
-    """Returns the response bytes after the error code from the first broker without an error, or None."""
+    """Sends a one-partition request to each broker until one succeeds.
+
+    Returns the response bytes after the partition's error code, or None if all brokers fail.
+    """
     request = head + struct.pack(">i", 1) + wire.string(topic) + struct.pack(">i", 1) + body
     for address in server.bootstrap.split(","):
         with contextlib.suppress(OSError), wire.Connection(address) as connection:

@@ -19,8 +19,8 @@ const INITIAL_USERS_FILE: &str = "initial-users";
 /// Kafka's built-in authorizers, which all use ACLs.
 const KAFKA_AUTHORIZERS: [&str; 3] = ["StandardAuthorizer", "AclAuthorizer", "SimpleAclAuthorizer"];
 
-/// Sets the users' passwords (initial users only once), and removes those of users that `--user` no longer
-/// lists.
+/// Sets the passwords from `--user` and `--initial-user`. An `--initial-user` password is set only the first
+/// time that the name is given. Removes the passwords of users that `--user` no longer lists.
 ///
 /// # Errors
 /// A file cannot be read or written.
@@ -59,8 +59,11 @@ pub async fn set_passwords(embedded: &Embedded, dir: &Path, cli: &Cli) -> Result
     Ok(())
 }
 
-/// Derives the credentials of the initial users that `known` does not list. A name with a prefix such as
-/// `SCRAM-SHA-256:` sets only that mechanism. The first password for a mechanism wins.
+/// Derives credentials from the names and passwords of `--initial-user`. Skips the names in `known`, which
+/// lists the users that earlier starts have set up, one per line.
+///
+/// A name with a prefix such as `SCRAM-SHA-256:` gets credentials only for that mechanism. If a user has
+/// several passwords for one mechanism, the first wins.
 fn initial_credentials<'a>(users: &'a [(String, String)], known: &str) -> BTreeMap<&'a str, UserCredentials> {
     let mut all = BTreeMap::<&str, UserCredentials>::new();
     for (text, password) in users.iter().rev() {
@@ -117,8 +120,8 @@ impl Authorizer {
         }))
     }
 
-    /// Writes the authorization config to the KafkaCluster, unless the user supplied the KafkaCluster.
-    /// `has_cluster` is true if a KafkaCluster manifest was applied at this start.
+    /// Writes the authorization config from the command line to the KafkaCluster. A KafkaCluster that came
+    /// from `--apply` is left unchanged. `has_cluster` is true if `--apply` supplied one at this start.
     ///
     /// # Errors
     /// An authorizer is configured but the user's KafkaCluster has no authorization, or the write failed.

@@ -10,8 +10,9 @@ use tracing::{info, warn};
 /// Interval between checks for a full disk.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Gives up leadership while writes cannot succeed: a disk has only its reserved space left, or no follower
-/// is reachable (`cut_off`). Partitions without another eligible replica keep their leader.
+/// Asks the operator, through the Lease, to move partition leadership off this broker while writes cannot
+/// succeed. That is the case if a disk has only its reserved space left, or if no follower is reachable
+/// (`cut_off`). Partitions without another eligible replica keep their leader.
 pub async fn publish_availability(
     dirs: Arc<LogDirs>,
     mut cut_off: watch::Receiver<bool>,

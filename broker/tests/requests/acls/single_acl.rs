@@ -44,12 +44,13 @@ const ACL_APIS: [&str; 2] = ["CreateAcls", "DeleteAcls"];
 /// The authorization error codes for topics, groups, the cluster, and transactional IDs.
 const REFUSALS: [i16; 4] = [29, 30, 31, 53];
 
-/// Returns the APIs that allow the restricted client more than the baseline ACLs do.
+/// Returns the APIs that the ACL under test allows: the restricted client is authorized for a request that is
+/// denied without that ACL.
 fn opened(broker: &Guarded, topics: &refused::Topics) -> BTreeSet<String> {
     let more = |case: &&refused::Case| {
         let mut client = broker.connect(RESTRICTED_HOST);
-        // A test case panics if the response reveals more than it should without the ACL under test. Such a
-        // panic also shows that the ACL allows the API.
+        // The cases in `refused::CASES` panic if a response has data that an unauthorized client must not
+        // see. Here such a panic means that the ACL under test allows the API.
         let Ok(answer) = catch_unwind(AssertUnwindSafe(|| (case.ask)(&mut client, topics))) else {
             return true;
         };

@@ -105,8 +105,9 @@ impl SubjectUses {
     ) {
         let Some(latest) = self.versions.last() else { return };
         let (context, plain) = split_context(&latest.subject);
-        // Skip a subject that also exists in the default context. Each schema context has its own ids, and
-        // deserializers try the default context first.
+        // Skip a subject in a named schema context if the default context has a subject of the same name.
+        // Each context has its own schema ids, and deserializers look up a record's id in the default context
+        // first.
         if !context.is_empty() && matches!(registry.find_version(plain, None).await, Ok(Some(_))) {
             return;
         }

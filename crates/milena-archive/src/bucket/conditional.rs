@@ -25,12 +25,14 @@ impl Version {
 }
 
 impl Bucket {
-    /// Writes an object if it has version `was`. Without a version, writes it if it does not exist.
+    /// Writes an object only if its current version is `was`. If `was` is `None`, writes the object only if
+    /// it does not exist.
     ///
     /// # Errors
-    /// [`BucketError::LostRace`] if another writer has changed the object, unless the object now contains
-    /// `bytes`. If the server rejects the write although its precondition holds, a different error is
-    /// returned, because callers retry after `LostRace` and would retry forever.
+    /// [`BucketError::LostRace`] if another writer has changed the object to anything other than `bytes`.
+    ///
+    /// A faulty server may reject the write although the precondition holds. That is reported as a different
+    /// error, because callers retry after `LostRace` and would retry forever.
     pub async fn put_if(
         &self,
         name: &str,
@@ -49,8 +51,9 @@ impl Bucket {
                  gateways and caches in front of the bucket"
             ))));
         }
-        // Ceph RGW compares If-Match with the ETag without its quotes. Before switching between the quoted
-        // and unquoted form, check that the server rejects a wrong ETag in the new form.
+        // The server rejected a matching ETag. Ceph RGW does that if the ETag in If-Match is quoted, so retry
+        // with the other form (quoted or unquoted). First check that the server rejects a wrong ETag in that
+        // form.
         self.expect_rejection(name, &bytes, Some(&Version::impossible()), !bare).await?;
         let Some(version) = self.try_put_if(name, &bytes, was, !bare).await? else {
             return Err(self.report_write_error(BucketError::Denied(format!(
@@ -128,8 +131,8 @@ impl Bucket {
         self.put_pieces(name, std::slice::from_ref(bytes), condition).await
     }
 
-    /// Adds a write error to the metrics and the bucket's health. It is for errors that are inferred from
-    /// several responses.
+    /// Records a write error in the metrics and in the bucket's health status, and returns it. Use this for
+    /// an error that no single response reports, but that follows from several responses together.
     fn report_write_error(&self, error: BucketError) -> BucketError {
         self.counters().count_error(Request::Put);
         self.requests.health.note(Request::Put, Some(&error));

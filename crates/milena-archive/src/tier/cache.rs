@@ -53,7 +53,8 @@ struct State<K, V> {
     evicted_early: VecDeque<K>,
 }
 
-/// Whether a cache entry is still unread, partly read, or has been read to its end.
+/// How much of a cache entry has been read: nothing (`Unread`), a part (`Begun`), or everything up to its end
+/// (`Passed`).
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Progress {
     Unread,
@@ -97,7 +98,8 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
         self.state.lock().loaded.0
     }
 
-    /// Looks up a value of size `bytes` that a reader needs now.
+    /// Looks up the value of `key` for a reader that needs it now. If the key has no entry, marks it as
+    /// loading, with an expected size of `bytes`.
     pub(super) fn find(&self, key: K, bytes: u64) -> Lookup<V> {
         let state = &mut *self.state.lock();
         state.clock += 1;
@@ -122,9 +124,10 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
         }
     }
 
-    /// Returns whether the caller should prefetch the value of `key`, and if so marks it as loading. Returns
-    /// false if `most_loading` loads are in flight or unread entries would fill more than half of the cache,
-    /// because readers would then evict each other's prefetched entries.
+    /// Returns whether the caller should prefetch the value of `key`, and if so marks it as loading.
+    ///
+    /// Returns false if `most_loading` loads are in flight. Also returns false if unread entries would fill
+    /// more than half of the cache, because readers would then evict each other's prefetched entries.
     pub(super) fn load_ahead(&self, key: K, bytes: u64, most_loading: usize) -> bool {
         let mut state = self.state.lock();
         if state.slots.contains_key(&key) || state.slots.len() - state.loaded.1 >= most_loading {
@@ -229,7 +232,8 @@ impl<K: Copy + Eq + Hash, V> State<K, V> {
     }
 }
 
-/// Verified batches in an unlinked file, which disappears however the process ends.
+/// Record batches that were read from the bucket and verified. Their file is unlinked, so its space is freed
+/// even if the process crashes.
 pub(super) struct CachedChunk {
     pub(super) file: Arc<File>,
     runs: Vec<Run>,
@@ -334,7 +338,7 @@ mod tests {
 
     const BYTES: u64 = MAX_READ_ONCE_BYTES / 4;
 
-    /// Reads these values to their ends, and returns how many had to be loaded.
+    /// Simulates a reader that reads the value of each key to its end. Returns the number of cache misses.
     fn read_through(slots: &Slots<u32, ()>, keys: Range<u32>) -> usize {
         let mut loads = 0;
         for key in keys {

@@ -42,7 +42,8 @@ pub struct ClusterImage {
     /// Partitions on hold after an etcd restore, until their newest state is recovered (safety rule 13). They
     /// have no state in the image.
     pub held: HashSet<PartitionKey>,
-    /// Number of partitions for which this broker remembers a newer state than the API server has.
+    /// Number of partitions whose state in the API server is older than the state in this broker's on-disk
+    /// cache, as after an etcd restore.
     pub older: usize,
     /// Whether this image comes from the broker's on-disk cache, because the control plane is unreachable
     /// (safety rule 10).
@@ -87,7 +88,8 @@ pub struct Settings {
     /// Group configs, by group id.
     #[serde(default)]
     pub groups: BTreeMap<String, Config>,
-    /// The cluster's own defaults, for config keys that are set nowhere else.
+    /// Defaults that replace the built-in defaults in this cluster, such as `min.insync.replicas=2` with 3 or
+    /// more brokers. They apply to config keys that are set nowhere else.
     #[serde(default)]
     pub usual: Config,
     /// Number of brokers that the KafkaCluster's spec asks for, or 0 if unknown.
@@ -186,7 +188,8 @@ impl Topic {
         self.origin.as_ref().and_then(|origin| origin.id).unwrap_or(self.id)
     }
 
-    /// Returns whether the topic once followed a mirror's source, and this cluster now serves any of its partitions.
+    /// Returns whether the topic was mirrored from a source cluster, and at least one of its partitions has
+    /// been cut over to this cluster.
     pub fn is_cut_over(&self) -> bool {
         self.origin.is_some() && self.partitions.iter().flatten().any(|state| state.mirror.is_none())
     }
@@ -235,8 +238,9 @@ impl ClusterImage {
             .is_some_and(|topic| indexes.into_iter().all(|index| topic.partition(index).is_some()))
     }
 
-    /// Returns whether some topic has partitions but is neither visible to clients nor soft-deleted. Its KafkaTopic is missing, or
-    /// this broker has not received all of its objects yet.
+    /// Returns whether some topic has partition state but is neither visible to clients nor soft-deleted.
+    /// Either its KafkaTopic is missing, or this broker has not yet received all the custom resources that
+    /// describe the topic.
     pub fn has_unnamed_topics(&self) -> bool {
         self.known.len() != self.names.len() + self.away.len()
     }
@@ -270,8 +274,8 @@ impl ClusterImage {
         if let Some(old) = self.topics.get(&topic.name).filter(|old| old.id != topic.id).map(|old| old.id) {
             self.names.remove(&old);
         }
-        // Usually only the state changed. Skip the insert so that the map stays shared with the previous
-        // image.
+        // The topic's name is usually unchanged. Skip the insert then, so that the `names` map stays shared
+        // with the previous image instead of being copied.
         if self.names.get(&topic.id) != Some(&topic.name) {
             self.names.insert(topic.id, topic.name.clone());
         }

@@ -22,7 +22,8 @@ pub struct Switch {
     /// The partition epoch that the decision is based on. A later state is left unchanged, because another
     /// operator may have made a newer decision (safety rule 15).
     pub partition_epoch: i32,
-    /// The mirror that the partition should follow, or `None` for a cutover.
+    /// Name of the mirror that should copy the partition from its source cluster, or `None` to stop mirroring
+    /// the partition (a cutover).
     pub mirror: Option<Arc<str>>,
 }
 
@@ -43,9 +44,11 @@ impl Mirrored {
 }
 
 impl Controller {
-    /// Applies the mirrors' persisted state and the names of all KafkaMirrors. A KafkaMirror without
-    /// persisted state counts as following its source, because brokers may act on its first write before the
-    /// operator gets the response.
+    /// Tells the controller the mirrors' persisted state (`records`) and the names of all KafkaMirrors
+    /// (`objects`).
+    ///
+    /// A KafkaMirror without persisted state counts as following its source. The operator may already have
+    /// written that state, and brokers may act on it before the operator gets the API server's response.
     pub fn apply_mirrors<'a>(&mut self, records: &MirrorRecords, objects: impl Iterator<Item = &'a str>) {
         let mut all: BTreeMap<String, bool> = objects.map(|name| (name.to_owned(), true)).collect();
         for (name, record) in records {
@@ -66,14 +69,13 @@ impl Controller {
         self.mirrored.source_serves = Some(all);
     }
 
-    /// Sets the partitions that the next [`Controller::plan`] switches between mirrored and local.
+    /// Sets the partitions for which the next [`Controller::plan`] starts or stops mirroring.
     pub fn permit_switches(&mut self, switches: Vec<Switch>) {
         self.mirrored.switches = switches;
     }
 
-    /// Switches the partitions that were passed to [`Controller::permit_switches`] between mirrored and
-    /// local. Skips partitions that an election has just changed, because the mirror will request their
-    /// switch again.
+    /// Starts or stops mirroring the partitions that were passed to [`Controller::permit_switches`]. Skips a
+    /// partition whose state an election has just changed; the mirror will request the switch again.
     pub(crate) fn switch_partitions(&mut self, chunks: &Chunks, writes: &mut Writes<'_>) {
         for Switch { key, partition_epoch, mirror } in std::mem::take(&mut self.mirrored.switches) {
             let Some((chunk, state)) = chunks.find(key) else { continue };
@@ -97,8 +99,8 @@ impl Controller {
             return followed(found).cloned();
         }
         let name = object.mirror()?;
-        // If the mirrors' persisted state has not been read yet, assume that the source still serves the
-        // topic. At worst the new partition rejects writes until that is corrected.
+        // If the mirrors' persisted state has not been read yet, assume that the topic has not been cut over.
+        // If that is wrong, the new partition only rejects writes until it is corrected.
         let source_serves =
             self.mirrored.source_serves.as_ref().is_none_or(|all| all.get(name) == Some(&true));
         source_serves.then(|| name.into()).filter(|_| !name.contains([' ', '=']))

@@ -31,18 +31,19 @@ const PART: &str = "groups and transactions";
 /// Minimum and maximum interval between comparisons of committed offsets with the source. Within these
 /// bounds, the interval is 10 times the duration of the last comparison.
 const OFFSETS_INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(3));
-/// Interval between checks of group members and transactional ids.
+/// Interval at which the task checks which groups have members at the source, and syncs the source's
+/// transactional ids.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval between checks of group members after cutover. These checks only report groups that still have
 /// members at the source.
 const LATE_SURVEY_INTERVAL: Duration = Duration::from_secs(15);
 /// Interval between attempts to sync with the source while a cutover or failback makes client requests wait.
 const ROUND_INTERVAL: Duration = Duration::from_millis(10);
-/// Age in milliseconds at which an open transaction keeps a failback attempt from starting, or cancels the
-/// attempt.
+/// Age in milliseconds at which an open transaction counts as long-running. Such a transaction keeps a
+/// failback attempt from starting, or cancels an attempt in progress.
 const LONG_TRANSACTION_MS: i64 = 1_000;
-/// How long a long-running transaction keeps a failback from starting after it was last seen. Its producer
-/// usually begins the next transaction right away.
+/// Time for which a failback stays blocked after a long-running transaction was last seen, because its
+/// producer usually begins the next transaction right away.
 const LONG_TRANSACTION_MEMORY: Duration = Duration::from_secs(3);
 /// Maximum number of groups that a message names.
 const NAMED_GROUPS: usize = 10;
@@ -83,8 +84,8 @@ struct Follower {
     /// The persistent error that keeps offsets from being mirrored.
     refusal: Option<String>,
     surveyed: Option<Instant>,
-    /// The partitions of the internal offsets and transaction state topics for which this broker has finished
-    /// the work of the current cutover or failback phase.
+    /// The partitions of `__consumer_offsets` and `__transaction_state` whose coordinators on this broker
+    /// have finished the current phase of the cutover or failback.
     ready: Option<Vec<ReadyPartition>>,
     /// The status message about long-running transactions that would make a failback fail, and when they were
     /// last seen.
@@ -254,9 +255,10 @@ impl Follower {
         followed.and(groups.complete)
     }
 
-    /// Prepares this broker's coordinators for the next phase of a cutover or failback. They count as ready
-    /// only for the internal topic partitions that were loaded before this call, and only until the leader
-    /// epochs of those partitions change.
+    /// Prepares this broker's coordinators for the next phase of a cutover or failback.
+    ///
+    /// Only the partitions of `__consumer_offsets` and `__transaction_state` that were loaded before this
+    /// call become ready. They stay ready until their leader epochs change.
     async fn get_ready(&mut self, plan: &MirrorPlan, stage: Stage) -> Result<(), Unfinished> {
         let link = self.link.clone();
         let coordinators = &link.relay.coordinators;
@@ -298,7 +300,7 @@ impl Follower {
 
     /// Succeeds if no open transaction delays the failback. Transactions that other brokers coordinate count
     /// too, because they may still commit offsets to this broker's groups. A broker that does not respond is
-    /// ignored, because it reports its own transactions.
+    /// ignored, because every broker also makes this check for the transactions that it coordinates.
     async fn check_transactions_ended(&self) -> Result<(), Unfinished> {
         let (link, image) = (&self.link, self.link.image());
         let mut ids = link.ids_delaying_failback(|_| true);
@@ -320,8 +322,9 @@ impl Follower {
     async fn serve(&mut self, plan: &MirrorPlan) -> Result<(), Unfinished> {
         let link = self.link.clone();
         let coordinators = &link.relay.coordinators;
-        // Turn the local copies of the source's groups into ordinary groups now. The first request normally
-        // does that, but a group whose members have all died never gets a request.
+        // Turn the local copies of the source's groups into ordinary groups now. A group is normally
+        // converted by its first client request after the cutover, but a group whose members have all died
+        // never gets a request.
         let loaded = coordinators.groups.loaded();
         if loaded != self.ready {
             coordinators.groups.act_on_each(&mut |here, now_ms, effects| {

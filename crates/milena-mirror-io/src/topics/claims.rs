@@ -47,8 +47,8 @@ struct Claimer {
     blocked: HashMap<PartitionKey, BlockedReplica>,
 }
 
-/// Does this broker's part whenever the mirror takes over (claims) existing local topics, until the task is
-/// dropped.
+/// Runs until the task is dropped. Whenever the mirror takes over (claims) existing local topics, blocks
+/// writes to this broker's replicas of them, and compares the logs that this broker leads with the source's.
 pub async fn run(mirror: Arc<Mirror>) {
     let mut plans = mirror.plan_changes();
     let mut claimer = Claimer { mirror, round: 0, blocked: HashMap::new() };
@@ -115,9 +115,9 @@ impl Claimer {
                 };
                 let shown_epoch = topic.partition(key.partition).map(|shown| shown.partition_epoch);
                 match outcome {
-                    // Skip followers. Also skip a replica whose partition epoch differs from the cluster
-                    // metadata, because the decision to take over the topic (`is_allowed`) was based on that
-                    // metadata.
+                    // Report nothing for a follower. Also report nothing if the replica's partition epoch
+                    // differs from the epoch in the metadata image, because the decision to take over the
+                    // topic (`is_allowed`) was based on that image.
                     _ if !replica.is_leader() || shown_epoch != Some(state.partition_epoch) => {}
                     Some(outcome) => {
                         outcomes.push((
@@ -125,7 +125,8 @@ impl Claimer {
                             outcome,
                         ));
                     }
-                    // The log cannot be compared yet, because an open transaction may still append to it.
+                    // The log cannot be compared with the source's yet, because its end is not final: an open
+                    // transaction may still append to it.
                     None if !replica.is_mirrored() && replica.held_end().is_none() => {}
                     None => pending.push(Pending {
                         topic: topic.clone(),
@@ -159,7 +160,8 @@ impl Claimer {
     }
 }
 
-/// A log that this broker leads and that no client can append to.
+/// A log that is ready to be compared with the source's: this broker leads it, and no client can append to
+/// it.
 struct Pending {
     topic: Arc<Topic>,
     replica: Arc<Partition>,

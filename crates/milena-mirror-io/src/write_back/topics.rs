@@ -34,7 +34,8 @@ impl TopicSync {
         TopicSync { mirror, peers, settings: Rotation::default() }
     }
 
-    /// Compares the topics and applies the changes to the source.
+    /// Compares the local topics with the source's, and writes new topics, new partitions and config changes
+    /// to the source.
     pub async fn sync(&mut self, plan: &MirrorPlan) -> Result<MirrorFindings> {
         let source = self.mirror.source().await?;
         let listing = requests::list_topics(&source).await?;
@@ -50,8 +51,8 @@ impl TopicSync {
         let differing: Vec<&Topic> =
             image.topics.values().map(|it| &**it).filter(|it| is_kept(it) && !is_in_step(it)).collect();
         let (mut report, mut jobs) = (MirrorFindings::default(), Vec::new());
-        // Detach the topics that the mirror's patterns no longer select. They are not written back, but a
-        // failback would wait for every topic that names the mirror.
+        // Detach from the mirror the topics that its patterns no longer select. Their records are not written
+        // back to the source, so a failback would wait for them for as long as they belong to the mirror.
         let is_left_out =
             |topic: &Topic| topic.mirror.as_deref() == Some(&plan.name) && !selects_topic(plan, &topic.name);
         for topic in image.topics.values().filter(|it| is_left_out(it)) {
@@ -148,8 +149,8 @@ impl TopicSync {
                 return Ok(Some(why.to_owned()));
             }
         }
-        // Write the configs before any records, which the source's defaults might reject or delete. The next
-        // comparison reports a failure.
+        // Write the topic's configs before any records, because the source's default configs might reject or
+        // delete the records. Ignore a failure: a later sync compares the configs again and reports it.
         let _ = write_configs(source, &[topic]).await;
         let given = self.mirror.node.control.give_to_mirror(topic.id, listing.mirrored(plan, there)).await;
         Ok(given.err().map(|refusal| refusal.message))

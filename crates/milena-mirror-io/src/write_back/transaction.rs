@@ -1,5 +1,6 @@
-//! Writes aborted transactions to the source, to keep its offsets equal to the local ones. An aborted
-//! transaction is the only way for a client to fill an offset with something that consumers skip.
+//! Writes aborted transactions to the source cluster, so that records written back there get the same offsets
+//! as in this cluster. A client can use up an offset without consumers seeing a record only by aborting a
+//! transaction.
 
 use std::time::Duration;
 
@@ -20,13 +21,13 @@ use crate::topics::{
     requests::{check, only, text, topic_name},
 };
 
-/// The version for transaction requests and FindCoordinator. Up to this version, a producer epoch spans many
-/// transactions, and FindCoordinator takes a single key.
+/// The API version used for transaction requests and FindCoordinator. In later versions, the producer epoch
+/// can change with each transaction, and FindCoordinator takes a list of keys.
 pub const CLASSIC_VERSION: i16 = 3;
 const TRANSACTION_KEY: i8 = 1;
 const TRANSACTION_TIMEOUT_MS: i32 = 60_000;
-/// Maximum number of attempts, and the pause between them, while the coordinator is still ending the previous
-/// transaction.
+/// Maximum number of attempts of a request while the coordinator is still ending the previous transaction.
+/// `BUSY_PAUSE` is the delay between attempts.
 const BUSY_ATTEMPTS: usize = 200;
 const BUSY_PAUSE: Duration = Duration::from_millis(2);
 
@@ -56,8 +57,9 @@ pub async fn find_coordinator(source: &Cluster, id: &str) -> Result<i32> {
 }
 
 impl Aborter {
-    /// Initializes the producer, which fences the partition's former leaders. A transaction that one of them
-    /// left open is aborted, which advances the source's end offset.
+    /// Initializes the producer at the source. The transactional id is derived from the partition, so this
+    /// fences the brokers that led the local partition before. If one of them left a transaction open, the
+    /// source aborts it, and the abort marker advances the source's end offset.
     pub async fn begin(source: &Cluster, mirror: &str, place: PartitionLeader<'_>) -> Result<Aborter> {
         let name = format!("milena-mirror.{mirror}.{}.{}", place.topic, place.index);
         let what = format!("transactional id {name}");

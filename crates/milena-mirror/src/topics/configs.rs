@@ -97,7 +97,8 @@ impl SourceConfigs {
         for (name, SourceConfig { value, is_own }) in self.renamed() {
             let known = topic_setting(name).filter(|_| !is_cluster_specific(name));
             let Some(row) = known.filter(|row| row.check(value).is_ok()) else {
-                // Defaults of unsupported configs are not reported: there are many, and no user set them.
+                // This cluster cannot apply the config. Do not report an unsupported config key that only has
+                // its default value at the source: there are many such keys, and no user set them.
                 if (*is_own || known.is_some()) && !name.ends_with(".throttled.replicas") {
                     lacking.push(format!("{name}={value}"));
                 }
@@ -118,8 +119,8 @@ impl SourceConfigs {
         (changes, lacking)
     }
 
-    /// Returns the changes that give the source the local topic's overrides. `min.insync.replicas` is
-    /// skipped, because the source has its own replication factor.
+    /// Returns the config changes that make the source's topic match the local topic's overrides (`ours`).
+    /// `min.insync.replicas` is skipped, because the source has its own replication factor.
     #[must_use]
     pub fn changes_there(&self, ours: &Config) -> ConfigChanges {
         let change = |(name, there): (&String, &SourceConfig)| {
@@ -127,8 +128,9 @@ impl SourceConfigs {
             let wanted = ours.get(name).map(|value| value.as_str());
             let differs = match wanted {
                 Some(value) => !row.kind.same(value, &there.value),
-                // A value that this cluster rejects was never mirrored, so its absence here does not mean
-                // that a user deleted it.
+                // The local topic has no override, so delete the source's override. The exception is a value
+                // that this cluster rejects: it is absent here because it was never mirrored, not because a
+                // user deleted it.
                 None => there.is_own && row.check(&there.value).is_ok(),
             };
             differs.then(|| (name.clone(), wanted.map(str::to_owned)))
@@ -136,7 +138,7 @@ impl SourceConfigs {
         self.0.iter().filter_map(change).collect()
     }
 
-    /// Returns whether the source's configs reflect the requested changes.
+    /// Returns whether the source's topic-level overrides already match all of `changes`.
     #[must_use]
     pub fn shows(&self, changes: &ConfigChanges) -> bool {
         changes.iter().all(|(name, wanted)| {

@@ -1,4 +1,5 @@
-//! Converts local batches into batches that a client may produce.
+//! Converts batches from the local log into batches that the mirror can write back to the source cluster with
+//! an ordinary Produce request.
 
 use bytes::Bytes;
 use milena_records::{
@@ -29,7 +30,7 @@ impl Producer {
 /// A batch to write back to the source.
 #[derive(Clone, Debug)]
 pub struct Outgoing {
-    /// The header, with the base offset that the batch must get.
+    /// The batch header. Its base offset is the offset that the batch must get at the source.
     pub(super) header: BatchHeader,
     records: Bytes,
 }
@@ -63,13 +64,13 @@ impl Outgoing {
         self.of(producer)
     }
 
-    /// Returns the offset that the first record must get.
+    /// Returns the offset that the first record must get at the source.
     #[must_use]
     pub fn offset(&self) -> i64 {
         self.header.base_offset
     }
 
-    /// Returns the batch's producer, with the sequence number that follows the batch.
+    /// Returns the batch's producer id and epoch, with the sequence number for that producer's next batch.
     #[must_use]
     pub fn next_producer(&self) -> Producer {
         let sequence = increment_sequence(self.header.last_sequence(), 1);

@@ -1,5 +1,5 @@
-//! Inspects transaction markers in the source's log that the mirror did not write, and the placeholder
-//! batches that reserve their offsets in the local log.
+//! Inspects the transaction markers that reach the source's log without being written back by the mirror.
+//! Also inspects placeholder batches, which reserve the offsets of such markers in the local log.
 
 use milena_coordinators::transactions::Placeholder;
 use milena_records::{Batch, Batches};
@@ -30,8 +30,9 @@ pub fn placeholder_in(batch: &Batch<'_>) -> Option<Placeholder> {
     Placeholder::decode(record.headers.find(|header| header.key == Placeholder::HEADER)?.value?)
 }
 
-/// Returns the first offset at which a source marker contradicts the local log. That is the case if the local
-/// log has a record there that was not aborted, or a marker of the same producer with the opposite outcome.
+/// Returns the offset of the first transaction marker in the source's batches (`theirs`) that contradicts the
+/// local log (`ours`). A marker contradicts it if, at the same offset, the local log has a record that was
+/// not aborted, or a marker of the same producer with the opposite outcome.
 #[must_use]
 pub fn first_conflicting_marker(ours: LogSlice<'_>, theirs: &[u8]) -> Option<i64> {
     let conflicts = |marker: &Batch<'_>| {

@@ -23,7 +23,7 @@ const ADD_PARTITIONS_VERSION: i16 = 5;
 /// Time limit for the transaction coordinator's response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time limit for retries during a coordinator failover, which takes a few hundred milliseconds. The broker
-/// retries because a producer would back off exponentially.
+/// retries instead of returning the error, because the producer would back off exponentially.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay before AddPartitionsToTxn is retried. A metadata change ends the delay early.
 const ADD_PARTITIONS_RETRY_DELAY: Duration = Duration::from_millis(25);

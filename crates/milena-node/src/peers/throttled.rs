@@ -48,10 +48,12 @@ impl Growth {
         usize::try_from(self.unsent).unwrap_or(0)
     }
 
-    /// Charges sent bytes to the allowance for newly produced bytes, and returns the remainder, which counts
-    /// against the throttle rate. If the throttle had no capacity, the allowance pays for all the bytes and
-    /// may go negative. Without that, each small produced record would let a whole large batch pass the
-    /// throttle.
+    /// Records that `bytes` were sent to the follower, and returns how many of them count against the
+    /// throttle rate. The others are deducted from the allowance for newly produced bytes.
+    ///
+    /// If the throttle rate was used up (`rate_has_room` is false), all bytes are deducted from the
+    /// allowance, which may become negative. Otherwise each small produced record would let a whole large
+    /// batch bypass the throttle.
     pub(super) fn send(&mut self, bytes: usize, rate_has_room: bool) -> usize {
         let own = if rate_has_room { bytes.min(self.unsent()) } else { bytes };
         self.unsent = self.unsent.saturating_sub(i64::try_from(own).unwrap_or(i64::MAX));

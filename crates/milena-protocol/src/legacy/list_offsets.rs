@@ -23,8 +23,8 @@ fn is_same_partition(one: &ListOffsetsPartitionResponse, next: &ListOffsetsParti
 
 impl ApiRequest for ListOffsetsRequest {
     const FIRST_VERSION: i16 = 0;
-    /// Supports one version more than `kafka-protocol`, because version 11 only adds a special timestamp
-    /// (KIP-1023).
+    /// Adds version 11, which the `kafka-protocol` crate lacks. It has the same format as version 10, and
+    /// only adds a special timestamp value (KIP-1023).
     const LATER_VERSIONS: i16 = 1;
 
     fn decode_legacy(_version: i16, body: &mut Reader) -> Result<Self, WireError> {

@@ -113,7 +113,7 @@ pub(crate) struct Decompressor<'a> {
     decoder: Decoder,
     /// The input that remains to be decompressed.
     input: &'a [u8],
-    /// The current piece of output, if the input is uncompressed.
+    /// If the input is not compressed, the slice of it that is currently returned as output.
     plain: &'a [u8],
     /// Length of the current piece of output, if the input is compressed.
     len: usize,

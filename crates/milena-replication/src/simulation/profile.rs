@@ -65,11 +65,12 @@ pub struct Profile {
     pub retention: bool,
     /// How etcd is restored.
     pub restores: Restores,
-    /// Whether messages that are not delayed arrive in the same step.
+    /// Whether a message arrives in the simulation step in which it was sent, unless it is picked to be
+    /// delayed.
     pub prompt: bool,
     /// Maximum number of records in a fetch response.
     pub records: i64,
-    /// Produce rate. A step writes a record with a probability of 3 times this value, in percent.
+    /// Produce rate. Each simulation step produces a record with a probability of `3 * writes` percent.
     pub writes: u32,
 }
 

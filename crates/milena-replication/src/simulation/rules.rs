@@ -6,50 +6,53 @@ use super::scenarios;
 use super::world::World;
 use crate::rules::Rule;
 
-/// The safety rule that a simulation run disables. The state machines enforce the `Machine` rules. The broker
-/// or the operator enforces all others, so the simulated broker or operator has to break them.
+/// The safety rule that a simulation run disables. Each variant's comment states the rule.
+///
+/// A `Machine` rule is switched off inside the real replication state machines. All other rules are up to the
+/// broker or the operator, so the simulated broker or operator breaks them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Broken {
     /// A rule that the state machines enforce.
     Machine(Rule),
     /// Every state change is a compare-and-swap (safety rule 1).
     Swap,
-    /// A new disk gets a log generation that has never been used (safety rule 3).
+    /// A broker with a new disk gets a log generation that it has never had before (safety rule 3).
     FreshGeneration,
     /// The clean shutdown marker is removed before the first append (safety rule 3).
     MarkerConsumed,
     /// A broker that may have lost records reads the partition state from the API server, not from a cache,
     /// when it starts (safety rules 3 and 13).
     FreshRead,
-    /// Follower positions from an earlier epoch do not count (safety rule 4).
+    /// A leader ignores the offsets that followers fetched from in an earlier leader epoch (safety rule 4).
     ThisEpoch,
     /// Followers truncate by leader epoch, not to the high watermark (safety rule 6).
     TruncateEpoch,
-    /// A leader reads the records of a response in the same epoch in which it accepted the fetch (safety
-    /// rules 2 and 6).
+    /// A leader sends records to a follower only if it still leads in the epoch in which it accepted the
+    /// fetch (safety rules 2 and 6).
     ReadsInEpoch,
     /// A truncation is synced before the next fetch (safety rule 6).
     TruncationSynced,
     /// Only ISR and ELR members are elected (safety rule 7).
     CleanOnly,
-    /// An operator removes brokers from an ISR only if the new leader confirms that it is running with its
-    /// log intact (safety rule 7).
+    /// The operator removes dead brokers from an ISR only if the partition's leader has confirmed that it is
+    /// running with its log intact (safety rule 7).
     LeaderShrinks,
     /// The ELR is cleared once the ISR is large enough (safety rule 7).
     ElrCleared,
     /// ELR entries include the log generation (safety rule 7).
     ElrGeneration,
-    /// If the log generation of every ISR and ELR member has changed, the longest log is elected (safety rule
-    /// 8).
+    /// If every ISR and ELR member may have lost records, and so has a new log generation, the member with
+    /// the longest log is elected. This is a recovery election (safety rule 8).
     Recovery,
-    /// A recovery election waits for every broker that it queries (safety rule 8).
+    /// A recovery election waits until every broker that it asks has reported its log end offset (safety rule
+    /// 8).
     RecoveryWaits,
     /// A recovery election keeps the other ISR and ELR members as candidates for later elections (safety rule
     /// 8).
     RecoveryKeeps,
     /// A broker saves its last known partition states, so that they survive a restart (safety rule 13).
     Remember,
-    /// Etcd is restored while all brokers are stopped (safety rule 13).
+    /// All brokers are stopped while etcd is restored from a backup (safety rule 13).
     RestoreStopped,
     /// After an etcd restore, no broker acts until the latest partition state is recovered (safety rule 13).
     RestoreHolds,
@@ -66,7 +69,7 @@ pub enum Broken {
     LeavesInSync,
     /// Removing a replica raises the leader epoch (safety rule 14).
     LeavesInNewEpoch,
-    /// The leader completes a reassignment, not the operator (safety rules 7 and 14).
+    /// Only the partition's leader completes a reassignment; the operator does not (safety rules 7 and 14).
     LeaderEndsMoves,
 }
 
@@ -158,7 +161,8 @@ const POWER: Profile =
 const MOVES: Profile =
     Profile { replicas: 2, in_sync: 2, min_in_sync: 1, odds: Odds { moves: 500, ..PROMPT.odds }, ..PROMPT };
 
-/// Repeated etcd restores during ISR and leader changes, with `min.insync.replicas=1`.
+/// A profile that restores etcd from a backup repeatedly while the ISR and the leader change, with
+/// `min.insync.replicas=1`.
 const RESTORES: Profile = Profile {
     min_in_sync: 1,
     misjudged: 15,

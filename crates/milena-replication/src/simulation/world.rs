@@ -41,13 +41,13 @@ pub struct World {
     pub lives: u32,
     pub profile: Profile,
     pub troubles: u32,
-    /// Number of times that a broker changed an outdated partition state after an etcd restore, before any
-    /// operator could detect the restore.
+    /// Number of times that an etcd restore brought back an outdated partition state, and a broker changed
+    /// that state before any operator could detect the restore.
     pub undetected_restores: u32,
     /// Number of partition states recovered after an etcd restore.
     pub put_back: u32,
-    /// A broker that is electable although it lacks a committed record. The simulation forces its election to
-    /// make the data loss visible.
+    /// A broker that may be elected leader although it lacks a committed record, if the checker has found
+    /// one. The simulation then forces its election, to make the data loss visible.
     pub exposed: Option<usize>,
     trace: bool,
     /// The last disk id that was assigned.
@@ -158,7 +158,8 @@ impl World {
         }
     }
 
-    /// Runs an action and delivers all due messages at once, so that long sequences take fewer steps.
+    /// Runs one action of a broker or an operator, then delivers all due messages at once. Long message
+    /// exchanges then take fewer simulation steps.
     fn step_promptly(&mut self, broker: usize, at: usize) {
         self.now += 20;
         match at {
@@ -215,9 +216,9 @@ impl World {
                 let (newest, before) = (self.store.newest(), self.checker.before(&self.store, &self.nodes));
                 let version = self.store.put(decided_on, write.spec);
                 self.check_transitions(newest);
-                // Records that are lost through the removal of an ISR member are normally exempt from the
-                // durability check. They are not exempt if the run deliberately disables one of the safety
-                // rules listed below, because it must then detect that loss.
+                // The durability check normally tolerates records that are lost because an ISR member was
+                // removed (see `forgive_removal`). It must not if the run disables one of the following
+                // rules, because that loss is what the run has to detect.
                 let broken = [Broken::LeaderShrinks, Broken::RecoveryKeeps, Broken::LeaderEndsMoves];
                 let by_rule = self.broken.is_none_or(|rule| !broken.contains(&rule));
                 self.forgive_removal(version.is_some() && by_rule, &before);
@@ -263,8 +264,9 @@ impl World {
         done
     }
 
-    /// Exempts from the durability guarantee the records that only a removed ISR member held, if its removal
-    /// was already in flight when the other members crashed.
+    /// Tolerates one kind of data loss in the durability check: the removal of an ISR member was already in
+    /// flight when all other members crashed, and only the removed member still had the records. `done` is
+    /// whether the removal was stored.
     fn forgive_removal(&mut self, done: bool, before: &HeldSnapshot) {
         if done && self.all_crashed() {
             self.checker.excuse(before, &self.store, &self.nodes);
@@ -304,8 +306,8 @@ impl World {
         }
     }
 
-    /// Returns a leader's estimate of a broker's health. It is based on the leader's own observation, or on
-    /// whether the operator marked the broker's Lease as dead.
+    /// Returns a leader's estimate of another broker's health. The broker counts as dead if the operator has
+    /// marked its Lease as dead, or if it seems dead to the leader, which is sometimes wrong.
     pub fn belief(&mut self, broker: usize) -> PeerHealth {
         let wrong = self.rng.percent(self.profile.misjudged);
         let dead = self.store.lease(broker).believed_dead || self.nodes[broker].process.is_none() != wrong;

@@ -48,8 +48,9 @@ impl Schema {
         let mut found = self.declared_ids(scope).next();
         for _ in 0..input.zigzag()?.cast_unsigned() {
             let index = usize::try_from(input.zigzag()?).map_err(|_| unknown())?;
-            // If the index is beyond the declared messages, count map entry types too. Serializers with
-            // generated code include them in message indexes, although the schema text may not declare them.
+            // If the index is beyond the messages that the schema text declares, look it up among all
+            // messages, including the implicit entry types of map fields. Serializers that use generated code
+            // count those types in their message indexes.
             found = self.declared_ids(scope).nth(index).or(scope.messages.get(index).copied());
             scope = &found.and_then(|id| self.messages.get(id)).ok_or_else(unknown)?.scope;
         }
@@ -92,8 +93,8 @@ impl Decoder<'_> {
                     0
                 }
                 Some((_, Kind::Scalar(Scalar::String | Scalar::Bytes) | Kind::Unknown)) => 1,
-                // Assume the worst case for memory: in a packed list of numbers or an unknown group, every
-                // input byte can become a decoded value.
+                // Estimate the worst-case memory per input byte: in a packed list of numbers or an unknown
+                // Protobuf group, every byte can become a separate decoded value.
                 _ => BYTES_PER_VALUE / 2,
             };
             if let Some((field, descriptor)) = field.zip(codec.descriptor.get_field(number.cast_unsigned()))

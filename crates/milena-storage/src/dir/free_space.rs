@@ -27,7 +27,8 @@ pub struct Space {
     pub free: u64,
 }
 
-/// The free space of a data directory, relative to the space that `log.dir.reserved.bytes` reserves.
+/// Tracks how much of a data directory's free space is left after subtracting the reserved space
+/// (`log.dir.reserved.bytes`).
 #[derive(Debug)]
 pub(super) struct FreeSpace {
     /// Estimated free bytes above the reserve.
@@ -40,7 +41,8 @@ pub(super) struct FreeSpace {
     for_kubelet: AtomicU64,
     eviction: Mutex<Eviction>,
     full: AtomicBool,
-    /// Size in bytes of the last batch that was rejected for lack of space. Reset to 0 once it would fit.
+    /// Size in bytes of the last batch that was rejected for lack of space. It is reset to 0 once there is
+    /// enough free space for that batch.
     refused: AtomicI64,
 }
 
@@ -65,8 +67,8 @@ impl FreeSpace {
         *self.eviction.lock() = Eviction::below(percent);
     }
 
-    /// Records a measurement. `setting` is `log.dir.reserved.bytes`. Returns whether the directory became
-    /// full or stopped being full.
+    /// Records a new measurement of the file system's free space. `setting` is the value of
+    /// `log.dir.reserved.bytes`. Returns whether the directory became full or stopped being full.
     pub(super) fn update(&self, space: Space, setting: i64) -> bool {
         let reserved = u64::try_from(setting)
             .unwrap_or_else(|_| (space.total / DEFAULT_RESERVE_DIVISOR).min(DEFAULT_MAX_RESERVE_BYTES));
@@ -101,9 +103,10 @@ impl FreeSpace {
         fits
     }
 
-    /// Returns whether a follower replica may write `bytes`. Replication may fill a dedicated volume
-    /// completely. On a volume that shares the node's file system, it must leave free the kubelet's eviction
-    /// threshold plus half of `log.dir.reserved.bytes`.
+    /// Returns whether a follower replica may write `bytes`.
+    ///
+    /// On a dedicated volume, followers may use all free space. If the volume shares the node's file system,
+    /// they must leave enough free to avoid eviction by the kubelet, plus half of `log.dir.reserved.bytes`.
     pub(super) fn fits_for_follower(&self, bytes: usize) -> bool {
         let half = self.reserved.load(Ordering::Relaxed) / 2;
         let left = || u64::try_from(self.left.load(Ordering::Relaxed).saturating_add_unsigned(half));

@@ -14,9 +14,9 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Directory of the KRaft metadata log.
 const METADATA_DIR: &str = "__cluster_metadata-0";
 
-/// Returns whether Apache Kafka has written to a data directory. The KRaft metadata log proves that, but only
-/// one of a broker's directories has it. In the others, the proof is that partitions exist although Milena
-/// has never opened the directory (`was_here` is false).
+/// Returns whether Apache Kafka has written to a data directory. That is the case if the directory has the
+/// KRaft metadata log. Only one of a broker's directories has that log, so a directory also counts if it has
+/// partitions although Milena has never opened it (`was_here` is false).
 pub(super) fn has_written(dir: &Path, was_here: bool) -> Result<bool, StorageError> {
     Ok(dir.join(METADATA_DIR).is_dir() || (!was_here && partitions::has_partition_dirs(dir)?))
 }
@@ -47,9 +47,9 @@ impl LogDir {
         self.boot.lock().by_kafka()
     }
 
-    /// Renames stray directories back to their partition names if `is_wanted` accepts the partition and topic
-    /// ID. Returns the restored partitions. Kafka, for example, turns every topic missing from its own
-    /// metadata into strays.
+    /// Renames `*-stray` directories back to their partition names if `is_wanted` accepts the partition and
+    /// topic ID. Returns the restored partitions. Apache Kafka, for example, adds this suffix to the
+    /// partitions of every topic that is missing from its own metadata.
     ///
     /// # Errors
     /// A directory cannot be read or renamed.

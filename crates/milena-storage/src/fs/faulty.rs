@@ -126,8 +126,8 @@ pub(super) fn set_len(file: &File, len: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Always returns `false`, so that the outcome for a seed does not depend on other tests or on the machine's
-/// speed.
+/// Always returns `false`. The real function depends on how long recent allocations took, so a seeded test's
+/// outcome would vary with other tests and with the machine's speed.
 pub(super) fn is_allocation_slow() -> bool {
     false
 }

@@ -29,13 +29,15 @@ pub struct FlushTask {
 }
 
 impl FlushTask {
-    /// Returns a task that syncs a log, or `None` if everything is synced or the log is not writable.
+    /// Returns a task that syncs a log's segments to disk, or `None` if they are already synced or the log is
+    /// not writable.
     pub(crate) fn of(shared: &Arc<Shared>) -> Option<FlushTask> {
         let task = FlushTask::for_unsynced_segments(shared, shared.truncations(), shared.log_end_offset())?;
         task.is_needed().then_some(task)
     }
 
-    /// Like [`FlushTask::of`], but omits the active segment, because syncing it would stall appends.
+    /// Returns a task that syncs only the sealed segments, or `None` if there is nothing to do. The active
+    /// segment is left out, because syncing it would stall appends.
     pub(crate) fn for_sealed_segments(shared: &Arc<Shared>) -> Option<FlushTask> {
         let mut task =
             FlushTask::for_unsynced_segments(shared, shared.truncations(), shared.log_end_offset())?;
@@ -43,8 +45,10 @@ impl FlushTask {
         task.is_needed().then_some(task)
     }
 
-    /// Returns a task that syncs all segments that may have unsynced data. The caller passes the truncation
-    /// counter and the log end offset (`up_to`), because both must be read before the segment list.
+    /// Returns a task that syncs all segments that may have unsynced data.
+    ///
+    /// `truncations` is the number of times that the log has been truncated, and `up_to` is its end offset.
+    /// They are arguments because both must be read before this function reads the segment list.
     fn for_unsynced_segments(shared: &Arc<Shared>, truncations: u64, up_to: i64) -> Option<FlushTask> {
         let point = *shared.recovery_point.lock();
         let segments = shared.segments();
@@ -78,7 +82,8 @@ impl FlushTask {
         self.finish(synced)
     }
 
-    /// Writes state that is only in memory to its files, in preparation for syncing the whole file system.
+    /// Writes the transaction index entries and leader epochs that are only in memory to their files. The
+    /// caller then syncs the whole file system.
     pub(crate) fn prepare(&self) -> Result<(), StorageError> {
         self.segments().try_for_each(|segment| segment.write_aborted())?;
         let epochs = self.shared.epochs.write().take_unsynced();
@@ -171,7 +176,7 @@ impl Log {
 
     /// Requests a flush of the sealed segments if any may be unsynced. This advances the recovery point, so
     /// that recovery after a power loss reads few segments. The active segment is excluded, because appends
-    /// would wait for its journal commit.
+    /// to it would stall until the file system has committed its journal.
     pub fn flush_sealed(&self) {
         if let Some(disk) = self.shared.disk.get().filter(|_| self.recovery_point() < self.active.base_offset)
         {
@@ -230,8 +235,8 @@ impl Log {
     }
 
     /// Marks the log as deleted, so that new reads and writes fail. Call this before deleting its directory.
-    /// The returned [`Garbage`] tracks the files that are still being read, and must be removed together with
-    /// the directory.
+    /// The returned [`Garbage`] tracks the segment files that are still being read. The caller must remove
+    /// the `Garbage` together with the directory.
     pub fn delete(&mut self) -> Garbage {
         self.shared.mark_deleted();
         let mut garbage = Garbage::default();

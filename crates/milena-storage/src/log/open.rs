@@ -31,7 +31,7 @@ use crate::{
     segment::{Segment, SegmentFile, file_name, parse_file_name},
 };
 
-/// How the previous run ended, which determines how much of a log is verified when it is opened.
+/// How the previous broker process ended. This determines how much of a log is verified when it is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
     /// The log was closed cleanly. Nothing is verified.
@@ -73,8 +73,8 @@ pub struct RecoveryReport {
     /// Whether truncation removed records that had been synced, which indicates corruption rather than a torn
     /// write.
     pub below_recovery_point: bool,
-    /// The `.cut` files that hold the truncated data. A write that a crash evidently interrupted is not
-    /// saved.
+    /// The `.cut` files in which recovery saved the data that it truncated. Data that is evidently a write
+    /// torn by a crash is discarded instead of saved.
     pub set_aside: Vec<PathBuf>,
 }
 
@@ -188,16 +188,16 @@ impl Log {
                 _ => start.recovery_point.clamp(0, report.log_end_offset),
             },
         };
-        // A checkpointed leader epoch that starts at the log end offset has no records that confirm it. Keep
-        // such an epoch only after a clean shutdown.
+        // If a leader epoch in the checkpoint starts at the log end offset, no record in the log has that
+        // epoch. Trust such an epoch only after a clean shutdown, and otherwise drop it.
         let keeps_last = i64::from(start.mode == OpenMode::Clean);
         epochs.truncate_from_end(offsets.log_end.saturating_add(keeps_last));
         epochs.truncate_from_start(start.log_start_offset);
         let range = Range { log_start: offsets.log_start, log_end: offsets.log_end };
         if start.mode == OpenMode::Recover {
-            // Drop the producer snapshots after the recovery point. A power loss may have kept such a
-            // snapshot but lost earlier transaction index entries, and only a replay from before those
-            // entries restores them.
+            // Drop the producer snapshots after the recovery point. Such a snapshot may have survived a power
+            // loss that lost earlier transaction index entries. Replaying the log restores those entries, but
+            // only if the replay starts from an older snapshot.
             snapshots.remove_where(&dir, |offset| offset > offsets.recovery_point)?;
         }
         if (start.mode == OpenMode::Recover || report.lost_bytes())
@@ -335,8 +335,8 @@ fn recover(
 /// data. Files reach the disk in any order, so a power loss can drop the tail of a segment and leave the next
 /// one intact.
 fn missing_tail_reason(end: i64, next: i64, start: LogStart) -> Option<String> {
-    // A gap of more than `i32::MAX` offsets is not data loss, because `Log::roll_if_needed` leaves such gaps
-    // itself. In all other cases, it starts a segment where the previous one ends.
+    // `Log::roll_if_needed` starts a segment where the previous one ends, unless the next batch is more than
+    // `i32::MAX` offsets ahead. Only smaller gaps therefore indicate data loss.
     let missing = next.saturating_sub(end);
     let lost = start.mode == OpenMode::Recover
         && !start.may_have_gaps
@@ -358,8 +358,8 @@ fn known_epochs(
     if first <= log_start {
         return Ok(stored);
     }
-    // The checkpoint has no leader epochs for the first records of the log. Either it is empty, or a crash
-    // undid a deletion of records after their epochs had been dropped from it.
+    // The checkpoint has no leader epochs for the first records of the log. Either the checkpoint is empty,
+    // or these records were deleted along with their epochs, and a crash brought back only the records.
     let back = segments.iter().take_while(|segment| segment.base_offset < first).cloned().collect::<Vec<_>>();
     // Do not rebuild the epochs if a legacy message (magic 0 or 1) precedes the first checkpointed epoch.
     // Such a message has no leader epoch, and Kafka drops all epochs before it.
@@ -427,7 +427,8 @@ impl Listing {
         Ok(listing)
     }
 
-    /// Records on a segment which index files exist, so that it does not look for them or rewrite them.
+    /// Tells `segment` which of its index files exist, so that it neither looks for missing files nor
+    /// rewrites complete ones.
     pub(super) fn note_index_files(&self, segment: &Segment, mode: OpenMode) {
         match self.indexes.get(&segment.base_offset) {
             None => segment.note_no_index_files(),

@@ -46,9 +46,10 @@ impl Log {
         now_ms: i64,
     ) -> Result<(), StorageError> {
         if self.needs_roll(next, len, now_ms)? {
-            // Start the new segment at the log end offset, even if `next` has a higher base offset, so that
-            // recovery can treat a gap between segments as lost data. Leave a gap only if `next` is too far
-            // ahead for the index's 32-bit relative offsets.
+            // Start the new segment at the log end offset, even if the batch `next` has a higher base offset.
+            // Segments then have no gaps between them, so recovery can treat a gap as lost data. The
+            // exception is a batch that is too far ahead for the index's 32-bit relative offsets: its segment
+            // starts at its base offset.
             let end = self.log_end_offset();
             let near = next.last_offset().saturating_sub(end) <= i64::from(i32::MAX);
             self.roll_at(if near { end } else { next.base_offset }, now_ms)?;

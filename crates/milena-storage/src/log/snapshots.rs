@@ -22,7 +22,8 @@ impl Snapshots {
         Snapshots { offsets, bytes_since: 0 }
     }
 
-    /// Counts bytes that were appended, or replayed while opening the log.
+    /// Counts `bytes` toward the next periodic producer snapshot. They were either appended, or replayed
+    /// while opening the log.
     pub(super) fn written(&mut self, bytes: u64) {
         self.bytes_since = self.bytes_since.saturating_add(bytes);
     }

@@ -59,7 +59,8 @@ fn clean_shutdown_does_not_rewrite_an_idle_log() {
         index_files(dir.path()).iter().for_each(|file| fs::remove_file(file).unwrap());
         log.close_clean().unwrap();
         assert_eq!(names(dir.path()).len(), before.len() - 2, "{records} records");
-        // If the index files are missing when the log is opened, the next shutdown re-creates them.
+        // This time the index files are already missing when the log is opened, so the shutdown re-creates
+        // them.
         let (mut log, _) = open(dir.path(), &config, start(OpenMode::Clean, point, 0));
         log.close_clean().unwrap();
         assert_eq!(names(dir.path()), before, "{records} records");

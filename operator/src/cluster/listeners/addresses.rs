@@ -28,8 +28,8 @@ pub struct ExternalAddresses {
     pub brokers: BTreeMap<i32, PartialAddress>,
 }
 
-/// Returns the addresses of a load balancer listener. The `bootstrap` Service also has the brokers' ports,
-/// unless `of_broker` returns a separate Service.
+/// Returns the addresses of a load balancer listener. A broker's address comes from its own Service if
+/// `of_broker` returns one, and otherwise from the broker's port on the `bootstrap` Service.
 pub fn of_load_balancer(
     cluster: &ResolvedCluster,
     bootstrap: Option<&Service>,

@@ -111,7 +111,8 @@ fn copies_are_merged_by_newest_state() {
         memory.remember(&seen(&[(epoch, epoch), (1, 1)]));
     }
     drop((dirs, memory));
-    // Give the second directory a cache file with fewer writes, but a newer state of the second partition.
+    // Replace the second directory's cache file. The new file has had fewer writes than the first
+    // directory's, so it counts as older, but it has a newer state of the second partition.
     fs::remove_file(disks.file(1)).unwrap();
     let mut alone = at(disks.file(1)).unwrap();
     alone.remember(&seen(&[(5, 5), (4, 4)]));

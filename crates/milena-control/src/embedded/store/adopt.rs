@@ -77,7 +77,8 @@ impl Store {
         self.put_topic(changed)
     }
 
-    /// Deletes adopted topics that Kafka has since deleted.
+    /// Deletes the KafkaTopics that were adopted from Apache Kafka, if Kafka has since run on this data
+    /// directory again and deleted their topics.
     fn forget_deleted(&mut self, adoption: &Adoption) -> Result<(), FileError> {
         if adoption.position.is_none() {
             return Ok(());
@@ -99,7 +100,8 @@ impl Store {
         Ok(())
     }
 
-    /// Restores the directories of known topics that Kafka has marked as stray.
+    /// Restores the partition directories that Apache Kafka has renamed to `*-stray`, if their topic has a
+    /// KafkaTopic.
     pub fn take_back_strays(&self, dir: &LogDir) -> Result<(), StorageError> {
         let known = |tp: &TopicPartition, id| {
             self.topics
@@ -115,9 +117,10 @@ impl Store {
     /// Makes broker `me`, which has the logs, the leader of the partitions adopted from Apache Kafka. Call it
     /// after the controller has run.
     ///
-    /// The leader epoch is never lower than the epoch on disk. The newly adopted topics in `new` get exactly
-    /// the epoch on disk, which is safe because no client has seen them yet. Keeping their epoch low ensures
-    /// that Kafka's next epoch is higher than Milena's if Kafka later runs on these directories again.
+    /// A partition's leader epoch is never set below the latest epoch in its log. The newly adopted topics
+    /// (`new`) get exactly the log's epoch, which is safe because no client has seen these topics yet. The
+    /// epoch is kept this low in case Kafka later runs on these directories again: Kafka's next epoch must
+    /// then be higher than Milena's.
     pub fn pin(
         &mut self,
         adoption: &Adoption,
@@ -149,7 +152,8 @@ impl Store {
             self.controller.apply_chunk(chunk, object.spec);
         }
         if let Some(position) = &adoption.position {
-            // Write the position in Kafka's metadata log last, so that an interrupted adoption is repeated.
+            // Save last how far Kafka's metadata log has been read. If the adoption is interrupted before
+            // this write, the next start repeats it.
             self.files.put(KAFKA, "metadata", &KafkaRecord { position: position.clone() })?;
             self.kafka_position = Some(position.clone());
         }

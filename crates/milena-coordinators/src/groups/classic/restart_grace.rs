@@ -38,16 +38,19 @@ const PARTITIONS_CHECK_INTERVAL_MS: i64 = 5_000;
 pub(super) struct Reservations {
     /// The assignments that are reserved after their member left, oldest first.
     vacancies: Vec<Vacancy>,
-    /// One deadline per spare (a new member waiting to replace another), in ascending order. The earliest is
-    /// removed when any spare gets an assignment.
+    /// The times at which the spares (new members waiting to replace another) stop waiting, in ascending
+    /// order. There is one per spare, but none is tied to a particular spare: when any spare gets an
+    /// assignment, the earliest is removed.
     spares_until_ms: VecDeque<i64>,
     /// Time of the next check for new partitions.
     check_at_ms: Option<i64>,
-    /// The topic metadata version at the last check.
+    /// Version of the cluster's topic metadata at the last check for new partitions.
     checked_topics: Option<u64>,
-    /// Whether the group leader that computed the assignment has left, so that no member watches for new
-    /// partitions. The flag is persisted, as a null leader in the group's record, because it must survive a
-    /// coordinator move even if `milena.restart.grace.ms` has been unset.
+    /// Whether the group leader that computed the assignment has left. No member then watches for new
+    /// partitions, so the coordinator does.
+    ///
+    /// The flag is persisted as a null leader in the group's record. A new coordinator needs it even if
+    /// `milena.restart.grace.ms` has been unset in the meantime.
     pub(super) has_assignor_left: bool,
 }
 
@@ -144,8 +147,8 @@ impl<R> Group<R> {
             return false;
         }
         let active = self.members.values().filter(|member| !member.is_spare);
-        // A rolling restart never adds more members at once than the group already has. More new members mean
-        // a scale-up, which needs a rebalance.
+        // In a rolling restart, the new members that wait to replace others never outnumber the current
+        // members. More new members mean a scale-up, which needs a rebalance.
         let is_roll = self.reservations.spares_until_ms.len() < active.clone().count();
         let is_like_a_member = || active.into_iter().any(|member| self.topics_of(member) == topics);
         self.reservations.vacancies.iter().any(|vacancy| vacancy.topics == topics)
@@ -199,8 +202,8 @@ impl<R> Group<R> {
         self.vacancy_for(member_id).is_some()
     }
 
-    /// Responds to the JoinGroup of a member that is waiting to replace another, after giving it a departed
-    /// member's assignment if one matches.
+    /// Handles the JoinGroup of a spare (a member waiting to replace another). Gives the spare a departed
+    /// member's assignment if one matches, and then responds.
     pub(super) fn offer_vacancy(&mut self, member_id: &str, token: R, cx: &mut Context<'_, R>) {
         if let Some(place) = self.vacancy_for(member_id)
             && let Some(member) = self.members.get_mut(member_id)
@@ -223,8 +226,9 @@ impl<R> Group<R> {
         self.respond_as_follower(member_id, token, cx);
     }
 
-    /// Responds to a JoinGroup once the member's assignment is committed. The response never makes the member
-    /// the leader, so the member computes no assignment.
+    /// Responds to a JoinGroup once the group record with the member's assignment is committed to the log.
+    /// The response never names the member as group leader, so that the member does not compute a new
+    /// assignment.
     pub(super) fn respond_as_follower(&self, member_id: &str, token: R, cx: &mut Context<'_, R>) {
         let mut response = JoinResponse { members: Vec::new(), ..self.joined_response(member_id, false) };
         if self.is_leader(member_id) {
@@ -240,8 +244,9 @@ impl<R> Group<R> {
         self.members.values_mut().for_each(|member| member.is_spare = false);
     }
 
-    /// Gives a full `milena.restart.grace.ms` period, after the log is loaded, to each departed member's
-    /// reserved assignment and to each new member that waits for such an assignment.
+    /// Restarts the grace period (`milena.restart.grace.ms`) after the coordinator has loaded the group from
+    /// the log. This applies to the reserved assignments of departed members, and to the new members that
+    /// wait for an assignment.
     pub(super) fn restart_grace_periods(&mut self, cx: &Context<'_, R>) {
         let grace_ms = cx.config.restart_grace_ms(&self.group_id);
         let until_ms = cx.now_ms.saturating_add(grace_ms);
@@ -272,8 +277,9 @@ impl<R> Group<R> {
         }
     }
 
-    /// Schedules a check for unassigned new partitions. Normally the group leader detects them and triggers a
-    /// rebalance, but in a rolling restart the leader may have left without one.
+    /// Schedules a check for new partitions that are not assigned. Normally the group leader detects them and
+    /// triggers a rebalance. After a rolling restart without a rebalance, the group may have no leader to do
+    /// that.
     fn check_partitions_soon(&mut self, now_ms: i64) {
         self.reservations.check_at_ms = Some(now_ms.saturating_add(PARTITIONS_CHECK_INTERVAL_MS));
     }
@@ -329,8 +335,8 @@ impl<R> Group<R> {
         subscription::topics(&member.metadata(self.protocol_name.as_deref()))
     }
 
-    /// Returns the topics of a JoinGroup, or `None` if it prefers a different assignor, which requires a
-    /// rebalance.
+    /// Returns the topics that a JoinGroup subscribes to. Returns `None` if the member's preferred assignor
+    /// is not the group's current assignor, because that requires a rebalance.
     fn topics_in(&self, request: &JoinRequest) -> Option<BTreeSet<String>> {
         let offer =
             request.protocols.first().filter(|offer| Some(&offer.name) == self.protocol_name.as_ref())?;

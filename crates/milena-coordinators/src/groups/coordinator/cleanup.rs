@@ -49,8 +49,8 @@ impl<R> Slot<R> {
         self.write_offset_tombstones(expired, cx);
     }
 
-    /// Deletes the group's offsets for `topics`. `undecided` lists the offsets that belong to open
-    /// transactions.
+    /// Deletes the group's offsets for the deleted `topics`. This includes offsets in open transactions,
+    /// whose partitions `undecided` lists.
     fn topics_deleted(
         &mut self,
         topics: &[DeletedTopic],

@@ -8,15 +8,15 @@ use crate::groups::Error;
 use crate::groups::log::{OffsetKey, OffsetValue};
 use crate::groups::memory::{OFFSET_BYTES, TOPIC_BYTES};
 
-/// A committed offset and the position of its record.
+/// A committed offset, and where it is stored in `__consumer_offsets`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommittedOffset {
     /// The committed value.
     pub value: OffsetValue,
     /// The position in `__consumer_offsets` of the record that stores this commit.
     pub record_offset: i64,
-    /// When the group first committed this offset. It differs from the commit timestamp because stalled
-    /// consumers commit the same offset repeatedly.
+    /// When the group first committed this offset. A stalled consumer commits the same offset repeatedly,
+    /// which advances the commit timestamp but not this time.
     pub reached_ms: i64,
 }
 
@@ -44,7 +44,8 @@ pub(crate) struct Offsets {
     /// The committed offsets by topic and partition. They are boxed because a B-tree node allocates 11
     /// entries, and most groups have only a few.
     committed: BTreeMap<Arc<str>, BTreeMap<i32, Box<Entry>>>,
-    /// The number of records per partition that are being written or belong to an open transaction.
+    /// For each topic and partition, the number of its `__consumer_offsets` records that are still being
+    /// written or belong to an open transaction.
     in_flight: HashMap<(Arc<str>, i32), u32>,
     /// Estimated memory of the committed offsets in bytes, excluding the overhead per topic.
     committed_bytes: usize,

@@ -196,8 +196,9 @@ impl Store {
         self.show_records();
     }
 
-    /// Applies pending changes to which partitions are mirrored: all changes of the operator's newest
-    /// decision if `is_prompt` is set, or else one change of its oldest decision.
+    /// Applies pending changes that start or stop the mirroring of partitions. If `is_prompt` is set, applies
+    /// all changes of the operator's newest decision. Otherwise applies a single change of its oldest
+    /// decision.
     pub fn write_switches(&mut self, is_prompt: bool) {
         let switches = if is_prompt {
             self.switches.pop().unwrap_or_default()

@@ -136,7 +136,8 @@ async fn access_reviews_are_cached_and_refreshed() {
     assert!(rights.stamp() != stamp);
     rights.review_access(READ, TOPIC, ["orders"]).await;
     assert!(!rights.allow(READ, TOPIC, "orders"), "the grant is revoked within a minute");
-    // Non-Kubernetes principals are never reviewed, even with a ServiceAccount's name.
+    // A principal that did not authenticate through Kubernetes never gets an RBAC access review, even if it
+    // has a ServiceAccount's name.
     let before = asked.load(Ordering::Relaxed);
     let rights = super::tests::peer(account).rights(&authorizer);
     rights.review_access(READ, TOPIC, ["orders"]).await;

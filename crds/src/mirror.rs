@@ -1,6 +1,6 @@
 //! The KafkaMirror resource: mirrors topics and groups from another Kafka cluster (the source) until the
 //! cutover.
-// Clippy mistakes printer columns of the same type for duplicated attributes.
+// Clippy wrongly reports the `printcolumn` attributes below as duplicates if they have the same column type.
 #![allow(clippy::duplicated_attributes)]
 
 mod patterns;

@@ -25,8 +25,8 @@ pub const POOL: &str = "milena.dev/pool";
 /// Label on a broker's Lease: `true` if the last write was only a renewal. Other brokers watch only Leases
 /// without this label, so they do not receive every renewal.
 pub const RENEWAL: &str = "milena.dev/renewal";
-/// Label on a broker's pod: `true` while Services should route to it. The operator removes it before the pod
-/// terminates.
+/// Label on a broker's pod: `true` while Services should route to the pod. The operator removes the label
+/// before the pod terminates.
 pub const REACHABLE: &str = "milena.dev/reachable";
 /// Label on objects that the operator or a broker created: their role, for example `broker`.
 pub const COMPONENT: &str = "app.kubernetes.io/component";
@@ -55,8 +55,9 @@ pub const MIRROR_OF: &str = "milena.dev/mirror-of";
 /// Annotation of a KafkaMirror: `true` allows a cutover while the source cluster is unreachable, which may
 /// lose the source's newest records.
 pub const CUT_WITHOUT_SOURCE: &str = "milena.dev/cut-without-source";
-/// Annotation of a KafkaMirror: the confirmation code from its `SourceLostTopics` condition. It lets the
-/// mirror soft-delete those topics.
+/// Annotation of a KafkaMirror with which a user lets the mirror soft-delete the topics that have disappeared
+/// from the source cluster. The value is the confirmation code from the mirror's `SourceLostTopics`
+/// condition.
 pub const CONFIRM_DELETIONS: &str = "milena.dev/confirm-deletions";
 /// Annotation of a KafkaMirror: comma-separated patterns of topics that this mirror may start mirroring
 /// again, although an earlier KafkaMirror has already completed their cutover.
@@ -91,8 +92,8 @@ pub const REPLACE_BROKERS: &str = "milena.dev/replace-brokers";
 /// Annotation of a KafkaCluster: a new value retries an image upgrade that was rolled back.
 pub const RETRY_UPGRADE: &str = "milena.dev/retry-upgrade";
 /// Annotation of a KafkaCluster with which a user declares that etcd was restored from a backup, see
-/// [`crate::restore::DeclaredRestore`]. The operator removes it once it has recovered the newest state of
-/// every partition from the brokers.
+/// [`crate::restore::DeclaredRestore`]. The operator then recovers the newest state of every partition from
+/// the brokers, and removes the annotation when it is done.
 pub const RESTORED: &str = "milena.dev/restored";
 /// Annotation of a KafkaCluster: lets it take over a bucket prefix that belongs to another KafkaCluster. The
 /// value is the UID of that other KafkaCluster.
@@ -100,8 +101,8 @@ pub const TAKES_OVER: &str = "milena.dev/takes-over";
 /// Annotation of a KafkaCluster and its KafkaPartitions: the cluster id that Kafka clients see. The operator
 /// sets it so that a restored or re-created KafkaCluster keeps its id.
 pub const CLUSTER_ID: &str = "milena.dev/cluster-id";
-/// Annotation of a KafkaPartitions object: its own UID. A mismatch means that the object was created from a
-/// backup copy.
+/// Annotation of a KafkaPartitions object: the object's own UID. If it differs from `metadata.uid`, the
+/// object was re-created from a backup.
 pub const OWN_UID: &str = "milena.dev/own-uid";
 /// Annotation of any Milena resource: `true` pauses its reconciliation.
 pub const PAUSED: &str = "milena.dev/paused";

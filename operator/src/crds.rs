@@ -19,16 +19,17 @@ use crate::error::Error;
 /// Plural names of the core kinds, in creation order: dependencies come first.
 pub const KINDS: [&str; 4] = ["kafkaclusters", "kafkausers", "kafkatopics", "kafkapartitions"];
 
-/// Plural name of KafkaMirrors. They are not backed up, and the operator works without their CRD.
+/// Plural name of KafkaMirrors. It is not in [`KINDS`], because the operator does not copy KafkaMirrors to
+/// its backup Secrets, and works without their CRD.
 pub const MIRRORS: &str = "kafkamirrors";
 
-/// The kind in [`KINDS`] that early releases did not have.
+/// Plural name of KafkaUsers. Their CRD may be missing, because early Milena releases did not have it.
 const USERS: &str = "kafkausers";
 
 /// Takes the place of the UID of a CRD that exists, if the operator may not read it.
 const UNKNOWN_UID: &str = "unknown";
 
-/// Takes the place of a recorded UID once the operator has concluded that the CRD was re-created.
+/// Stored instead of a CRD's UID once the operator has concluded that the CRD was deleted and re-created.
 const DELETED_UID: &str = "deleted";
 
 /// Delay before a failed read of a CRD is retried.
@@ -63,18 +64,20 @@ impl CrdTracker {
         }
     }
 
-    /// Returns whether the same CRD still exists and is not terminating, which means that deletions were
-    /// intentional. Call it after observing the deletions. It bypasses the cache.
+    /// Returns whether the CRD still exists, has not been re-created, and is not terminating. Call this after
+    /// the watch has reported deleted resources. If it returns true, they were deleted on purpose and not
+    /// together with their CRD. It reads from the API server, not from a cache.
     ///
-    /// `is_relist` means that the deletions happened while the watch was disconnected.
+    /// `is_relist` means that the resources were deleted while the watch was disconnected.
     pub async fn still_exists(&self, is_relist: bool) -> bool {
         let Some(known) = &self.uid else { return true };
         let Some(now) = self.read_uid().await else { return false };
         if known != UNKNOWN_UID && now != UNKNOWN_UID {
             return *known == now;
         }
-        // The CRD may have been re-created while the watch was disconnected. The operator checks that when it
-        // restarts.
+        // Without a UID to compare, the CRD may have been re-created unnoticed while the watch was
+        // disconnected. Treat it as deleted. The operator then restarts, and checks at startup whether it
+        // was.
         if is_relist {
             return false;
         }
@@ -131,7 +134,8 @@ async fn is_discoverable(client: &Client, plural: &str) -> Result<bool, Error> {
             Ok(kind.is_some_and(|kind| kind.verbs.iter().any(|verb| verb == "create")))
         }
         Err(Error::NotFound) => Ok(false),
-        // The response for an unknown API group is plain text and has no reason.
+        // The 404 for an unknown API group has a plain text body without a `reason`, so it is not mapped to
+        // `Error::NotFound`.
         Err(Error::Api(kube::Error::Api(status))) if status.code == 404 => Ok(false),
         Err(error) => Err(error),
     }
@@ -157,8 +161,8 @@ impl CrdUids {
         Ok(Self(all.filter_map(|(plural, uid)| Some((plural.to_owned(), uid?))).collect()))
     }
 
-    /// Returns whether one of these CRDs is missing from `now`, as happens while the CRDs are being installed
-    /// one after another.
+    /// Returns whether a CRD in `self` is missing from the current UIDs `now`. That happens while the CRDs
+    /// are being installed one after another.
     pub fn any_missing_from(&self, now: &Self) -> bool {
         self.0.keys().any(|plural| !now.0.contains_key(plural))
     }
@@ -172,7 +176,8 @@ impl CrdUids {
         })
     }
 
-    /// Returns whether a kind's CRD exists in `now`, but an unknown UID hides whether it was re-created.
+    /// Returns whether the UIDs cannot show if a kind's CRD was re-created. That is the case if the CRD is in
+    /// both `self` and `now`, but the operator was not allowed to read one of the two UIDs.
     pub fn is_undecided(&self, plural: &str, now: &Self) -> bool {
         let (Some(before), Some(now)) = (self.0.get(plural), now.0.get(plural)) else { return false };
         before != DELETED_UID && (before == UNKNOWN_UID || now == UNKNOWN_UID)

@@ -11,8 +11,8 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// Timeout of the handshake. A broker whose Lease does not have this operator's public key yet waits for the
-/// update.
+/// Timeout of the handshake with a broker. If the broker has not seen this operator's public key yet, it
+/// waits for the key during the handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// This operator's key pair and TLS config. Clones share the same key.

@@ -159,7 +159,8 @@ async fn run(args: Args) -> Result<ExitReason, Box<dyn std::error::Error>> {
         _ = interrupt.recv() => {}
         _ = has_ended.wait_for(|ended| *ended) => return Ok(ExitReason::Restart),
         _ = &mut candidate => {
-            // The caches are newer than the restored state, so no decision may be based on them.
+            // The operator's caches hold objects that are newer than those in the restored etcd, so it must
+            // not act on them.
             return Err("etcd was restored from a backup: exiting to restart with empty caches".into());
         }
     }

@@ -15,7 +15,8 @@ use crate::cache::{Cache, Object};
 use crate::error::Error;
 use crate::watch::{ObjectName, name_of};
 
-/// Time after which a standby replica checks whether the object that it waits to reconcile still exists.
+/// While an operator replica waits to become the leader, it checks at this interval whether the object to
+/// reconcile still exists.
 const STANDBY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// When to reconcile again if nothing changes.
@@ -26,7 +27,8 @@ pub enum Requeue {
     Backoff,
 }
 
-/// Reconciles one object. The value lives as long as the object, and keeps its state between reconciles.
+/// Reconciles one Kubernetes object. Each object has its own reconciler, which lives as long as the object
+/// and can keep state between reconciles.
 pub trait Reconciler: Send + 'static {
     /// The reconciled type.
     type Object: Object;

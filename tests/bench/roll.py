@@ -21,7 +21,8 @@ from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 from harness.servers import KAFKA_TOOLS, Kafka, Milena
 
 PODS, PARTITIONS, RECORDS_A_SECOND = 50, 100, 10_000
-# Pods replaced at a time, seconds for a new pod to start, and further seconds until it is ready.
+# Number of pods replaced at a time, seconds until a new pod starts, and seconds from its start until it is
+# ready.
 AT_A_TIME, START_S, READY_S = 5, 2, 2
 GRACE_MS = 30_000
 # Interval between writes to each partition, and the delay after which a record counts as late.
@@ -57,7 +58,7 @@ class Deployment:
         self.names = itertools.count()
 
     def start(self):
-        """Starts a pod and returns the event that stops it."""
+        """Starts a consumer thread that stands in for a pod. Set the returned event to stop it."""
         stop = threading.Event()
         threading.Thread(target=self.consume, args=(next(self.names), stop)).start()
         return stop
@@ -73,8 +74,8 @@ class Deployment:
             if (first := consumer.poll(0.5)) is not None:
                 self.note_read([first, *consumer.consume(10_000, 0)])
         consumer.close()
-        # Record that this pod has no partitions now. A consumer that is closed during an assignment may not
-        # report the revocation itself.
+        # Record that this pod has no partitions now, because a consumer that is closed during a rebalance may
+        # not call `on_revoke`.
         self.changes.put((time.monotonic(), pod, False, None))
 
     def note_read(self, messages):

@@ -125,7 +125,8 @@ def test_each_record_is_copied_once_when_brokers_are_killed_in_a_transaction(thr
         pause.unlink()
         job = copy(newest_checkpoint(checkpoints), log="second")
         wait_for_copy()
-        # If the restore had produced duplicates, they would be visible by the time these records are.
+        # Send final records and wait until they are copied. Any duplicates from restoring the checkpoint
+        # would be visible by then.
         send("last-0", "last-1")
         wait_for_copy()
     finally:

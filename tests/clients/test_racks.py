@@ -16,7 +16,7 @@ RECORDS, SIZE = 500, 4000
 
 @pytest.fixture
 def brokers(start_broker):
-    """3 brokers in the racks a, b and c. The attribute `figures` is the first broker's metrics port."""
+    """Starts 3 brokers in the racks a, b and c. The result's `figures` attribute is the first broker's metrics port."""
     figures = wait.free_ports(1)
     broker = start_broker(
         config={"broker.rack": "a,b,c", "replica.selector.class": RACK_AWARE},
@@ -65,7 +65,8 @@ def test_a_consumer_reads_in_its_own_rack(brokers, admin_of, name, consume):
     led_elsewhere(admin, name)
     lines = "".join(f"{i:04}".ljust(SIZE, "x") + "\n" for i in range(RECORDS))
     run("-b", brokers.bootstrap, "-P", "-t", name, "-p", "0", "-X", "acks=all", input=lines)
-    # The first broker is a follower. A consumer in its rack is redirected to it, but one in an unknown rack is not.
+    # The first broker is a follower in rack "a". It serves a consumer in that rack, but not one in an unknown
+    # rack.
     for rack, nearby in (("elsewhere", False), ("a", True)):
         before = fetched_bytes(brokers)
         assert consume(brokers.bootstrap, name, rack) == lines

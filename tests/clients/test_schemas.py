@@ -137,7 +137,10 @@ def test_schemas_produced_directly_to_the_topic_are_loaded(shared, name):
 
 @pytest.mark.long
 def test_no_id_is_assigned_twice_while_leaders_change(start_broker, admin_of):
-    """The first running broker serves the registry. It forwards writes whenever it does not lead `_schemas`."""
+    """Registers schemas while each broker restarts in turn.
+
+    The first broker that is running serves the registry. It forwards writes if another broker leads `_schemas`.
+    """
     registry = Registry()
     broker = start_broker(arguments=["--brokers", "3", *registry.arguments])
     settings = {"cleanup.policy": "compact"}

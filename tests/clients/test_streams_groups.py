@@ -117,8 +117,8 @@ def internal_topics(server):
 
 def members(server):
     group = StreamsGroup(server, "app", subtopology(sources=["four"], changelogs=["counts"]))
-    # Send the endpoint only after joining. Kafka returns UNKNOWN_SERVER_ERROR to a first member that joins
-    # with an endpoint and gets its tasks immediately.
+    # Send `UserEndpoint` in a later heartbeat, not with the join. Kafka returns UNKNOWN_SERVER_ERROR if a
+    # group's first member joins with an endpoint and is assigned its tasks immediately.
     yield "first member", group.join(A, RackId="r")
     yield "its endpoint", group.beat(A, UserEndpoint={"Host": "a", "Port": 1})
     first = group.told[A]["MemberEpoch"]
@@ -255,7 +255,8 @@ def conversions(server):
 
 def collect_responses(server):
     """Sends a fixed sequence of Streams group requests and returns the responses by step name."""
-    # Kafka's coordinators learn of topics later than clients do, so create these before any coordinator exists.
+    # Create the topics before any group coordinator is loaded. In Kafka, a running coordinator learns of a
+    # new topic later than clients do, which would make the responses depend on timing.
     StreamsGroup(server.bootstrap, "").create_topics(two=2, three=3, four=4, counts=4)
     talks = (bad_requests, bad_topologies, members, internal_topics, static_members, conversions)
     return {step: comparable(answer) for talk in talks for step, answer in talk(server.bootstrap)}

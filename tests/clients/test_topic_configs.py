@@ -50,7 +50,8 @@ def test_every_config_is_described_as_in_kafka(described):
         facts = kafka()[name]
         assert shown["type"].lower() == facts["Type"], name
         assert shown["value"] == default(name), name
-        # With eligible leader replicas, Kafka stores this config as a cluster-wide default.
+        # If eligible leader replicas (KIP-966) are enabled, Kafka sets `min.insync.replicas` as a dynamic
+        # cluster-wide default, so that source is accepted too.
         cluster = {"DYNAMIC_DEFAULT_BROKER_CONFIG"} if name == "min.insync.replicas" else set()
         assert shown["source"] in {"DEFAULT_CONFIG"} | cluster, name
         assert shown["documentation"], name

@@ -83,7 +83,7 @@ def test_network_policies_admit_only_listed_peers():
                        if any(one["port"] <= port <= one["endPort"] for one in ranges)]
     assert open_to_clients == [1024, 2181, 9092, 9094, 65535]
     assert ports_of(brokers, prometheus) == ports_of(operator, prometheus) == [[{"port": "http"}]]
-    # With no peers listed, nothing else is admitted, and the API server accepts the policies.
+    # If the chart's values list no peers, the NetworkPolicies admit no extra traffic and must still be valid.
     closed = policies(enabled=True)
     assert closed.keys() == {(SYSTEM, "milena-operator"), (SYSTEM, "milena-brokers")}
     assert "ingress" not in closed[SYSTEM, "milena-operator"]["spec"]

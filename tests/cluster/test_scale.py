@@ -47,8 +47,9 @@ def test_scaling_moves_partitions(space):
     total = sum(load(space, "grow").values())
     space.run("scale", "kafkacluster/grow", "--replicas=3")
     until("the new broker has its share", lambda: is_even(space, "grow", 3) and is_still(space, "grow"))
-    # Check both conditions. Replicas can look evenly spread between two reassignments, and a broker is added
-    # to `settledBrokers` as soon as its last reassignments start.
+    # Wait until all brokers are in `settledBrokers` and no reassignment is running. The wait above can end
+    # between two reassignments, and a broker is added to `settledBrokers` as soon as its last reassignments
+    # start.
     until("all brokers are settled", lambda: space.get("kafkacluster", "grow")["status"]["settledBrokers"] == [0, 1, 2]
           and is_still(space, "grow"))
     assert sum(load(space, "grow").values()) == total >= 24
@@ -105,7 +106,7 @@ def claim(space, name):
 
 
 def in_sync(space, name, broker):
-    """Returns the ID of the broker's disk as recorded in the ISR of each of its partitions, or None if out of sync."""
+    """Returns one entry per replica on the broker: the disk ID in its ISR entry, or None if it is not in the ISR."""
     hosted = [text for text in states(space, name) if str(broker) in STATE.search(text)["replicas"].split(",")]
     return [(re.search(rf"isr=(?:\S*,)?{broker}\.([0-9a-f]+)-", text) or [None, None])[1] for text in hosted]
 
@@ -139,7 +140,8 @@ def test_the_disks_of_a_broker_are_replaced(space):
     assert condition(space, "fresh", "BrokersReplaced")["status"] is None
     assert "BrokerReplaced" in space.run("get", "events", "-o", "jsonpath={.items[*].reason}")
     assert sorted(ask("consume", "safe", 50, "later", bootstrap=bootstrap)) == sorted(values)
-    # A GitOps sync reapplies the replace-brokers annotation, which must not replace the disks again.
+    # Add the replace-brokers annotation again, as a GitOps sync would. The disks must not be replaced a
+    # second time.
     new = claim(space, "data-fresh-1")
     space.run("annotate", "kafkacluster/fresh", "milena.dev/replace-brokers=1")
     operators.await_decisions(space, "fresh")

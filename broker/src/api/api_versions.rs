@@ -85,9 +85,9 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
             .with_min_version_level(level)
             .with_max_version_level(level)
     });
-    // Clients keep the feature levels from the response with the highest finalized features epoch, so this
-    // epoch must never decrease. It is therefore the sum of the levels that all brokers support, ignoring any
-    // config that lowers a level.
+    // Clients keep the feature levels from the response with the highest `finalized_features_epoch`, so that
+    // epoch must never decrease. It is computed as the sum of the feature levels that all brokers support. A
+    // config that lowers a level is left out of the sum, because it would decrease the epoch.
     let epoch = levels().map(|(_, level)| i64::from(level)).sum();
     ApiVersionsResponse::default()
         .with_api_keys(served(call).to_vec())

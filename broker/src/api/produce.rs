@@ -55,8 +55,8 @@ pub struct Appended {
     joins: Option<Box<Joins>>,
     /// Throttle time for the response, from the client's quotas.
     throttle_time_ms: i32,
-    /// Whether some batches must wait or be proxied, because of a KafkaMirror or a stale schema registry
-    /// cache.
+    /// Whether some batches cannot be appended right away. A batch may have to be proxied to a mirror's
+    /// source cluster, wait for a cutover or failback, or wait for a refresh of the cached schemas.
     is_diverted: bool,
     /// Pending requests that proxy batches to a mirror's source.
     passed: Vec<ProxiedProduce>,
@@ -86,8 +86,8 @@ impl Appended {
     /// Fails if the request is malformed or too large. Nothing is appended then.
     pub fn from_request(call: Call, body: Bytes, outcomes: Outcomes) -> Result<Appended, CallError> {
         let request = ProduceRequest::read(call.head.api_version, body)?;
-        // Check the size but reserve no memory: while the request waits for replicas, its frame already
-        // counts against the budget of queued requests.
+        // Check the size of the parsed request, but do not reserve memory for it. While the request waits for
+        // replicas, its frame already counts against the memory budget for queued requests.
         call.memory.check_size(request.memory_bytes).map_err(|error| call.record_too_large(error))?;
         // The timeout is not capped at `MAX_WAIT`: the records may still be committed, so an earlier error
         // would be wrong.
@@ -129,8 +129,9 @@ impl Appended {
         }
     }
 
-    /// Completes the steps that must precede the append, if any: fetching permissions from Kubernetes, and
-    /// consulting the transaction coordinator about a transaction's first write to a partition.
+    /// Appends the records if the append had to be postponed. Before that, it fetches the client's
+    /// permissions from Kubernetes if needed, and has the transaction coordinator verify or add each
+    /// partition that a transaction writes to for the first time.
     pub async fn join_transaction(&mut self, coordinators: &Coordinators) {
         if std::mem::take(&mut self.needs_permissions) {
             authorization::prefetch(&self.call, &self.request).await;
@@ -146,9 +147,11 @@ impl Appended {
         }
     }
 
-    /// Appends each partition's records. `guards` lists, in request order, the transaction check that each
-    /// append must pass; it is filled if the transaction coordinator was consulted. If `guards` is `None`,
-    /// nothing is appended here, and [`Appended::divert`] handles all partitions later.
+    /// Appends each partition's records.
+    ///
+    /// `guards` holds the transaction check that each partition's append must pass, in request order. The
+    /// list is empty if the transaction coordinator was not consulted, and a default check then applies. If
+    /// `guards` is `None`, nothing is appended here, and [`Appended::divert`] handles all partitions later.
     fn produce_to_partitions(&mut self, refused: &Codes, guards: Option<&[Guard]>) {
         let (call, acks) = (&self.call, self.request.acks);
         let unasked = transactions::guard(call, &self.request);

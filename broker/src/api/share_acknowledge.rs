@@ -109,8 +109,8 @@ pub async fn check_consumer<'a>(
     member_id: &'a Option<StrBytes>,
     epoch: i32,
 ) -> Result<(&'a str, &'a str), ResponseError> {
-    // If share groups are disabled, reject only the request that opens a share session. Later requests fail
-    // anyway, because they have no session.
+    // If share groups are disabled, it is enough to reject the request that opens a share session. The
+    // consumer's later requests then fail because it has no session.
     if epoch == INITIAL_EPOCH && call.node.feature_level(SHARE_VERSION) == 0 {
         return Err(ResponseError::UnsupportedVersion);
     }
@@ -134,7 +134,7 @@ pub fn read_batches(
     Ok(all)
 }
 
-/// Prefetches whether the client may read these topics.
+/// Fetches and caches the client's permission to read each of these topics.
 pub async fn prefetch_permissions(call: &Call, view: &View, ids: Vec<Uuid>) {
     let names: Vec<&str> =
         ids.iter().filter_map(|id| view.image.topic_by_id(*id)).map(|topic| &*topic.name).collect();
@@ -193,8 +193,8 @@ pub fn leader_for(
     Some((leader, epoch))
 }
 
-/// Converts an error for a response. As in Kafka, a consumer whose group's offsets were reset gets
-/// NOT_LEADER_OR_FOLLOWER.
+/// Returns the error code and message to send to the client. If the group's offsets were reset, the share
+/// partition fails with FENCED_STATE_EPOCH. Like Kafka, this reports that as NOT_LEADER_OR_FOLLOWER.
 pub fn code_and_message(refusal: Refusal) -> (i16, Option<StrBytes>) {
     let is_reset = refusal.code == ResponseError::FencedStateEpoch;
     let code = if is_reset { ResponseError::NotLeaderOrFollower } else { refusal.code };

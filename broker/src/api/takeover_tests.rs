@@ -34,8 +34,8 @@ use crate::{api, broker::Broker, testing};
 
 const GROUP: &str = "g";
 
-/// Publishes a view with these topics. Each is given as name, partition count and, if hosted here, the
-/// replica of partition 0.
+/// Sets the broker's metadata and hosted replicas to these topics. Each tuple holds a topic's name, its
+/// partition count, and the replica of partition 0 if this broker hosts it.
 fn show(broker: &Broker, topics: &[(&str, usize, Option<&Arc<Partition>>)]) {
     let (mut image, mut hosted) = (ClusterImage::default(), Hosted::default());
     for (id, (name, partitions, here)) in (1..).map(Uuid::from_u128).zip(topics) {
@@ -101,7 +101,8 @@ fn offsets_of_a_transaction() -> Bytes {
     frame(5, &request)
 }
 
-/// The test has no transaction coordinator, so the partition cannot be added to the transaction.
+/// A TxnOffsetCommit arrives just before the broker becomes the group's coordinator. The offsets must not be
+/// written, because no transaction coordinator runs that could add the offsets partition to the transaction.
 #[tokio::test(start_paused = true)]
 async fn new_coordinator_rejects_unverified_transactional_offsets() {
     let (dir, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -116,8 +117,9 @@ async fn new_coordinator_rejects_unverified_transactional_offsets() {
     assert_eq!(only.reader().log_end_offset(), 0);
 }
 
-/// A Produce request writes to the topics `a` and `b`. Only `a` is verified with the transaction coordinator,
-/// because the broker does not lead `b` yet.
+/// A transactional Produce request for the topics `a` and `b` arrives just before the broker becomes the
+/// leader of `b`. Only `a` is verified with the transaction coordinator, so the records for `b` must be
+/// rejected.
 #[tokio::test(start_paused = true)]
 async fn new_leader_rejects_unverified_transactional_records() {
     let folder = tempfile::tempdir().unwrap();

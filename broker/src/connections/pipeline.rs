@@ -60,11 +60,12 @@ impl Pipeline {
         }
     }
 
-    /// Removes the oldest request after [`Pipeline::ready`], and returns its response frame (empty for
-    /// `acks=0`) and timer.
+    /// Removes the oldest request, and returns its response frame (empty for `acks=0`) and its timer. Call
+    /// this after [`Pipeline::ready`] has completed.
     ///
     /// # Errors
-    /// The connection must be closed instead.
+    /// Fails if no response can be sent, as for a rejected `acks=0` request. The caller must close the
+    /// connection.
     pub fn take_answer(&mut self) -> Result<Option<(&[u8], RequestTimer)>, CallError> {
         self.frame.clear();
         self.frame.shrink_to(RETAINED_FRAME_BYTES);

@@ -174,10 +174,10 @@ impl Pool {
             let (now_ms, high_watermark) = (clock::now_ms(), replica.high_watermark());
             let task = replica.with_log(|log| log.clean_task(now_ms, high_watermark));
             let Some(task) = task.transpose()?.flatten() else { return Ok(()) };
-            // Do not compact while a restore point is pending and this log's records are not yet in the
-            // bucket. Compaction could remove a record that the restore point needs, because a newer record
-            // has the same key. A restore point that starts after this check is safe, because it includes the
-            // newer record.
+            // Do not compact if a restore point has recorded this log's end offset but has not uploaded the
+            // records yet. Compaction could remove a record below that offset in favor of a record with the
+            // same key above it, and the restore point would have neither. A restore point that starts after
+            // this check is safe, because it includes the newer record.
             if replica.archived().is_some_and(|archived| archived.is_marked()) {
                 return Ok(());
             }

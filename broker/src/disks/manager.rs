@@ -45,7 +45,7 @@ const THREADS: usize = 8;
 const MIN_REPLICAS_PER_THREAD: usize = 16;
 /// Interval of the housekeeping timer.
 const TICK: Duration = Duration::from_secs(1);
-/// Housekeeping ticks between attempts to open a log that failed to open.
+/// Number of [`TICK`] intervals to wait before retrying a log that failed to open.
 const RETRY_TICKS: u32 = 30;
 
 /// Opens, closes and deletes a broker's logs to match the metadata image. It is the sole owner of the log
@@ -349,9 +349,9 @@ impl Manager {
         }
     }
 
-    /// Closes the logs of hidden topics (those whose KafkaTopic went missing) and keeps them on disk. This
-    /// happens once the topic is soft-deleted, another topic has taken its name, or it was restored under a
-    /// new name.
+    /// Closes the logs of hidden topics, but keeps them on disk. A topic is hidden from clients when its
+    /// KafkaTopic goes missing. Its logs are closed once it is soft-deleted, is restored under a new name, or
+    /// loses its name to another topic.
     fn close_soft_deleted(&mut self, image: &ClusterImage) {
         let closes = |(id, hidden): (&Uuid, &Arc<HostedTopic>)| {
             let name = hidden.open.values().next().map(|replica| &replica.topic);
@@ -508,8 +508,9 @@ fn update_offline_dirs_metric(dirs: &LogDirs, node: &Node) {
     node.metrics.offline_log_directories.set(count);
 }
 
-/// Makes the replicas of these topics leaders or followers. Uses several threads for many replicas, because
-/// each new leader writes its epoch to disk.
+/// Applies each partition's state to the local replicas of these topics, which makes them leaders or
+/// followers. Uses several threads if there are many replicas, because each new leader writes its leader
+/// epoch to disk.
 fn lead(hosted: &Hosted, topics: &[Arc<Topic>], from_memory: bool) {
     let source = if from_memory { Source::Memory } else { Source::Store };
     let all = topics.iter().filter_map(|topic| Some((topic, hosted.topic(topic.id)?)));
@@ -519,8 +520,8 @@ fn lead(hosted: &Hosted, topics: &[Arc<Topic>], from_memory: bool) {
     let act = |part: &[(&Arc<Partition>, Option<&PartitionState>)]| {
         part.iter().for_each(|(replica, state)| match state {
             Some(state) => replica.act_on(state, source),
-            // The image has no state for the partition, because the control plane's state is older than a
-            // state that this broker has already acted on, as after an etcd restore (safety rule 13).
+            // The metadata image omits the partition's state if the control plane has an older state than
+            // this broker has already acted on, as after an etcd restore (safety rule 13).
             None => replica.suspend(),
         });
     };

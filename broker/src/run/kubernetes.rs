@@ -39,15 +39,16 @@ use readiness::CatchUp;
 
 /// User agent for API server requests.
 const USER_AGENT: &str = concat!("milena-broker/", env!("CARGO_PKG_VERSION"));
-/// Maximum time that an authenticating client waits for the API server.
+/// Connect and response timeout for the API server requests that validate a client's ServiceAccount token.
 const TOKEN_CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Maximum size of the configuration file in bytes, which is the limit of a ConfigMap.
 const MAX_CONFIG_FILE_BYTES: u64 = 1024 * 1024;
 
 /// Minimum time that a terminating pod keeps serving. In this time the operator removes the pod from its
-/// Services, and every Kubernetes node learns of the removal. A client that reconnects is then refused
-/// instead of hanging. The delay is short because a force-deleted pod has only 2 seconds in total.
+/// Services, and every Kubernetes node learns of the removal. A client that reconnects afterward gets a
+/// connection error instead of waiting for a pod that is gone. The delay is short because a force-deleted pod
+/// has only 2 seconds to shut down.
 const TERMINATION_DELAY: Duration = Duration::from_millis(1500);
 
 /// Runs until SIGTERM or Ctrl-C.
@@ -72,8 +73,8 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     };
     let (dirs, kubernetes) = began;
     let dir = dirs.opened().first().ok_or("no log directory is given")?;
-    // Bind the client port only now, so that a client that connects gets a response as soon as the logs are
-    // open.
+    // Bind the client port only after joining the cluster, which can take long. A client that connects then
+    // has to wait only until the logs are open.
     let listener = Listener::bind(cli.listen, "--listen").await?;
     let for_zookeeper = listen_zookeeper(&cli).await?;
     let for_schemas = listen_schemas(&cli).await?;
@@ -134,8 +135,8 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
         }
         reason = broker.node.failed() => Err(reason),
     };
-    // Stop the task that publishes whether this broker accepts leadership, so that it cannot undo the
-    // handover below.
+    // Stop the task that tells the operator whether this broker accepts leadership. Otherwise it could
+    // overwrite the request to hand over all leadership, which is made below.
     willing.abort();
     let _ = willing.await;
     let left = outcome.is_ok().then(|| sleep(TERMINATION_DELAY));
@@ -154,9 +155,9 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     outcome
 }
 
-/// Makes wildcard listen addresses accept both IPv4 and IPv6, because the operator's pod template
-/// says 0.0.0.0 even if the pod has an IPv6 address. Listeners without an address of their own use the IP
-/// address of `cli.listen`.
+/// Makes wildcard listen addresses accept both IPv4 and IPv6, because the operator's pod template has the
+/// address 0.0.0.0 even if the pod uses IPv6. The change also applies to listeners without an address of
+/// their own, because they use the IP address of `cli.listen`.
 fn listen_on_both_families(cli: &mut Cli) {
     let optional = [
         &mut cli.http_listen,
@@ -236,8 +237,9 @@ fn read_file(path: &Path) -> Result<Values, String> {
     Ok(values)
 }
 
-/// Watches this broker's registration in the cluster. Keeps the broker epoch and the metric for API server
-/// reachability up to date, and stops the broker if its data turns out to be restored from a snapshot.
+/// Watches this broker's registration in the cluster, and updates the broker epoch and the metric for API
+/// server reachability. Stops the broker if its log directories turn out to have been restored from a volume
+/// snapshot.
 async fn follow_registration(broker: Arc<Broker>, kubernetes: Arc<Kubernetes>, dirs: Arc<LogDirs>) {
     let mut states = kubernetes.registration();
     loop {
@@ -247,8 +249,9 @@ async fn follow_registration(broker: Arc<Broker>, kubernetes: Arc<Kubernetes>, d
             broker.node.set_epoch(i64::from(epoch));
         }
         if let Some(snapshot) = state.outdated {
-            // The data was restored from a snapshot, which is detected only now because the API server was
-            // down at startup. Record a new log generation for the next start, and stop the broker.
+            // The log directories were restored from a volume snapshot. Startup could not detect that,
+            // because the API server was down. Stop the broker, and give the directories a new log
+            // generation, which shows after the restart that they may have lost records.
             let noted =
                 block_in_place(|| snapshot.renew_generation(&dirs)).err().map(|error| error.to_string());
             broker.node.fail(noted.unwrap_or_else(|| snapshot.to_string()));

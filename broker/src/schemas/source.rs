@@ -31,7 +31,8 @@ const FETCH_VERSION: i16 = 11;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
-/// The leader of `_schemas` in one leader epoch. All reads fail once a newer epoch has started.
+/// A handle for reading `_schemas` from the broker that leads it. The handle is tied to one leader epoch: all
+/// reads fail once a newer epoch has started.
 pub struct Source {
     pub topic: Arc<Topic>,
     pub leader: i32,

@@ -49,7 +49,8 @@ impl Scene {
         runs.lines().map(str::to_owned).collect()
     }
 
-    /// The CLI either authenticates and finds no such cluster, or reports why the plugin failed.
+    /// Runs the CLI with an exec credential plugin, against a KafkaCluster that does not exist. If the plugin
+    /// works, the CLI reports the missing cluster. If the plugin fails, the CLI reports why.
     pub fn milena_logs_in_through_a_plugin(&self) {
         let mut config: Value = serde_json::from_str(&self.plane.kubeconfig()).unwrap();
         let token = config["users"][0]["user"]["token"].as_str().unwrap().to_owned();

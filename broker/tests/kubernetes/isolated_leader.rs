@@ -27,11 +27,12 @@ use crate::scene::{Scene, wait_for};
 
 /// The old leader, the new leader, and a third broker.
 const BROKERS: [i32; 3] = [3, 4, 5];
-/// A request timeout longer than the test client waits for a response.
+/// Timeout to send in requests. It is so long that the test fails before a pending request times out.
 const LONG_TIMEOUT_MS: i32 = 3_600_000;
 
 impl Scene {
-    /// Clients with pending requests are also redirected to the new leader.
+    /// A leader that has lost its API server connection redirects clients to the new leader. That includes
+    /// clients whose Produce and Fetch requests are already pending.
     pub async fn isolated_leader_learns_the_new_leader(&self) {
         let way = ApiProxy::to(self.plane.access.server.authority().unwrap().as_str().parse().unwrap()).await;
         let direct = self.plane.kubeconfig();
@@ -102,7 +103,8 @@ impl Scene {
             ("MILENA_NAMESPACE", "default"),
             ("MILENA_POD_NAME", &pod),
             ("MILENA_POD_IP", &address),
-            // Move the internal listener to 9093, because these tests serve metrics on its default port.
+            // Use port 9093 for the internal listener, because these tests serve metrics on the listener's
+            // default port.
             ("MILENA_INTERNAL_LISTEN", &format!("{address}:9093")),
         ];
         Process::start_at(host, names::KAFKA_PORT, &[], &variables)

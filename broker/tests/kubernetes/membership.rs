@@ -1,4 +1,4 @@
-//! Permission to write Leases is not enough to impersonate a broker or the operator.
+//! Tests that an attacker who may write Leases cannot impersonate a broker or the operator.
 
 use std::io;
 
@@ -27,7 +27,8 @@ use crate::{
 const BROKERS: [i32; 3] = [6, 7, 8];
 
 impl Scene {
-    /// Brokers authenticate each other with data that only they and the operator can write.
+    /// A key in a forged Lease is rejected, because brokers trust only the keys in the KafkaPartitions object
+    /// `demo-members`, which only they and the operator can write.
     pub async fn forged_lease_is_rejected(&self) {
         let operator = KeyPair::generate().unwrap();
         self.members_are_known(&operator).await;

@@ -156,7 +156,9 @@ async fn soft_deleted_topic_keeps_its_log_when_its_name_is_reused() {
     assert!(data.join("orders-0").exists());
 }
 
-/// Deleting the CRDs also deletes the KafkaPartitions, which record which topics were soft-deleted.
+/// Simulates a deletion of the CRDs, which also deletes the KafkaPartitions objects that record soft
+/// deletions. The broker must then list a soft-deleted topic's logs only by topic id, without the topic's
+/// name.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deleted_topic_is_not_offered_by_name_after_its_deletion_record_is_lost() {
     let Some(assets) = control_plane::assets() else { return };

@@ -91,8 +91,8 @@ async fn service_account_kubeconfig(scene: &Scene) -> String {
     kubeconfig.to_string()
 }
 
-/// Grants the RBAC permissions for a cluster without listeners and authorization: none for KafkaUsers or
-/// Secrets.
+/// Grants the broker the RBAC permissions that it has if `spec.listeners` and `spec.authorization` are unset.
+/// They include no access to KafkaUsers or Secrets.
 async fn grant_role(scene: &Scene) {
     let rule = json!({
         "apiGroups": ["milena.dev", "coordination.k8s.io"],

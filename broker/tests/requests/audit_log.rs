@@ -69,7 +69,8 @@ fn set_retention(client: &mut Client, topic: &str) {
     assert_eq!(client.ask(1, &request).responses[0].error_code, 0);
 }
 
-/// Adds an ACL for Bob, which denies the topic to everyone else.
+/// Adds an ACL that allows Bob to read the topic. Once the topic has an ACL, all other users are denied
+/// access.
 fn give_to_bob(client: &mut Client, topic: &str) {
     let rule = AclCreation::default()
         .with_resource_type(2)

@@ -164,7 +164,8 @@ fn idle_producers_expire_as_configured() {
     let out_of_order = ResponseError::OutOfOrderSequenceNumber.code();
     let expiration = ["--config", "producer.id.expiration.ms=100"];
     let check = ["--config", "producer.id.expiration.check.interval.ms=100"];
-    // By default, expiration takes a day plus the 10-minute check interval.
+    // Run with the default config, in which an idle producer is remembered for a day plus up to 10 minutes,
+    // and then with an expiration of 100 ms.
     for args in [&[][..], &[expiration, check].concat()] {
         let broker = Process::start(args);
         let mut client = broker.connect();

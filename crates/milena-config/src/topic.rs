@@ -125,7 +125,7 @@ pub enum SubjectStrategy {
 /// The value of `min.insync.replicas` and its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MinInSync {
-    /// A value that is set explicitly on the topic or the broker.
+    /// A `min.insync.replicas` that is set explicitly in the topic config or the broker config.
     Set(usize),
     /// The cluster's default. It is capped at the replication factor minus 1, so that a default never blocks
     /// writes when one replica is down.

@@ -20,10 +20,12 @@ use tokio::{sync::watch, time::timeout};
 
 use super::{Kubernetes, watches::events};
 
-/// Timeout for the API server, at startup and at shutdown.
+/// Maximum time to wait for the API server when the broker checks, at startup and at shutdown, whether its
+/// KafkaCluster was deleted.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The owner reference for objects that brokers create. Set only if the KafkaCluster has `spec.copyOf`.
+/// The owner reference that brokers put on the KafkaTopics and KafkaUsers that they create. It is set only if
+/// the KafkaCluster is a disposable copy (`spec.copyOf`).
 pub type Owner = Arc<Mutex<Option<OwnerReference>>>;
 
 /// Deletion state of the KafkaCluster.
@@ -70,15 +72,17 @@ impl Kubernetes {
                 let fate = match before {
                     Some(DeletionState::Deleted) => DeletionState::Deleted,
                     _ if cluster.finalizers().iter().any(|name| name == "orphan") => DeletionState::Orphaned,
-                    // After `kubectl delete --cascade=orphan`, the brokers stay orphaned until a new
-                    // KafkaCluster with `spec.copyOf` adopts them.
+                    // After `kubectl delete --cascade=orphan`, this broker keeps running without a
+                    // KafkaCluster. The state stays `Orphaned` until the KafkaCluster is re-created with
+                    // `spec.copyOf`.
                     Some(DeletionState::Orphaned) if goes || !is_copy => DeletionState::Orphaned,
                     Some(DeletionState::Lives) if is_another => DeletionState::Deleted,
                     _ if goes => DeletionState::Deleted,
                     _ => DeletionState::Lives,
                 };
-                // A KafkaCluster that is being deleted with `--cascade=orphan` must not own new KafkaTopics
-                // and KafkaUsers, because Kubernetes would garbage-collect them once it is gone.
+                // While the KafkaCluster is being deleted with `--cascade=orphan`, do not make it the owner
+                // of new KafkaTopics and KafkaUsers. Kubernetes would garbage-collect them once the
+                // KafkaCluster is gone.
                 let owns = is_copy && !(goes && fate == DeletionState::Orphaned);
                 *owner.lock() = cluster.owner_ref(&()).filter(|_| owns);
                 verdict.send_replace(Some(fate));

@@ -37,8 +37,9 @@ const FIRST_LISTENERS_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Listeners {
     wanted: watch::Sender<WantedListeners>,
     file: PathBuf,
-    /// Whether this process has seen the listener Secret. If the Secret disappears later, it was deleted by
-    /// mistake: when a cluster no longer has listeners, the operator only removes `listeners.json` from it.
+    /// Whether this process has seen the listener Secret. If the Secret disappears later, it must have been
+    /// deleted by mistake. When a cluster no longer has listeners, the operator keeps the Secret and only
+    /// removes the key `listeners.json`.
     seen: bool,
 }
 
@@ -203,7 +204,8 @@ mod tests {
         again.take(ObjectChange::Broken);
         assert_eq!(port(&again), Some(9094));
         assert_eq!(fs::metadata(dir.path().join(FILE)).unwrap().permissions().mode() & 0o777, 0o600);
-        // The API server is back, and the Secret no longer exists.
+        // The API server is reachable again, and its list does not contain the Secret. The cached listeners
+        // are dropped.
         again.take(ObjectChange::Listed);
         assert_eq!(port(&again), None);
         assert_eq!(port(&Listeners::remembered(dir.path())), None);

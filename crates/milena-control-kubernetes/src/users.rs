@@ -56,7 +56,8 @@ pub struct Users {
 }
 
 impl Users {
-    /// Creates a client for the users of this broker's cluster, which it looks up in `images`.
+    /// Creates a client that edits the KafkaUsers of this broker's cluster. It looks up existing users in the
+    /// latest metadata image from `images`.
     pub fn new(
         client: Client,
         place: &BrokerIdentity,

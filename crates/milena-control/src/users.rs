@@ -40,8 +40,9 @@ impl UserEdit {
         }
     }
 
-    /// Returns the edit to apply to a user's other KafkaUsers, if the user has several. It removes the ACLs
-    /// that `self` removes, and every quota that `self` changes.
+    /// Returns the edit for a user's remaining KafkaUsers, if several KafkaUsers have the same user name and
+    /// `self` is applied to one of them. The returned edit only removes entries: the ACLs that `self`
+    /// removes, and every quota that `self` sets or removes.
     pub fn removals(&self) -> UserEdit {
         match self {
             UserEdit::Acls(changes) => {

@@ -16,8 +16,8 @@ pub enum Evictable {
     /// Only unready brokers may be evicted, because evicting a ready broker would leave a partition with too
     /// few in-sync replicas.
     Unready,
-    /// No broker may be evicted, not even an unready broker. It may be unready because it is catching up on
-    /// some partitions, while another partition needs its in-sync replica.
+    /// No broker may be evicted, not even an unready broker. A broker can be unready because it is catching
+    /// up on some partitions, and still hold an in-sync replica that another partition needs.
     None,
 }
 
@@ -71,9 +71,9 @@ impl Controller {
             return None;
         }
         let asked = state.needed_in_sync(self.min_in_sync(key, state));
-        // A restart never waits for more in-sync replicas than the other brokers can provide. If
-        // `min.insync.replicas` equals the replication factor, every restart blocks writes, so waiting would
-        // not help.
+        // Cap the required number of in-sync replicas at the number of replicas on other brokers. If
+        // `min.insync.replicas` equals the replication factor, any restart blocks writes, and without the cap
+        // the restart would wait forever.
         let most = state.replicas.len().saturating_sub(state.adding.len()).saturating_sub(1);
         let (others, least) = (self.others_in_sync(broker, state), asked.min(most));
         if others >= least {

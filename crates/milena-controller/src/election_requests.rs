@@ -122,8 +122,9 @@ impl Controller {
         asked
     }
 
-    /// Schedules the removal of each election annotation that changed no partition in this call to
-    /// [`Controller::plan`]. Its elections are then either complete or impossible.
+    /// Schedules the removal of each election annotation that has nothing left to do. That is the case if
+    /// this call to [`Controller::plan`] changed none of the partitions that the annotation names, because
+    /// their elections are then complete or impossible.
     pub(crate) fn finish_election_requests(
         &mut self,
         asked: &ElectionRequests,

@@ -1,6 +1,6 @@
-//! Removes a dead broker from the ISR in the same write that elects new leaders, if enough replicas remain
-//! (safety rule 7). A broker failure then costs one write per KafkaPartitions object, and `acks=all` writes
-//! resume immediately.
+//! Removes a dead broker from the ISRs that have enough other members, in the same write that elects new
+//! leaders for its partitions (safety rule 7). A broker failure then costs only one write per KafkaPartitions
+//! object, and `acks=all` produce requests succeed again immediately.
 
 use std::collections::BTreeMap;
 

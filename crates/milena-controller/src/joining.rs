@@ -1,7 +1,8 @@
 //! Gives new brokers their share of replicas and preferred leaders.
 //!
-//! The KafkaCluster's status lists the brokers that have received their share. Any other desired broker is
-//! joining, so the reassignments continue after an operator failover.
+//! The KafkaCluster's `status.settledBrokers` lists the brokers that have received their share. Every other
+//! broker that the spec asks for is *joining*. Because the list is stored, the reassignments continue after
+//! an operator failover.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +38,8 @@ impl Controller {
     ) -> BTreeSet<i32> {
         let hosts = self.hosts(cluster, true);
         let joining: BTreeSet<i32> = hosts.keys().filter(|id| !settled.contains(id)).copied().collect();
-        // Wait while an established broker is down, because the other brokers already carry extra load.
+        // Move nothing while a broker that already has its share is down, because the remaining brokers carry
+        // extra load then.
         let waits = cluster.staying().any(|id| settled.contains(&id) && !hosts.contains_key(&id));
         if joining.is_empty() || free == 0 || waits {
             return BTreeSet::new();
@@ -57,16 +59,16 @@ impl Controller {
                 .into_iter()
                 .find_map(|to| view.best(to, movable().map(|(key, (_, state))| (*key, state))));
             let Some((key, next)) = best else { break };
-            // Remove the partition from the candidates once it has moved, because `found` still has its old
-            // replica list.
+            // Remove the partition from `found`, so that it is not chosen again based on its old replica
+            // list.
             let Some((there, state)) = found.remove(&key) else { break };
             moved |= reassign(&there, key, &state, &next, writes) == Ok(true);
         }
         if moved {
             return BTreeSet::new();
         }
-        // A new broker has its full share of replicas and preferred leaders only if no partition could still
-        // move to it, including partitions that are being reassigned now.
+        // A joining broker has its full share once no partition could move to it anymore. Partitions that are
+        // being reassigned count here too, because they can move again afterward.
         let view = View { hosts: &hosts, share, load: writes.load() };
         let waits =
             |to: &i32| found.values().any(|(_, state)| view.best_move_of_partition(state, *to).is_some());
@@ -114,8 +116,8 @@ impl View<'_> {
         best.map(|(_, key, next)| (key, next))
     }
 
-    /// Returns an upper bound of how much any move to broker `to` can improve the balance (the gain of
-    /// [`Self::best_move_of_partition`]).
+    /// Returns an upper bound for the balance improvement that [`Self::best_move_of_partition`] can return
+    /// for broker `to`, whatever the partition.
     fn most(&self, to: i32) -> i64 {
         let to = self.load.share(to);
         let shares = || self.hosts.keys().map(|id| self.load.share(*id));
@@ -172,11 +174,11 @@ impl View<'_> {
         (to.leaders < self.share.leaders).then(|| difference(first.leaders, to.leaders))
     }
 
-    /// Returns how much the balance of leaders improves if broker `id` becomes the preferred leader of a
-    /// partition whose replicas change to `next`, or `None` if `id` is not a candidate.
+    /// Returns how much the balance of leaders improves if broker `id` becomes a partition's preferred leader
+    /// when its replica list changes to `next`. Returns `None` if `id` may not become the preferred leader.
     ///
-    /// The candidates are the previous preferred leader `first` and the joining broker `to`. If `first` is
-    /// not in `next`, every replica is a candidate.
+    /// Normally only the previous preferred leader (`first`) or the joining broker (`to`) may. If the move
+    /// removes `first` from the replicas, any replica may.
     fn leader_gain_after_move(&self, first: i32, id: i32, next: &[i32], to: i32) -> Option<i64> {
         match id {
             id if id == first => Some(0),
@@ -195,8 +197,8 @@ impl View<'_> {
     }
 }
 
-/// Returns half the reduction in the sum of the brokers' squared counts if one replica or leader moves from a
-/// broker that has `from` of them to a broker that has `to`.
+/// Returns how much the balance improves if one replica (or leader) moves from a broker with `from` replicas
+/// (or leaders) to a broker with `to`. The result is half the decrease in the sum of the squared counts.
 fn difference(from: usize, to: usize) -> i64 {
     let number = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
     number(from).saturating_sub(number(to)).saturating_sub(1)

@@ -44,8 +44,8 @@ const MIN_SAMPLES: i64 = 10;
 const LONGEST_INTERVAL: i64 = 60;
 /// Time after which a poll is abandoned if a broker has not responded.
 const POLL_TIMEOUT: SignedDuration = SignedDuration::from_secs(15);
-/// Time during which a partition does not return to a broker that it left. Load follows daily and weekly
-/// cycles.
+/// Time during which load balancing does not move a partition back to a broker that it left. It is a week, so
+/// that daily and weekly load cycles do not move partitions back and forth.
 const NO_RETURN: SignedDuration = SignedDuration::from_hours(7 * 24);
 /// Maximum number of past moves that are remembered to enforce [`NO_RETURN`]. The oldest are dropped first.
 const MAX_DEPARTURES: usize = 4096;
@@ -61,7 +61,8 @@ const STATUS_REFRESH_INTERVAL: SignedDuration = SignedDuration::from_mins(15);
 /// The state of load-based balancing.
 #[derive(Debug, Default)]
 pub(crate) struct LoadBalancer {
-    /// The broker epoch of each broker whose load is measured. Measuring starts over if this map changes.
+    /// The broker epoch of each broker whose load is measured, by broker id. Measuring starts over if a
+    /// broker joins, leaves or restarts.
     epochs: BTreeMap<i32, i64>,
     poll: Poll,
     samples: Samples,
@@ -81,8 +82,8 @@ enum Poll {
     Due,
     /// The poll starts at this time.
     At(Timestamp),
-    /// The poll starts at this time, or earlier if all replicas are in sync and no broker is handing over
-    /// leadership.
+    /// The poll starts as soon as all replicas are in sync and no broker is handing over leadership, and at
+    /// this time at the latest.
     OnceHealthy(Timestamp),
     /// The poll is in progress. Holds its deadline and the responses so far.
     Open(Timestamp, BTreeMap<i32, Response>),
@@ -102,8 +103,9 @@ impl LoadBalancer {
     /// Returns when [`Controller::plan`] must run again even if nothing changes.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
         if self.under_way.iter().any(|one| one.note.is_some()) {
-            // Plan again immediately to follow up on a move that has just started. A move that changes only
-            // the leader may write nothing, so no watch event would trigger that.
+            // A move has just started, so run `plan` again immediately to follow up on it. A move that
+            // changes only the leader may not have written anything yet, so no watch event would trigger the
+            // next run.
             return Some(Timestamp::UNIX_EPOCH);
         }
         match self.poll {
@@ -147,7 +149,8 @@ impl LoadBalancer {
         now: Timestamp,
     ) -> Option<BTreeMap<i32, Response>> {
         let (unanswered, timeout) = (self.unanswered(), after(now, POLL_TIMEOUT));
-        // The `min` calls keep a clock that jumped backward from delaying a poll.
+        // If the clock jumped backward, a stored deadline lies too far in the future. The `min` calls limit
+        // each deadline, so that the poll is not delayed.
         self.poll = match std::mem::replace(&mut self.poll, Poll::At(next)) {
             Poll::Open(_, answers) if unanswered.is_empty() => return Some(answers),
             Poll::Open(until, answers) if now < until => Poll::Open(until.min(timeout), answers),
@@ -400,8 +403,8 @@ impl Controller {
         }
     }
 
-    /// Adds a move to the planned writes. `origin` is set if the move follows the producers' zone instead of
-    /// balancing load.
+    /// Adds a move to the planned writes. `origin` is set if the move's purpose is to bring the leader into
+    /// its producers' zone rather than to balance load.
     fn plan_choice(
         &self,
         choice: SelectedMove,

@@ -157,7 +157,8 @@ impl Controller {
             let id = self.topics.get(*name).and_then(|entry| entry.object.topic_id());
             let has_data = id.is_some_and(|id| chunks.chunks_of(id).next().is_some());
             let created = metadata.and_then(|m| m.creation_timestamp.as_ref()).map(|Time(time)| *time);
-            // A resource without a creation timestamp has only just been created.
+            // A KafkaTopic without a creation timestamp has only just been created, so it ranks as the
+            // newest.
             (
                 !has_data,
                 created.unwrap_or(Timestamp::MAX),
@@ -186,12 +187,14 @@ impl Controller {
             }
         }
         let from = i32::try_from(found.len()).unwrap_or(i32::MAX);
-        // A topic that adopts existing logs gets at least as many partitions as it had.
+        // If brokers already have logs with this topic id on disk, create at least as many partitions as
+        // those logs have.
         let is_new = found.is_empty() || object.status.as_ref().is_none_or(|status| status.partitions == 0);
         let had = if is_new { self.disks.partitions(id).min(MAX_PARTITIONS) } else { 0 };
         let new = from..object.spec.partitions.max(had);
-        // Internal topics must not grow, because groups and transactional ids are mapped to partitions by
-        // hash modulo the partition count. The status records that count once all partitions exist.
+        // An internal topic must not grow once it is complete, because groups and transactional ids are
+        // mapped to its partitions by hash modulo the partition count. It is complete if `status.partitions`,
+        // which is set once all partitions exist, equals the number of partitions found.
         let was_whole = from > 0 && object.status.as_ref().is_some_and(|status| status.partitions == from);
         if new.is_empty() || is_paused(object) || was_whole && names::is_internal(object.topic_name()) {
             return Created::Nothing;
@@ -235,9 +238,10 @@ impl Controller {
         let is_hashed = found.is_empty() && names::is_internal(object.topic_name());
         let together = is_hashed.then(|| writes.room().assign_together(new.clone())).flatten();
         let runs = together.unwrap_or_else(|| writes.room().assign(new, last));
-        // If the KafkaTopic takes over an earlier topic's id, brokers may remember partition states that must
-        // be recovered first (safety rule 13). A mirrored topic takes its id from the source cluster, so it
-        // needs this recovery only if a broker has logs or states with that id on disk.
+        // If the KafkaTopic reuses the id of an earlier topic, brokers may still have that topic's partition
+        // states, which must be recovered first (safety rule 13). A mirrored topic always reuses an id, that
+        // of the source's topic, so it needs the recovery only if a broker has logs or states with that id on
+        // disk.
         let adopts = object.own_id() != Some(id) && (object.mirror().is_none() || self.disks.know(id));
         let mirror = self.mirror_of_new_partitions(object, found);
         if runs.iter().any(|(chunk, _)| runs.first().is_some_and(|(first, _)| first != chunk)) {
@@ -282,8 +286,8 @@ impl Controller {
     }
 }
 
-/// Returns the status of a KafkaTopic with a topic id that it cannot have, because the resource was copied
-/// from another KafkaTopic or re-created. The topic gets its own id and starts empty.
+/// Returns the status for a KafkaTopic that may not keep the topic id `id`, because the resource was copied
+/// from another KafkaTopic or re-created. The topic gets a new id and starts empty.
 fn with_new_id(object: &KafkaTopic, id: Uuid, reason: &'static str, message: String) -> TopicReadiness {
     match object.own_id().filter(|own| *own != id) {
         Some(own) => TopicReadiness::not_ready(
@@ -339,7 +343,7 @@ fn refuse_replicas(replicas: i32) -> Option<TopicReadiness> {
 enum Created {
     /// No partitions were created.
     Nothing,
-    /// The current call to [`Controller::plan`] writes new partitions.
+    /// New partitions were added to the writes of the current call to [`Controller::plan`].
     Some,
     /// The partitions cannot be created yet, for this reason.
     Wait(TopicReadiness),
@@ -372,7 +376,8 @@ fn write_status(
     now: Timestamp,
 ) {
     let object = &entry.object;
-    // If the topic gets a new id, the partitions under its old id belong to another topic.
+    // If the KafkaTopic is getting a new topic id, ignore the partitions found under its old id, because they
+    // belong to another topic.
     let found = if standing.new_id.is_some() { &[] } else { found };
     let there = entry.sent.as_ref().or(object.status.as_ref());
     let has_earlier_records =

@@ -99,8 +99,8 @@ impl<'a> Writes<'a> {
         let mut chunks = self.chunks_of(topic);
         chunks.extend(self.deleted(topic).into_iter().flat_map(|away| away.chunks.keys().copied()));
         if chunks.is_empty() {
-            // The topic has logs on the brokers' disks but was deleted before it got partitions. Record the
-            // deletion in the first KafkaPartitions object, so that brokers remove those logs.
+            // No KafkaPartitions object holds a partition of this topic, but brokers have logs for it on
+            // disk. Record the deletion in the first object, so that the brokers remove those logs.
             chunks.push(self.chunks.objects().keys().next().copied().unwrap_or_default());
         }
         let (now, text) = (self.now, self.now.to_string());

@@ -18,7 +18,8 @@ const SPKI_HEAD: [u8; 12] = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x7
 /// Length of a public key, in bytes.
 const LENGTH: usize = 32;
 
-/// An Ed25519 public key, written as 64 hexadecimal digits. It is short enough to need no fingerprint.
+/// An Ed25519 public key, written as 64 hexadecimal digits. That is short enough to use the whole key instead
+/// of a fingerprint.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct PublicKey([u8; LENGTH]);
 

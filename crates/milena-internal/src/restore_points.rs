@@ -1,5 +1,5 @@
-//! The requests that one broker sends to take a restore point of the whole cluster (safety rule 23), in the
-//! order of sending.
+//! The requests that one broker sends to all brokers to take a restore point of the whole cluster (safety
+//! rule 23). The variants of [`Request`] are listed in the order in which they are sent.
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -30,7 +30,8 @@ pub enum Request {
     Save(u64),
     /// Abandons a failed attempt. The broker discards the end offsets that it recorded in the `Mark` step.
     Cancel(u64),
-    /// Tells the broker the sequence numbers of the retained restore points, in ascending order.
+    /// Tells the broker which restore points are still kept, so that it can release the objects of expired
+    /// ones. Holds their sequence numbers in ascending order.
     Retain(Vec<u64>),
 }
 
@@ -44,8 +45,8 @@ pub struct LedPartition {
     pub partition: i32,
     /// The leader epoch in which the broker leads the partition.
     pub leader_epoch: i32,
-    /// The offset at which the partition ends in the restore point; 0 for a group or transaction
-    /// coordinator's partition.
+    /// The partition's end offset in the restore point. 0 for a partition of `__consumer_offsets` or
+    /// `__transaction_state`.
     pub end: i64,
     /// Whether the records below `end` are transactionally consistent with the restore point's other
     /// partitions. False if the topic is mirrored, or if `remote.log.copy.disable` kept records from being
@@ -61,7 +62,8 @@ pub enum Response {
     Done(Vec<LedPartition>),
     /// The step failed for this reason.
     Failed(String),
-    /// Another attempt has used this sequence number. The next attempt needs a higher one.
+    /// The broker has taken part in another attempt, which has the given sequence number. The sender must
+    /// start over with a higher number.
     Superseded(u64),
 }
 

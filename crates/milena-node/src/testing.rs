@@ -61,7 +61,7 @@ pub fn broker_info(alive: bool) -> BrokerInfo {
     }
 }
 
-/// Publishes a view in which the broker hosts only `partition`.
+/// Makes `partition` the only replica that the broker hosts.
 pub fn host(peers: &Peers, partition: &Arc<Partition>) {
     let topic = HostedTopic { open: [(0, partition.clone())].into(), ..HostedTopic::default() };
     let mut hosted = Hosted::default();

@@ -112,8 +112,8 @@ pub async fn answer(session: &Session) -> ApiResult {
     })
 }
 
-/// Returns the unhealthy partitions. A partition is left out if it is under-replicated only because the new
-/// replicas of a reassignment are still catching up.
+/// Returns the unhealthy partitions, except those whose only problem is that the replicas added by a
+/// reassignment are not in sync yet.
 fn without_reassigning<'a>(
     ailing: &'a [UnhealthyPartition],
     moves: &[Reassignment],

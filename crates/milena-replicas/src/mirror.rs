@@ -36,7 +36,8 @@ pub(super) struct Mirroring {
     /// The log end offset when mirroring stopped (the cutover), or -1 if that did not happen while this
     /// process was running.
     cut_at: AtomicI64,
-    /// The transactions that were last seen open in the mirror's source cluster.
+    /// The transactions that were open in the mirror's source cluster at the last check. At the cutover, a
+    /// placeholder marker is appended for each of them.
     pub(super) placeholders: Mutex<Vec<Placeholder>>,
 }
 
@@ -119,8 +120,8 @@ impl Partition {
         self.with_log(|log| self.mirroring.holds(batch, log.producers())).unwrap_or(false)
     }
 
-    /// Returns the log end offset if it is final for a failback: all writes are paused and no transaction is
-    /// open.
+    /// During a failback, returns the log end offset once it can no longer change: all writes are paused and
+    /// no transaction is open.
     pub fn held_end(&self) -> Option<i64> {
         self.with_log(|log| {
             let is_held = self.mirroring.hold.load(Ordering::Acquire) == Hold::All as u8;
@@ -128,24 +129,25 @@ impl Partition {
         })?
     }
 
-    /// Returns whether the batch has a nonzero sequence number although its producer is unknown here.
+    /// Returns whether the batch's sequence number is above 0 although the log has no state for its producer.
     pub fn begins_later(&self, batch: &BatchHeader) -> bool {
         batch.base_sequence > 0
             && self.with_log(|log| !log.producers().knows(batch.producer_id)) == Some(true)
     }
 
-    /// Returns whether to reject a batch with a retriable error because it may have arrived before its
-    /// producer's first batch. Call this for a batch with a nonzero sequence number from an unknown producer.
+    /// Returns whether to reject a batch with a retriable error, because it may have overtaken its producer's
+    /// first batch. Call this only if [`Partition::begins_later`] is true for the batch.
     pub fn sends_back(&self, batch: &BatchHeader) -> bool {
         self.early.sends_back(batch)
     }
 
-    /// Appends batches from a mirror's source cluster, stamped with `leader_epoch`, to a log that ends at
-    /// `end`. If the log is empty, the first batch may start below the log start offset.
+    /// Appends batches that were fetched from a mirror's source cluster and are stamped with `leader_epoch`.
+    /// `end` is the log end offset that the caller expects. If the log is empty, the first batch may start
+    /// below the log start offset.
     ///
     /// # Errors
-    /// Fails if this broker does not lead in that epoch, the partition is not mirrored, the log ends
-    /// elsewhere, or on a storage error.
+    /// Fails if this broker does not lead in `leader_epoch`, the partition is not mirrored, the log does not
+    /// end at `end`, or on a storage error.
     pub fn store_mirrored(&self, batches: &[u8], end: i64, leader_epoch: i32) -> Result<(), PartitionError> {
         self.change_mirrored(end, leader_epoch, |log, now_ms| {
             match log.append_as_follower(batches, now_ms) {
@@ -164,8 +166,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Empties a log that ends at `end` and restarts it at `start`, the higher log start offset of the
-    /// mirror's source.
+    /// Empties the log and restarts it at offset `start`, because the log in the mirror's source cluster now
+    /// starts there. `end` is the log end offset that the caller expects.
     ///
     /// # Errors
     /// As [`Partition::store_mirrored`].

@@ -43,8 +43,8 @@ impl Waiters {
         }
         list.push(Arc::downgrade(waiter));
         self.any.store(true, Ordering::Relaxed);
-        // The fence prevents a lost wake-up: either `wake` sees the `any` flag, or the caller's next check
-        // sees the change that `wake` announces.
+        // This fence and the one in `wake` prevent a lost wake-up. Either `wake` sees that `any` is set, or
+        // the caller sees the new state when it checks its condition again after this call.
         fence(Ordering::SeqCst);
     }
 

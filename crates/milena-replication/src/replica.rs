@@ -146,8 +146,8 @@ impl Replica {
         self.state.as_ref()
     }
 
-    /// Returns whether the replica accepts only a state from an uncached read, [`Source::Store`] (safety rule
-    /// 3).
+    /// Returns whether the replica may have lost records, and therefore ignores partition states until it
+    /// gets one from an uncached read, [`Source::Store`] (safety rule 3).
     pub fn needs_fresh(&self) -> bool {
         self.needs_fresh
     }
@@ -197,8 +197,8 @@ impl Replica {
         }
         self.role = match state.leader {
             Some(leader) if leader == self.me.broker => {
-                // If a previous incarnation may have led in this epoch, its ISR changes may still be in
-                // flight (safety rule 10).
+                // This broker may already have led in this epoch, for example before a restart. The ISR
+                // changes that it requested then may still take effect (safety rule 10).
                 let former = state.leader_epoch <= self.former && is_enabled(Rule::ResumesWaiting);
                 let how = if former { Leadership::Resumed } else { Leadership::Elected };
                 Leader::new(self.me, state, how, &conditions)
@@ -243,8 +243,8 @@ impl Replica {
     /// Stops leading or following, because the partition state in the control plane is outdated, as after an
     /// etcd restore. Returns whether the replica gave up a role.
     ///
-    /// Unlike [`Replica::stand_down`], this keeps the leader state, so that the replica resumes where it
-    /// stopped if it is still the leader.
+    /// Unlike [`Replica::stand_down`], this keeps the [`Leader`] value. If the replica turns out to still be
+    /// the leader, it resumes where it stopped.
     pub fn suspend(&mut self) -> bool {
         match std::mem::take(&mut self.role) {
             Role::Idle => false,
@@ -283,12 +283,13 @@ impl Replica {
         moved
     }
 
-    /// Reports the log's position for a recovery election, and rejects every leader epoch up to `stored` from
-    /// now on (safety rule 8). `stored` is the leader epoch of the state that the election is based on.
+    /// Reports where the log ends, for a recovery election (safety rule 8). `stored` is the leader epoch of
+    /// the partition state that the election is based on. From now on, the replica rejects every leader epoch
+    /// up to `stored`.
     ///
-    /// Returns `None` unless the replica has learned the state of epoch `stored` or a later state, and the
-    /// partition has no leader. A learned state is already on disk, so the replica still rejects the older
-    /// epochs after a restart.
+    /// Returns `None` unless the replica's partition state has no leader and has a leader epoch of at least
+    /// `stored`. That state is already on disk, so the replica still rejects the older epochs after a
+    /// restart.
     pub fn report(&mut self, stored: i32, log: &impl LogView) -> Option<Report> {
         self.state.as_ref().filter(|state| state.leader.is_none() && state.leader_epoch >= stored)?;
         self.lowest = self.lowest.max(stored.saturating_add(1));

@@ -128,11 +128,11 @@ impl Queues {
         all.own.entry(group_id.into()).or_insert(Settings::resolve(&broker, own)).clone()
     }
 
-    /// Calls `look` for each of a group's share partitions that this broker serves as partition leader or
-    /// stores as share coordinator.
+    /// Calls `look` with each share partition of a group that this broker has, either as the partition's
+    /// leader or as its share coordinator.
     ///
-    /// The last argument of `look` is true for the leader's state. It is false for the share coordinator's
-    /// state, which has no record locks.
+    /// The last argument of `look` is true for a leader's state. It is false for a share coordinator's state,
+    /// which does not include record locks.
     pub fn look_at_group(
         &self,
         group_id: &str,

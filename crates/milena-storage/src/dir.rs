@@ -61,8 +61,8 @@ pub struct Owner<'a> {
     pub node_id: i32,
 }
 
-/// A data directory that this process has locked. Opening it durably removes the clean shutdown marker, so
-/// appends are safe afterward.
+/// A data directory that this process has locked. Opening it removes the clean shutdown marker from disk, so
+/// that a crash after any later append is detected at the next startup.
 #[derive(Debug)]
 pub struct LogDir {
     path: PathBuf,
@@ -75,8 +75,8 @@ pub struct LogDir {
     ignores_case: bool,
     mode: OpenMode,
     checkpoints: Arc<Checkpoints>,
-    /// One path for each soft-deleted log that has been reopened: the `put-away` file that holds the log's
-    /// saved offsets. These files are removed once the checkpoints have been written.
+    /// Paths of the `put-away` files of soft-deleted logs that have been reopened. Such a file holds a log's
+    /// saved offsets while the log is closed. It is removed once the checkpoints have been written.
     reopened: Mutex<Vec<PathBuf>>,
     disk: Arc<Disk>,
     _lock: DirLock,
@@ -157,8 +157,8 @@ impl LockedDir {
             (false, true) => OpenMode::SameBoot,
             (false, false) => OpenMode::Recover,
         };
-        // Store the log generation before removing the clean shutdown marker. In the other order, after a
-        // crash between the two steps, the next startup would see an unclean shutdown of the previous run.
+        // Store the log generation before removing the clean shutdown marker. Otherwise a crash between the
+        // two steps would make the previous, clean shutdown look unclean at the next startup.
         boot.store(&path)?;
         clean_shutdown::remove_marker(&path)?;
         partitions::purge_deleted(&path)?;
@@ -269,8 +269,9 @@ impl LogDir {
     /// The sync fails, or the marker cannot be written.
     pub fn mark_clean_shutdown(&self, broker_epoch: i64) -> Result<(), StorageError> {
         self.sync_all()?;
-        // Apache Kafka may use this directory again. Kafka's controller treats the shutdown as unclean unless
-        // the clean shutdown marker has the broker epoch that Kafka assigned, so prefer that epoch.
+        // If Apache Kafka used this directory before, write the broker epoch that Kafka assigned, because
+        // Kafka may use the directory again. Its controller treats the shutdown as unclean if the marker has
+        // any other epoch.
         clean_shutdown::write(&self.path, self.boot.lock().kafka_epoch().unwrap_or(broker_epoch))
     }
 
@@ -300,8 +301,8 @@ impl LogDir {
         self.disk.measure_free_space(reserved);
     }
 
-    /// Limits the bytes in flight for background write-back, which runs ahead of any sync. 0 leaves
-    /// write-back to the kernel.
+    /// Limits how many bytes the broker's background write-back (from the page cache to disk, without waiting
+    /// for a sync) may have in progress. 0 leaves write-back to the kernel.
     pub fn limit_write_back(&self, bytes_in_flight: u64) {
         self.disk.write_back().limit(bytes_in_flight);
     }

@@ -114,7 +114,8 @@ impl Flusher {
             std::thread::Builder::new().name("milena-flush".to_owned()).spawn(move || work(&worker));
         match spawned {
             Ok(_) => queue.running = true,
-            // The flushes stay queued, and the next append tries again to start the thread.
+            // No flush request is lost: they stay queued, and the next append tries again to start the
+            // thread.
             Err(error) => {
                 tracing::error!(%error, "cannot start the log flush thread; retrying at the next append")
             }
@@ -211,8 +212,9 @@ fn sync_file_system(disk: &Disk, tasks: Vec<FlushTask>) {
         .collect();
     match disk.sync_all() {
         Ok(()) => {}
-        // The kernel reports a `syncfs` error once and does not say which file lost data. Syncing only the
-        // queued logs one by one would miss a loss in another log, so the whole directory goes offline.
+        // Take the whole directory offline. The kernel reports a `syncfs` error only once and does not say
+        // which file lost data. Retrying with a sync of each queued log would therefore miss data lost in any
+        // other log.
         Err(error) => return disk.fail(&error.to_string()),
     }
     for (task, prepared) in prepared {

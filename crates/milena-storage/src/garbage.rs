@@ -168,8 +168,8 @@ mod tests {
     fn file_without_readers_is_freed_in_steps() {
         let dir = tempfile::tempdir().unwrap();
         let segment = segment(dir.path());
-        // Open the file directly instead of through the segment, so that `Garbage` does not see a reader. The
-        // descriptor still shows the file's size after the file is deleted.
+        // Keep a descriptor open to check the file's size after its deletion. Open it directly instead of
+        // through the segment, because `Garbage` does not shrink a file that a segment's reader has open.
         let witness = File::open(dir.path().join(file_name(0, "log"))).unwrap();
         garbage(dir.path(), &segment).remove().unwrap();
         assert!(witness.metadata().unwrap().len() <= STEP);

@@ -68,7 +68,8 @@ impl LogReader {
         self.shared.log_end_offset()
     }
 
-    /// Returns the offset below which records are as durable as the given `flush.messages` requires.
+    /// Returns the offset below which records satisfy `flush.messages`. That is the log end offset, unless
+    /// `flush_messages` or more offsets are unsynced, in which case it is the end of the synced records.
     pub fn durable_end(&self, flush_messages: i64) -> i64 {
         self.shared.durable_end(flush_messages)
     }

@@ -127,8 +127,7 @@ impl Segment {
         self.has_index_files.store(false, Ordering::Relaxed);
     }
 
-    /// Records that the segment may have index files on disk from now on. Returns whether it may have had any
-    /// before.
+    /// Sets the flag that says that index files may exist on disk, and returns its previous value.
     pub(crate) fn expect_index_files(&self) -> bool {
         self.has_index_files.swap(true, Ordering::Relaxed)
     }

@@ -46,7 +46,7 @@ pub struct Change<'a> {
     pub client: &'a [Id],
     /// The transaction ID.
     pub zxid: i64,
-    /// The time in milliseconds since the Unix epoch.
+    /// The time of the write, in milliseconds since the Unix epoch.
     pub ms: i64,
 }
 

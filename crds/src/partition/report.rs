@@ -14,7 +14,7 @@ pub struct Report {
     pub log_start: i64,
     /// Log end offset.
     pub log_end: i64,
-    /// The highest leader epoch that the replica promises to reject from now on.
+    /// From now on, the replica rejects every leader epoch up to and including this one.
     pub refuses: i32,
 }
 

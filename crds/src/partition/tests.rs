@@ -128,8 +128,8 @@ fn election_from_elr_moves_the_old_isr_to_the_elr() {
     let one = three().change_isr(0, members(&[0, 1]), 2).unwrap().change_isr(0, members(&[0]), 2).unwrap();
     let next = one.offline().unwrap().elect(1).unwrap();
     assert_eq!((next.leader, next.isr, next.elr), (Some(1), members(&[1]), members(&[0])));
-    // The election moves the old ISR to the ELR even with min.insync.replicas lowered to 1. Those replicas
-    // could have committed records, so only a leader may drop them from both the ISR and the ELR.
+    // Even with `min.insync.replicas` lowered to 1, it is legal for the election to move the old ISR to the
+    // ELR. Those replicas may hold committed records, so only a leader may drop them from both lists.
     check_transition(&one.offline().unwrap(), &one.offline().unwrap().elect(1).unwrap(), 1).unwrap();
 }
 
@@ -253,8 +253,8 @@ proptest! {
         let _ = text.parse::<PartitionKey>();
         let whole = broken.to_string();
         let part: String = whole.chars().take(cut.index(whole.len())).collect();
-        // Text that is truncated within its last number or before its last ELR entry is a different valid
-        // state.
+        // Truncated text can still parse, as a different state: if the cut is within the last number, or
+        // removes whole ELR entries.
         if let Ok(state) = part.parse::<PartitionState>() {
             prop_assert_eq!(state.to_string(), part);
         }

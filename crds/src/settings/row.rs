@@ -36,7 +36,7 @@ pub(super) const AUTO_SIZED: &str = "buffers are sized automatically";
 /// Why thread pool sizes are ignored.
 pub(super) const NO_POOLS: &str =
     "Milena has no such thread pool; connections run as async tasks on all CPUs";
-/// Why the offload config of consumer group assignors is ignored.
+/// Why the `assignor.offload.enable` configs of consumer groups are ignored.
 pub(super) const OFFLOADED: &str = "assignors always run in a background thread";
 /// Why the `assignor.offload.enable` configs of share and Streams groups are ignored. The coordinator moves
 /// an assignor to a background thread depending on how long it runs.
@@ -67,7 +67,8 @@ pub(super) const fn setting(
     }
 }
 
-/// Defines the broker config that supplies the default of the topic config `topic`.
+/// Defines the broker config `name`, which supplies the default for the topic config named `topic`. It has
+/// the same type and default as that topic config.
 pub(super) const fn inherited(name: &'static str, topic: &'static str, doc: &'static str) -> Setting {
     let mut rows = super::TOPIC_SETTINGS;
     while let [row, rest @ ..] = rows {
@@ -76,8 +77,8 @@ pub(super) const fn inherited(name: &'static str, topic: &'static str, doc: &'st
         }
         rows = rest;
     }
-    // The config tables are constants, so an unknown topic config fails the build instead of panicking at run
-    // time.
+    // This function is evaluated at compile time, because the config tables are constants. The panic
+    // therefore fails the build and cannot happen at run time.
     #[allow(clippy::panic)]
     {
         panic!("the topic config is not in TOPIC_SETTINGS")

@@ -11,8 +11,8 @@ pub async fn check_all(client: &Client) {
     let api: Api<KafkaTopic> = Api::default_namespaced(client.clone());
     let config = |name: &str, value: &str| json!({ "config": { name: value } });
     let retention = |value: &str| config("retention.ms", value);
-    // Each case has the spec changes that a Kafka client makes, and the topic config, if any, on which Helm's
-    // next apply must fail with a conflict.
+    // Each case has two parts: the changes that a Kafka client makes to the KafkaTopic's spec, and the config
+    // key on which Helm's next apply must conflict (`None` if the apply must succeed).
     let cases = [
         (vec![json!({ "partitions": 6 }), config("max.message.bytes", "2000000")], None),
         (vec![retention("1000")], None),

@@ -68,9 +68,11 @@ pub async fn run_image(words: &[String]) -> CliResult {
     serve(settings).await
 }
 
-/// Runs `kafka-server-start FILE --override NAME=VALUE`. If FILE is a file that the Kafka images generate
-/// from environment variables, the variables override it. Any other FILE overrides the variables, because
-/// Kafka would read only that file.
+/// Runs `kafka-server-start FILE --override NAME=VALUE`.
+///
+/// Environment variables take precedence over FILE if it is one of the files that the Kafka images generate
+/// from those variables. Any other FILE takes precedence over the variables, because Kafka would read only
+/// that file.
 pub async fn start_with_file(words: &[String]) -> CliResult {
     let usage = "USAGE: kafka-server-start.sh server.properties [--override property=value]*";
     let (file, overrides) = words.split_first().ok_or(usage)?;
@@ -136,19 +138,20 @@ pub enum Event {
     Stop(CliResult),
     /// Another program in the container sent a control request.
     ControlRequest(ControlRequest),
-    /// Another container asks this container to run its broker.
+    /// Another container of the cluster (a *guest*) asks this container to run the guest's broker. One
+    /// container runs all brokers of a cluster.
     Joins {
         /// The broker ID that the requesting container is configured with, if any.
         id: Option<i32>,
         /// The configuration of the broker that the other container asks this container to run.
         guest: Guest,
-        /// This container's IP address on the connection from the requesting container.
+        /// The IP address at which the requesting container reached this container.
         reached: IpAddr,
         /// Channel for the response to the requesting container: its broker ID, or the reason for rejecting
         /// it.
         answer: oneshot::Sender<Result<i32, String>>,
     },
-    /// A guest container has disconnected. This container runs the guest's broker, which has this ID.
+    /// A guest container, whose broker runs in this container, has disconnected. Holds that broker's ID.
     Leaves(i32),
 }
 
@@ -241,8 +244,9 @@ fn write_client_files(plan: &Plan, mounts: &[String]) {
     }
 }
 
-/// Handles control socket requests while no broker runs in this container, and returns on `stop`. Containers
-/// that ask this container to run their broker get no response, so they look for the host container again.
+/// Handles control socket requests while no broker runs in this container, and returns on `stop`. If another
+/// container asks to have its broker run here, it gets no response, and searches again for the container that
+/// runs the brokers.
 async fn handle_requests_without_broker(plan: &Plan, happened: &mut mpsc::UnboundedReceiver<Event>) {
     while let Some(event) = happened.recv().await {
         let Event::ControlRequest(order) = event else { continue };

@@ -23,8 +23,8 @@ pub fn condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition>
     Some(status::condition(cluster, EMPTY, value, reason, message))
 }
 
-/// Returns the drain, replacement, listener and upgrade conditions whose reason changed and deserves an
-/// Event.
+/// Returns the conditions for which to publish an Event because their reason changed, each with the Event's
+/// type. Only the conditions about draining, disk replacement, listeners and upgrades are considered.
 pub fn changed_conditions<'a>(
     cluster: &KafkaCluster,
     status: &'a KafkaClusterStatus,

@@ -49,8 +49,8 @@ pub fn evictable(observed: &Observed, is_suspended: bool) -> Evictable {
     }
 }
 
-/// Advances the rolling restart by one step. It also restarts the brokers in `to_restart` whose pods are
-/// older than the given time.
+/// Advances the rolling restart by one step. `to_restart` maps broker ids to times: such a broker is also
+/// restarted if its pod was created before that time.
 pub async fn step(
     handle: &Handle,
     context: &Context,
@@ -59,8 +59,8 @@ pub async fn step(
     to_restart: &BTreeMap<i32, Timestamp>,
     waiting: &mut Waiting,
 ) -> Result<RollStatus, Error> {
-    // Use the StatefulSets as they were just applied. A pod that is deleted before Kubernetes has observed
-    // the new template would come back with the old template.
+    // Look at the StatefulSets as they were just applied, and wait until Kubernetes has observed them. A pod
+    // that is deleted earlier would be re-created from the old template.
     let sets = StatefulSets::among(&handle.state().owned);
     if !sets.are_observed() || !sets.have_old_pods() && to_restart.is_empty() {
         *waiting = None;
@@ -121,8 +121,8 @@ pub async fn step(
     }
 }
 
-/// Returns whether the PodDisruptionBudget still lists an evicted pod. Such a pod was evicted before the
-/// rolling restart blocked evictions.
+/// Returns whether an eviction is still in progress, according to the PodDisruptionBudget's `disruptedPods`.
+/// Such an eviction was allowed before the rolling restart started to block evictions.
 fn is_evicting(handle: &Handle, resolved: &ResolvedCluster) -> bool {
     let budget = ("poddisruptionbudgets".to_owned(), resolved.name.clone());
     let state = handle.state();
@@ -130,8 +130,9 @@ fn is_evicting(handle: &Handle, resolved: &ResolvedCluster) -> bool {
     evicted.and_then(Value::as_object).is_some_and(|pods| !pods.is_empty())
 }
 
-/// Removes `updateStrategy.rollingUpdate` from a StatefulSet. An apply would keep a value set by another
-/// writer, and the API server rejects it together with `OnDelete`.
+/// Removes `updateStrategy.rollingUpdate` from a StatefulSet, because the API server rejects that field
+/// together with the strategy `OnDelete`. This needs a patch, because a server-side apply would keep a value
+/// that another field manager has set.
 pub async fn clear_partition(api: &Api<DynamicObject>, live: &DynamicObject) -> Result<(), Error> {
     if live.data.pointer("/spec/updateStrategy/rollingUpdate").is_none() {
         return Ok(());

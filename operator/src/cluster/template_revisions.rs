@@ -44,8 +44,8 @@ pub struct TemplateInputs {
 }
 
 impl TemplateInputs {
-    /// Returns the newest pod template revision, with the entries of `config` that only take effect on a
-    /// restart.
+    /// Returns the inputs for a new pod template: the newest revision, and the entries of `config` that only
+    /// take effect on a restart.
     pub fn newest(config: &Config) -> Self {
         Self { revision: NEWEST, restart_settings: build::restart_settings(&build::properties(config)) }
     }
@@ -73,8 +73,8 @@ pub fn choose(
     live: &StatefulSets,
 ) -> Result<(), serde_json::Error> {
     let settings = build::properties(&cluster.spec.config);
-    // Compare the old and the new config by this release's rules, because the keys that require a restart
-    // differ between releases.
+    // Operator releases differ in which config keys require a restart. Filter both the old and the new config
+    // by this release's list, so that an operator upgrade does not look like a config change.
     let have_same_settings = build::restart_settings(&before.settings) == build::restart_settings(&settings);
     let mut templates = Templates::new();
     let mut pools = std::mem::take(&mut cluster.pools.wanted);
@@ -100,15 +100,16 @@ pub fn choose(
     Ok(())
 }
 
-/// Returns whether a StatefulSet has no pods. On OpenShift this means that the pods were rejected because of
-/// their fixed user id, so a new template restarts nothing.
+/// Returns whether a StatefulSet has no pods. On OpenShift, that means that its pods were rejected because
+/// the template has a fixed user id. Changing the template is then harmless, because there is no pod to
+/// restart.
 fn has_no_pods(set: &DynamicObject) -> bool {
     stateful_sets::is_observed(set) && stateful_sets::number(set, "/status/replicas") == 0
 }
 
-/// Returns the revision and config that reproduce a pod template which the pool already has, so that its pods
-/// need no restart. That template is the last one applied, or the one from before an upgrade that is being
-/// rolled back. Returns None if neither can be reproduced.
+/// Returns the template inputs with which the pool's pod template stays the same, so that its pods need no
+/// restart. Tries the inputs of the last applied template, and then those from before an upgrade that is
+/// being rolled back. Returns `None` if neither produces the same template as before.
 fn unchanged_inputs(
     cluster: &ResolvedCluster,
     pool: &Pool,

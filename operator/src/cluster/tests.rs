@@ -303,7 +303,8 @@ fn invalid_specs_are_rejected() {
     }
 }
 
-/// Simulates an apply by adding the hash annotation and a defaulted field.
+/// Returns `desired` as the API server would return it after an apply: with the hash annotation, a defaulted
+/// field and a status.
 fn applied(desired: &DynamicObject) -> DynamicObject {
     let mut live = desired.clone();
     live.annotations_mut().insert(names::APPLIED.to_owned(), diff::format_hash(diff::hash(desired)));

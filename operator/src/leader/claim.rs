@@ -26,7 +26,7 @@ impl ObservedLease {
 pub enum Claim {
     /// The candidate holds the Lease and should renew it.
     Renew,
-    /// The Lease is free and should be acquired.
+    /// The Lease has no holder or has expired, and the candidate should acquire it.
     Take,
     /// Another candidate holds the Lease. Pass the value to the next call of [`decide`], which uses it to
     /// detect expiry.

@@ -28,8 +28,9 @@ use crate::watch::name_of;
 /// Name of the Lease in each namespace. The dot keeps it distinct from the Leases of brokers and Helm
 /// releases.
 const LEASE: &str = "milena.operator";
-/// Lease duration. It must outlast a restart or upgrade of the holder, which is also why the Lease is never
-/// released.
+/// Duration of a namespace's Lease. An installation must keep the Lease while its operator restarts or is
+/// upgraded. The duration therefore covers a restart, and the operator does not release the Lease at
+/// shutdown.
 const DURATION: Duration = Duration::from_secs(20);
 /// Interval between renewals or checks of the Lease.
 const PERIOD: Duration = Duration::from_secs(3);
@@ -38,8 +39,8 @@ const CLAIM_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long to wait for a sign of another operator installation before managing a namespace.
 const DETECTION_TIME: Duration = Duration::from_secs(3);
 /// Number of times that a KafkaCluster's `Members` condition must disappear before the operator suspects that
-/// another operator is removing it. Restoring the KafkaCluster from a backup can also remove it once or
-/// twice.
+/// another operator is overwriting the status. It is 3 because restoring the KafkaCluster from a backup can
+/// also remove the condition once or twice.
 const CONTESTED_REMOVALS: u32 = 3;
 /// Interval for repeating the Event, because Events expire after an hour.
 const EVENT_REPEAT_INTERVAL: Duration = Duration::from_secs(600);
@@ -57,8 +58,8 @@ struct NamespaceEntry {
     /// namespace's Lease.
     is_active: watch::Receiver<bool>,
     clusters: Vec<Weak<Handle>>,
-    /// A reference count that keeps the namespace's Lease renewed. Each task that works in the namespace
-    /// without belonging to a KafkaCluster holds a clone.
+    /// The namespace's Lease is renewed as long as a clone of this `Arc` exists. Tasks that do not belong to
+    /// a KafkaCluster hold a clone while they work in the namespace.
     claim: Arc<()>,
     wake: Arc<Notify>,
 }
@@ -124,8 +125,8 @@ impl NamespaceClaims {
         let mut all = self.wanted();
         let Some(wanted) = all.get_mut(name) else { return true };
         wanted.clusters.retain(|handle| handle.strong_count() > 0);
-        // If this operator manages the namespace, keep its Lease until the tasks of deleted clusters have
-        // finished their cleanup.
+        // If this operator manages the namespace, a deleted KafkaCluster still counts as work, so that the
+        // Lease is kept until its tasks have finished cleaning up.
         let has_work =
             wanted.clusters.iter().filter_map(Weak::upgrade).any(|one| is_ours || !one.is_closed());
         let has_work = has_work || Arc::strong_count(&wanted.claim) > 1;
@@ -140,8 +141,8 @@ impl NamespaceClaims {
 /// Another operator that manages the namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum OtherOperator {
-    /// An operator that holds the namespace's Lease. The value is the namespace and name of its leader
-    /// election Lease, which are also those of its Deployment.
+    /// An operator that holds the namespace's Lease. The value identifies that operator by the namespace and
+    /// name of its leader election Lease, which match those of its Deployment.
     Named(String),
     /// An operator of version 0.1.0.
     Legacy,
@@ -209,11 +210,11 @@ impl Claimant {
     /// Makes one attempt to acquire or renew the namespace's Lease. A standby replica only reads the Lease,
     /// so that it can start work immediately when it becomes the leader.
     async fn claim(&mut self, leads: bool) -> Result<(), Error> {
-        // `seen` says since when another installation's Lease has been observed. Take it out, so that the
-        // wait for that Lease to expire starts over if this attempt fails.
+        // `self.seen` records how long another installation's Lease has been unchanged. Clear it now, so that
+        // the wait for that Lease to expire starts over if this attempt fails.
         let seen = self.seen.take();
-        // Report every failed read as a timeout, so that it is retried. After a "forbidden" error, the caller
-        // would manage the namespace without the Lease, even though another operator may hold it.
+        // Report every failed read as a timeout, so that the caller retries. If the caller got a "forbidden"
+        // error, it would manage the namespace without the Lease, even though another operator may hold it.
         let lease = with_timeout(self.api.get_opt(LEASE)).await.map_err(|_| Error::Timeout)?;
         let spec = lease.as_ref().and_then(|lease| lease.spec.clone()).unwrap_or_default();
         let is_contested = self.is_contested(leads);
@@ -235,8 +236,8 @@ impl Claimant {
         }
         if (is_beginning || is_contested) && self.detects_legacy_operator().await? {
             self.yield_to(OtherOperator::Legacy).await;
-            // If this installation held the namespace's Lease, release it. Whichever replica leads next must
-            // then acquire the Lease again, which makes it check for an operator of version 0.1.0 first.
+            // If this installation held the namespace's Lease, release it. Whichever of its replicas is the
+            // leader must then acquire the Lease again, and checks for a 0.1.0 operator before doing so.
             let Some(lease) = lease.filter(|_| !is_new) else { return Ok(()) };
             return self.write(Lease { spec: None, ..lease }).await;
         }
@@ -258,8 +259,9 @@ impl Claimant {
         }
     }
 
-    /// Returns whether another operator seems to write the KafkaClusters' statuses without holding the
-    /// namespace's Lease, as version 0.1.0 does.
+    /// Returns whether another operator seems to be writing the KafkaClusters' statuses, because their
+    /// `Members` condition keeps disappearing. A 0.1.0 operator does that, because it ignores the namespace's
+    /// Lease.
     fn is_contested(&self, leads: bool) -> bool {
         let is_active = leads && *self.ours.borrow();
         let mut is_contested = false;
@@ -274,8 +276,8 @@ impl Claimant {
         is_contested
     }
 
-    /// Returns whether an earlier installation also watches all namespaces. It has priority for new
-    /// namespaces.
+    /// Returns whether an older operator installation also watches all namespaces. If so, that installation
+    /// gets the first chance to acquire the Lease of a new namespace.
     async fn has_older_installation(&self) -> bool {
         let context = self.context();
         if context.scope != Scope::All {
@@ -290,23 +292,23 @@ impl Claimant {
         first.is_some_and(|first| name_of(first) != context.lease)
     }
 
-    /// Returns whether an operator of version 0.1.0 also manages the namespace. The check needs a
-    /// KafkaCluster that has been reconciled before, and suspends this operator's reconciles in the
-    /// namespace.
+    /// Returns whether an operator of version 0.1.0 also manages the namespace. Returns false if there is no
+    /// KafkaCluster that has been reconciled before, because the check needs one. This operator's reconciles
+    /// in the namespace are suspended during the check.
     async fn detects_legacy_operator(&self) -> Result<bool, Error> {
         if !self.context().wait_until_active().await {
             return Err(Error::NotLeader);
         }
         let is_probeable = |cluster: &Arc<KafkaCluster>| {
-            // Look for conditions, because the API server gives even a new KafkaCluster a default status,
-            // without conditions.
+            // A KafkaCluster has been reconciled if it has conditions. The presence of a status proves
+            // nothing, because the API server gives even a new KafkaCluster a default status.
             let was_reconciled = cluster.status.as_ref().is_some_and(|status| !status.conditions.is_empty());
             was_reconciled && cluster.metadata.deletion_timestamp.is_none() && !is_paused(cluster)
         };
         let Some(cluster) = self.kafka_clusters().into_iter().find(is_probeable) else { return Ok(false) };
         self.ours.send_replace(false);
-        // If a 0.1.0 operator was detected before, wait longer for a sign of it, because it may only be
-        // restarting.
+        // If a 0.1.0 operator was detected before, wait longer before concluding that it is gone, because it
+        // may only be restarting.
         let patience = if self.other == Some(OtherOperator::Legacy) { DURATION } else { DETECTION_TIME };
         legacy_operator::is_reconciled_by_other(self.context(), &cluster, patience).await
     }
@@ -324,7 +326,8 @@ impl Claimant {
     /// Stops managing the namespace, and reports why in the log and in an Event on each KafkaCluster.
     async fn yield_to(&mut self, other: OtherOperator) {
         self.ours.send_replace(false);
-        // Events with the same reason and action are merged into a series that keeps the first message.
+        // Use a different Event action for each case. Events with the same reason and action are merged into
+        // one series, which keeps only the first message.
         let (which, action) = match &other {
             OtherOperator::Named(name) => (name.as_str(), "StandBack"),
             OtherOperator::Legacy => ("version 0.1.0", "GiveWay"),

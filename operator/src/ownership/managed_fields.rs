@@ -21,8 +21,9 @@ const SERVER_ASSIGNED_FIELDS: [&str; 7] = [
     "f:loadBalancerIP",
 ];
 
-/// Returns the managed fields with the operator in place of the object's creator. Returns None if the
-/// operator already manages them, as after a restore by Velero, which preserves managers.
+/// Returns an object's `managedFields`, changed so that the operator manages the content instead of the tool
+/// that created the object. Returns `None` if the operator already manages the content, as after a restore by
+/// Velero, which preserves field managers.
 pub fn take_over(managers: &[ManagedFieldsEntry]) -> Option<Vec<ManagedFieldsEntry>> {
     let is_operator = |entry: &ManagedFieldsEntry| {
         entry.manager.as_deref() == Some(MANAGER) && entry.operation.as_deref() == Some("Apply")

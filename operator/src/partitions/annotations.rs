@@ -26,7 +26,8 @@ const CONCURRENT_ANNOTATION_WRITES: usize = 16;
 /// Delay before retrying a failed removal of an annotation.
 const ANNOTATION_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Removes the annotation of a one-time request that the controller has handled.
+/// Removes a KafkaTopic annotation that requests a one-time action, after the controller has handled the
+/// request.
 pub async fn remove_handled_request(
     context: &Context,
     handle: &Handle,
@@ -94,7 +95,8 @@ pub async fn remove_election_requests(
 
 async fn remove_election_request(context: &Context, handle: &Handle, done: HandledElectionRequest) {
     let HandledElectionRequest { name, uid, text, refused } = &done;
-    // Do not record rejected elections as handled, so that the user can request them again.
+    // The operator remembers handled requests so that it does not run them twice. Leave out the rejected
+    // elections, so that the user can request them again.
     let is_refused =
         |one: &&str| one.parse::<ElectionRequest>().is_ok_and(|wish| refused.contains(&wish.partition));
     let carried_out: Vec<&str> = text.split(',').filter(|one| !is_refused(one)).collect();

@@ -36,7 +36,8 @@ impl Metric {
 /// The endpoint that a path refers to.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Route<'a> {
-    /// The OpenAPI document, which the API server keeps requesting until it gets one.
+    /// The OpenAPI document. It is served because the Kubernetes API server would otherwise keep requesting
+    /// it.
     OpenApi,
     /// The discovery document that lists the versions of the external metrics API.
     Group,
@@ -81,7 +82,8 @@ pub struct Query {
     pub cluster_namespace: Option<String>,
     /// The topic to measure. None selects all topics that the group consumes.
     pub topic: Option<String>,
-    /// Whether all records of a partition without a committed offset count as lag, instead of none.
+    /// Whether a partition without a committed offset adds all its records to the lag. If false, it adds
+    /// nothing.
     pub counts_uncommitted: bool,
     /// All labels of the selector.
     pub labels: BTreeMap<String, String>,

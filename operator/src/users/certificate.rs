@@ -54,8 +54,9 @@ pub async fn issue(
     }
 }
 
-/// Returns whether a restored Secret is valid for this user. An earlier KafkaUser of the same name may have
-/// had a different user name.
+/// Returns whether a restored Secret has a valid certificate for the user name `common_name`. The name is
+/// checked because the Secret may come from an earlier KafkaUser with the same object name but a different
+/// user name.
 fn is_still_valid(secret: &Secret, common_name: &str, authority: &Authority) -> bool {
     let shown = text(secret, "user.crt").and_then(|text| parse_ca_bundle(&text).ok()?.into_iter().next());
     has_valid_certificate(

@@ -13,7 +13,8 @@ use crate::context::Context;
 use crate::error::Error;
 
 const READY: &str = "Ready";
-/// Condition type: whether the whole spec is applied. Only present while it is false.
+/// Type of the condition that reports that part of a KafkaUser's spec is not applied. The condition is either
+/// `False` or absent.
 const SPEC_APPLIED: &str = "SpecApplied";
 
 /// Writes a user's status if it changed, and returns the updated object.
@@ -24,8 +25,8 @@ pub async fn write(
 ) -> Result<Option<KafkaUser>, Error> {
     let wanted = status(&user, verdict);
     let Some(mut got) = context.update_status(&*user, &wanted).await? else { return Ok(None) };
-    // An older CRD drops unknown fields. Cache the desired status, because writing it again would change
-    // nothing.
+    // If an older CRD is installed, the API server drops the status fields that it does not know. Return the
+    // desired status instead of the stored one, so that the operator does not keep rewriting it.
     got.status = Some(wanted);
     Ok(Some(got))
 }
@@ -34,7 +35,7 @@ pub async fn write(
 pub fn status(user: &KafkaUser, verdict: Result<(), UserProblem>) -> KafkaUserStatus {
     let has_secret = has_password(user) || has_certificate(user);
     let name = user.name_any();
-    // If the KafkaCluster no longer exists, the status stops naming it as the user's cluster.
+    // `status.cluster` is cleared if the user's KafkaCluster no longer exists.
     let is_lost = verdict.as_ref().is_err_and(|problem| problem.reason == UserProblem::NO_CLUSTER);
     let (value, reason, mut message) = match verdict {
         Err(problem) => ("False", problem.reason, problem.message),
@@ -81,7 +82,8 @@ fn condition(user: &KafkaUser, type_: &str, value: &str, reason: &str, message: 
     }
 }
 
-/// Returns an ACL host that can never match a client. Kafka also accepts such rules.
+/// Returns the host of an ACL rule that can never match a client, because it is neither `*` nor an IP
+/// address. As in Kafka, such a rule is not an error.
 fn unmatchable_host(user: &KafkaUser) -> Option<&str> {
     let rules = user.spec.authorization.iter().flat_map(|authorization| &authorization.acls);
     let mut hosts = rules.map(|rule| rule.host.as_str());

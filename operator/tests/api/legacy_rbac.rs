@@ -65,7 +65,8 @@ pub async fn kubeconfig_with(plane: &ControlPlane, rules: Value) -> String {
     kubeconfig.to_string()
 }
 
-/// Clusters are still created. A cluster with listeners reports the missing permission.
+/// With the first release's RBAC roles, the operator still creates clusters. The status of a cluster with
+/// listeners reports the permission that the operator lacks.
 pub async fn operator_works_with_legacy_roles(plane: &ControlPlane) {
     apply(&plane.client, "KafkaCluster", "plain", json!({ "storage": { "size": "1Gi" } })).await;
     let listeners = json!([{ "name": "pods", "port": 9093, "tls": true }]);

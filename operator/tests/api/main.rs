@@ -198,7 +198,8 @@ impl Fixture<'_> {
         .await;
     }
 
-    /// The ClusterRoleBinding is not garbage collected, so the operator must delete it.
+    /// The ClusterRoleBinding that lets brokers create TokenReviews exists only while a listener uses
+    /// ServiceAccount authentication. Kubernetes does not garbage-collect it, so the operator must delete it.
     async fn token_review_binding_follows_service_account_listeners(&self) {
         let bindings: Api<ClusterRoleBinding> = Api::all(self.plane.client.clone());
         let bound = async || bindings.get_opt("milena:default:demo").await.unwrap();

@@ -44,7 +44,7 @@ def rounds(load, faults, is_in_sync, leaders):
     Leader faults hit the broker that leads the most partitions, and follower faults the one that leads the fewest.
     """
     notes = {name: {} for name in faults}
-    # One unrecorded round warms up clients and servers.
+    # Inject the first fault once and discard the result, to warm up clients and servers.
     measure(load, lambda: next(iter(faults.values()))(0), is_in_sync, {})
     for _ in range(ROUNDS):
         for name, fault in faults.items():

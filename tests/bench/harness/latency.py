@@ -20,7 +20,10 @@ def low_load(server, plan, step=1000):
 
 
 def steady(server, plan):
-    """Runs for minutes at 100 MB/s. Retention bounds disk usage but keeps pages long enough to be written back."""
+    """Measures latency for several minutes at 100 MB/s.
+
+    Retention bounds disk usage, but keeps segments long enough for the kernel to write them to disk.
+    """
     topic = server.create(STEADY_PARTITIONS, retention_bytes=2 << 30, segment_bytes=256 << 20)
     before = server.cpu()
     found = client.at_rate(

@@ -41,7 +41,7 @@ class Disk:
         run("umount", "-l", self.path)
 
     def mount_again(self):
-        """Mounts a copy of the failed disk, because containers started in the meantime may hold on to the original."""
+        """Mounts the failed disk again. Uses a copy of its image, because containers may still hold the original."""
         failed, self.image = self.image, self.image.with_suffix(".again.img")
         run("cp", "--sparse=always", failed, self.image)
         self.mount()

@@ -16,7 +16,8 @@ from harness.wait import PATIENCE, Refused
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 BROKER = Path(os.environ.get("MILENA_BROKER") or REPOSITORY / "target/static/milena-broker")
-# The broker binary acts as the CLI when it is invoked as `milena`, as in the image.
+# Create a symlink named `milena`, as the image does. The broker binary acts as the CLI when it is run by that
+# name.
 FOLDER = tempfile.TemporaryDirectory()
 MILENA = Path(FOLDER.name) / "milena"
 MILENA.symlink_to(BROKER.resolve())

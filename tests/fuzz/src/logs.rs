@@ -72,8 +72,9 @@ fn read(log: &Log, mode: OpenMode) {
         let slice = match reader.read(offset, 4096, i64::MAX, true) {
             Ok(slice) => slice,
             Err(error) => {
-                // A read may report corruption even after recovery, because overlapping segments are detected
-                // only on read. Segments can only overlap if the fuzzer has repaired their checksums.
+                // Even after a full recovery, a read may fail with `Corrupt`, because only reads detect
+                // overlapping segments. Such segments get this far only if the fuzz target has recomputed
+                // their checksums.
                 let told = matches!(error, StorageError::Corrupt { .. });
                 assert!(told || mode != OpenMode::Recover, "{offset} of a log that was recovered: {error}");
                 break;
@@ -82,8 +83,8 @@ fn read(log: &Log, mode: OpenMode) {
         let last = milena_records::Batches::new(&slice.bytes).map_while(Result::ok).last();
         let Some(last) = last else { break };
         if last.header.next_offset() <= offset {
-            // Offsets can only decrease if the fuzzer has repaired a corrupt batch's checksum, and only full
-            // recovery detects that.
+            // The offsets went backward. That is possible if the fuzz target has recomputed a corrupt batch's
+            // checksum, but a full recovery must detect it.
             assert!(mode != OpenMode::Recover, "a read at {offset} went back");
             break;
         }

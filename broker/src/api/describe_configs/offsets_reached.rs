@@ -25,9 +25,10 @@ pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, GROUP, OFFSETS_REACHED_SETTING)
 }
 
-/// Lists the group's committed offsets in the topics that the client may describe. A row has the topic,
-/// partition, offset and time of the first commit. The group's commit interval is added only if
-/// `with_intervals` is set, because older clients reject rows with five elements.
+/// Lists the group's committed offsets in the topics that the client may describe. Each row has the topic,
+/// the partition, the offset, and the time when the group first committed that offset. If `with_intervals` is
+/// set, the usual interval between commits follows as a fifth element. It is optional because older clients
+/// reject rows with 5 elements.
 pub async fn describe(
     call: &Call,
     coordinators: &Coordinators,

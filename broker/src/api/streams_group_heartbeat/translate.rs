@@ -98,8 +98,9 @@ fn tasks(lists: &[asked::TaskIds]) -> Vec<Task> {
     tasks.take(MAX_TASKS + 1).collect()
 }
 
-/// Converts task offsets, and drops the entries beyond the limit. The coordinator keeps the offsets in memory
-/// and uses them only as placement hints.
+/// Converts the task offsets of a heartbeat, and keeps only the first [`MAX_TASKS`] entries. The limit bounds
+/// the coordinator's memory. Dropping entries is safe, because the offsets are only hints for assigning
+/// tasks.
 fn offsets(list: &[asked::TaskOffset]) -> Result<TaskOffsets, Refusal> {
     let mut offsets = TaskOffsets::new();
     for asked::TaskOffset { subtopology_id, partition, offset } in list.iter().take(MAX_TASKS) {

@@ -204,7 +204,8 @@ impl RegistryClient {
                     mechanism,
                     &denied,
                 );
-                // Respond at a fixed time, so that the delay does not reveal how long the check took.
+                // Reject all failed authentications after the same delay, so that the response time does not
+                // reveal how long it took to check the credentials.
                 delay.await;
                 Err(denied)
             }

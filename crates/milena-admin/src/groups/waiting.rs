@@ -89,9 +89,9 @@ impl LagFacts<'_> {
     pub fn judge(self, now: i64, still_after_ms: i64) -> PendingRecord {
         let age = |time: i64| now.saturating_sub(time).max(0);
         let written = self.record.as_ref().and_then(|record| record.timestamp);
-        // `came` is when the next record arrived, or when the open transaction began. A group that had caught
-        // up has been lagging only since then. Ignore a timestamp in the future, because it cannot be an
-        // arrival time.
+        // `came` is the start time of the open transaction if there is one, and otherwise the timestamp of
+        // the group's next record. A group that had caught up earlier has been lagging only since `came`. A
+        // time in the future is ignored, because the record cannot have arrived then.
         let came = self.transaction.and_then(|open| open.start).or(written).filter(|time| *time <= now);
         let since = self.reached.zip(came).map(|(reached, came)| reached.max(came)).or(self.first_seen);
         let is_unread = !self.has_reader && !self.is_rebalancing;
@@ -234,7 +234,8 @@ mod tests {
     fn group_without_members_is_judged_by_its_commit_interval() {
         let minutes = |number: i64| number * 60_000;
         let nobody = Some("no consumer is assigned");
-        // The record was written at minute 0, and it is now minute 60.
+        // In every case, the group's next record was written at minute 0, and it is now minute 60. `reached`
+        // is the minute in which the group first committed its current offset.
         for (case, reached, interval_ms, still, reason) in [
             ("between checkpoints", Some(52), Some(minutes(10)), false, None),
             ("missed one checkpoint", Some(41), Some(minutes(10)), false, None),

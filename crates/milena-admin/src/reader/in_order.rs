@@ -62,7 +62,8 @@ impl InOrder {
             records.extend(partition.records.pop_front().map(|record| (place, record)));
             match partition.time() {
                 Some(time) => first.push(Reverse((time, place, number))),
-                // This partition's next record may be older than all buffered ones, so fetch it first.
+                // This partition's buffer is empty, but it has more records. Stop merging until they are
+                // fetched, because they may be older than the records buffered for other partitions.
                 None if topic.reader.has_more(number) => break,
                 None => {}
             }
@@ -88,7 +89,7 @@ impl TopicQueues {
 }
 
 impl PartitionQueue {
-    /// Returns the sort key of the first buffered record, or `None` if the buffer is empty.
+    /// Returns the timestamp by which the first buffered record is sorted, or `None` if the buffer is empty.
     fn time(&self) -> Option<Option<i64>> {
         self.records.front().map(|record| self.latest.max(record.timestamp))
     }

@@ -18,9 +18,9 @@ use crate::{Cluster, Error, Header, Record, Result, record::put_bytes};
 
 /// Maximum total size of the cached schema texts, in bytes. Parsed schemas take about 20 times as much.
 const MAX_CACHED_SCHEMA_BYTES: usize = 1 << 20;
-/// Number of failed schema id lookups after which the decoder stops asking the registry for a while. A key or
-/// value that is a binary number often starts with a zero byte, like the schema id prefix, so every record
-/// could cause a lookup.
+/// Number of failed schema id lookups after which the decoder stops asking the registry for a while. Without
+/// this limit, every record could cause a lookup: a key or value that is a binary number often starts with a
+/// zero byte, so it looks as if it had a schema id.
 const MAX_FAILED_IDS: usize = 32;
 /// Maximum number of schemas that are queued for one call of [`Decoder::fetch_wanted`].
 const MAX_QUEUED_SCHEMAS: usize = 256;
@@ -111,7 +111,8 @@ impl Part {
         if self == Part::Key { record.key.as_ref() } else { record.value.as_ref() }
     }
 
-    /// Returns the schema id that this part of `record` appears to have.
+    /// Returns the schema id in the key or value of `record`, or in the matching header. Other binary data
+    /// can look like a schema id, so the id may not exist.
     #[must_use]
     pub fn schema_of(self, record: &Record) -> Option<SchemaId> {
         self.split(self.of(record)?, &record.headers).map(|(id, ..)| id)
@@ -232,8 +233,8 @@ impl Decoder {
         DecodedRecord { record, key: outcome(Part::Key), value: outcome(Part::Value) }
     }
 
-    /// Returns true if a record had a schema id, but there is no schema registry, or the built-in registry
-    /// has never been used.
+    /// Returns true if a record had a schema id, but no schema registry was found. A built-in registry that
+    /// has never been used counts as not found.
     #[must_use]
     pub fn lacks_registry(&self) -> bool {
         self.failures.as_ref().is_some_and(|failures| matches!(failures.registry, Some(None)))
@@ -295,8 +296,8 @@ impl Decoder {
                 Ok(None) => failures.registry = Some(None),
                 Err(error) => failures.registry = Some(Some(error)),
             }
-            // Start the expiry of cached failures from now, because the failed request itself may have taken
-            // longer than `FAILURE_CACHE_TTL`.
+            // Measure `FAILURE_CACHE_TTL` from the end of the request. A slow request could otherwise produce
+            // failures that have already expired when they are cached.
             self.failures = Some(Failures { since: Instant::now(), ..failures });
             !self.lacks_registry()
         })

@@ -72,8 +72,9 @@ impl Index {
         self.chunks.get(self.chunks.partition_point(|chunk| chunk.end <= offset)..).unwrap_or_default()
     }
 
-    /// Appends whole batches to the index, and returns the offset after them. Verifies each checksum, because
-    /// uploading corrupt data would make the other replicas delete their intact copies.
+    /// Appends whole batches to the index, and returns the offset after them. Verifies each batch's checksum,
+    /// because the other replicas delete their local copies of uploaded records. A corrupt upload would then
+    /// be the only copy.
     pub(super) fn add_batches(&mut self, batches: &[u8]) -> Result<Option<i64>, RecordsError> {
         let (mut end, mut newest_ms) = (None, -1);
         for batch in Batches::new(batches) {

@@ -29,7 +29,8 @@ impl<'a> Writer<'a> {
         Writer::with_id(log, ObjectId { first_offset, leader_epoch, random: rand::random(), is_tail: false })
     }
 
-    /// Starts an object that only restore points will refer to, and no manifest.
+    /// Starts an object for the records that a restore point needs but that are not tiered yet. Only restore
+    /// points refer to such an object. It is never listed in the partition's manifest.
     pub(super) fn for_tail(log: &'a ArchivedLog, first_offset: i64, leader_epoch: i32) -> Writer<'a> {
         Writer::with_id(log, ObjectId { first_offset, leader_epoch, random: rand::random(), is_tail: true })
     }
@@ -71,8 +72,8 @@ impl<'a> Writer<'a> {
     /// more batches.
     fn read_chunk(&mut self, reader: &LogReader, offsets: &mut Range<i64>) -> Result<Vec<Bytes>, TierError> {
         let (mut pieces, mut room) = (Vec::new(), CHUNK_BYTES);
-        // Find the length of the whole batches first, because a read fetches up to its byte limit and then
-        // discards the partial batch at the end.
+        // Use `locate` to find how many bytes of whole batches fit, and read exactly that many. Otherwise
+        // `read` would read up to the limit and then discard the partial batch at the end.
         while !offsets.is_empty()
             && let Some(found) = reader.locate(offsets.start, PIECE_BYTES.min(room), offsets.end, true)?
             && (pieces.is_empty() || found.len <= room)
@@ -91,7 +92,9 @@ impl<'a> Writer<'a> {
         reader: &Arc<LogReader>,
         mut offsets: Range<i64>,
     ) -> Result<(), TierError> {
-        // Read the aborted transactions before the batches, because a concurrent compaction may remove both.
+        // Read the list of aborted transactions before the batches. A concurrent compaction may remove an
+        // aborted transaction's records and its list entry. In the other order, the object could contain
+        // those records without marking them as aborted.
         self.index.aborted = run_blocking(|| reader.aborted(offsets.start, offsets.end))?;
         let epochs = reader.epochs();
         let begun = epochs.iter().take_while(|one| one.start_offset <= offsets.start).count();

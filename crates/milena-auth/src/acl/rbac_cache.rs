@@ -78,8 +78,9 @@ impl RbacCache {
         open.map(|operation| AccessReview { operation: *operation, kind, name: None }).collect()
     }
 
-    /// Returns the uncached Kubernetes access reviews that are needed to decide on the named resource. Call
-    /// this after the reviews for all resources of the type ([`Self::open_of_all`]) have run.
+    /// Returns the Kubernetes access reviews that must still be sent to decide whether the user may perform
+    /// `operation` on the resource `name`. First send the reviews from [`Self::open_of_all`], which ask about
+    /// all resources of the type.
     #[must_use]
     pub fn open_of_one(
         &self,

@@ -19,13 +19,14 @@ pub const SHARE_VERSION: &str = "share.version";
 /// The feature that enables Streams groups.
 pub const STREAMS_VERSION: &str = "streams.version";
 
-/// The feature of a broker that, as a follower, can serve consumers that did not request follower fetching.
-/// It is not listed in ApiVersions responses.
+/// The feature that a broker declares if its follower replicas can serve consumers that did not request
+/// follower fetching. It is not listed in ApiVersions responses.
 pub const NEARBY_READS: &str = "milena.nearby.reads.version";
 
-/// The feature of a broker that reads its cluster's bucket. Tiered records are removed from local disks only
-/// once every broker has this feature. From level 2 on, the broker takes part in consistent restore points
-/// and keeps their objects (safety rule 23).
+/// The feature that a broker declares if it can read from its cluster's object storage bucket. Tiered records
+/// are removed from local disks only once every broker has this feature. From level 2 on, the broker also
+/// takes part in consistent restore points, and does not delete the objects that they refer to (safety rule
+/// 23).
 pub const OBJECT_STORAGE: &str = "milena.object.storage.version";
 static HAS_OBJECT_STORAGE: AtomicBool = AtomicBool::new(false);
 
@@ -40,7 +41,8 @@ impl Features {
         Features(OWN.iter().chain(bucket).map(|(name, level)| ((*name).to_owned(), *level)).collect())
     }
 
-    /// Declares that the brokers of this process have a bucket. Call it before they publish their features.
+    /// Records that object storage is configured, which adds [`OBJECT_STORAGE`] to the features of all
+    /// brokers in this process. Call it before they publish their features.
     pub fn announce_object_storage() {
         HAS_OBJECT_STORAGE.store(true, Ordering::Relaxed);
     }

@@ -16,12 +16,13 @@ impl ClusterImage {
         }
     }
 
-    /// Returns whether broker `id` is alive, runs the first release, and has the address `from`.
+    /// Returns whether broker `id` is alive, runs Milena's first release (0.1.0), and has the pod IP address
+    /// `from`.
     pub fn is_first_release_at(&self, id: i32, from: IpAddr) -> bool {
         self.brokers.get(&id).is_some_and(|broker| broker.alive && broker.is_first_release_at(from))
     }
 
-    /// Returns whether any live first-release broker has the address `from`.
+    /// Returns whether any live broker runs Milena's first release (0.1.0) and has the pod IP address `from`.
     pub fn has_first_release_at(&self, from: IpAddr) -> bool {
         self.brokers.values().any(|broker| broker.alive && broker.is_first_release_at(from))
     }
@@ -35,8 +36,8 @@ impl ClusterImage {
 }
 
 impl BrokerInfo {
-    /// Returns whether the broker runs the first release. This happens only in Kubernetes, because brokers in
-    /// one process share a release.
+    /// Returns whether the broker runs Milena's first release (0.1.0), which publishes no internal endpoint.
+    /// Always false in standalone mode, where all brokers run in one process and have no pod IP address.
     fn is_first_release(&self) -> bool {
         self.internal.is_none() && self.pod_ip.is_some()
     }

@@ -50,7 +50,8 @@ pub enum Manifest {
     Mirror(Box<KafkaMirror>),
     /// A schema to register. It is stored in the registry, not in a file.
     Schema(Box<KafkaSchema>),
-    /// A Secret that other objects refer to. It is not stored, and `stringData` is merged into `data`.
+    /// A Secret that other objects refer to, with its `stringData` merged into `data`. It is not stored in an
+    /// object file.
     Secret(Box<Secret>),
 }
 

@@ -22,9 +22,9 @@ pub(super) fn reconcile(
     let note = detect_cutover(record, snapshot);
     resume_failback(record, snapshot);
     track_diverged(record, snapshot);
-    // While `has_stale_spec` is set, `spec.serving: Source` is left over from before the cutover and does not
-    // start a failback. Clear the flag once the spec stops asking for a failback, because any later request
-    // is deliberate.
+    // `has_stale_spec` means that `spec.serving: Source` is left over from before the cutover and must not
+    // start a failback. Clear the flag as soon as the spec no longer asks for a failback. If it asks for one
+    // again later, a user has changed it on purpose.
     record.has_stale_spec &= spec.serving == Serving::Source && spec.keep_source_in_step;
     note
 }
@@ -47,8 +47,9 @@ fn detect_cutover(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) -> O
     Some(MirrorNote { mirror, warning: true, reason, message: message.to_owned() })
 }
 
-/// Reopens a completed failback if a topic joined the mirror just before it ended and does not follow the
-/// source yet. Brokers stay in the failback phase until that topic follows the source too.
+/// Puts the mirror back into the failback phase if the failback completed too early. That happens if a topic
+/// was added to the mirror just before the failback ended, and does not follow the source yet. Brokers stay
+/// in the failback phase until that topic follows the source too.
 fn resume_failback(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
     let round = record.plan.round;
     if record.plan.phase == Phase::Following
@@ -60,14 +61,16 @@ fn resume_failback(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
     }
 }
 
-/// Lists the partitions whose logs have diverged from the source cluster in the mirror's instructions for the
-/// brokers (`record.plan`). After the source's retention has deleted the differing records, comparing the
-/// logs no longer shows the divergence. Without this list, a new leader would assume that it had merely
-/// fallen behind the source's retention, and would empty its log.
+/// Updates the list of partitions whose logs have diverged from the source cluster. Brokers receive the list
+/// in `record.plan`.
+///
+/// The list is needed because comparing the logs no longer shows a divergence once the source's retention has
+/// deleted the differing records. A new leader would assume that it had merely fallen behind the source's
+/// retention, and would empty its log.
 fn track_diverged(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
     let plan = &mut record.plan;
-    // Leave the list of diverged partitions unchanged during a cutover or failback, because any change of the
-    // brokers' instructions makes them restart their work on the current phase.
+    // Leave the list unchanged during a cutover or failback, because any change to `record.plan` makes the
+    // brokers restart their work on the current phase.
     if !matches!(plan.phase, Phase::Following | Phase::Here) {
         return;
     }

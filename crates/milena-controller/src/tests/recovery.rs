@@ -118,8 +118,8 @@ fn member_with_intact_log_is_elected_normally() {
     world.settle();
     answer(&mut world, 0, 1, 1);
     answer(&mut world, 1, 1, 1);
-    // Broker 2 reports the log generation that is recorded in the ISR, so it has lost nothing. The different
-    // generation in its Lease was stale.
+    // Broker 2's response has the same log generation as its ISR entry, which proves that it has lost no
+    // records. Its Lease shows a different generation, but the Lease is stale.
     for (key, epoch) in world.controller.wanted_log_ends().remove(&2).unwrap() {
         let kept = Report { generation: before.in_isr(2).unwrap(), ..report(&world, 2, 1, 1, epoch) };
         world.controller.apply_log_end(2, key, kept);

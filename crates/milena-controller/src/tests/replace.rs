@@ -39,7 +39,8 @@ fn replacement_records_then_deletes_claims_and_waits_for_sync() {
     let Step::Remember(known) = step(&world, None, "old") else { panic!() };
     assert_eq!((known.broker, known.claims.as_slice()), (1, &["old".to_owned()][..]));
     assert_eq!(step(&world, Some(&known), "old"), Step::Delete(claims("old")));
-    // A restarted operator repeats the deletion until the old PersistentVolumeClaims are gone.
+    // After an operator restart, the controller deletes the old PersistentVolumeClaims again, because they
+    // still exist.
     world.restart_controller();
     world.settle();
     assert_eq!(step(&world, Some(&known), "old"), Step::Delete(claims("old")));
@@ -54,7 +55,8 @@ fn replacement_records_then_deletes_claims_and_waits_for_sync() {
     assert_eq!(step(&world, Some(&known), "new"), Step::CatchUp(6));
     settle(&mut world);
     assert_eq!(step(&world, Some(&known), "new"), Step::Done);
-    // A replacement record for another broker is ignored.
+    // A stored `Replacing` status that names another broker is ignored, so the replacement starts from the
+    // beginning.
     let other = Replacing { broker: 2, ..known };
     assert!(matches!(step(&world, Some(&other), "new"), Step::Remember(_)));
 }

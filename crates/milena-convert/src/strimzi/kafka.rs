@@ -90,7 +90,8 @@ fn reuse_cluster_ca<'a>(conversion: &mut Conversion<'a>, kafka: &Object<'a>, clu
     };
     let data = Data::from([("ca.crt".to_owned(), certificate), ("ca.key".to_owned(), as_pkcs8(&key))]);
     let secret = conversion.secrets.print(cluster.namespace, &names::ca_secret(&cluster.name), data);
-    // Strimzi's CA is valid for a year. These labels make the operator adopt and renew it.
+    // A CA that Strimzi generated expires after a year. These labels make Milena's operator adopt the Secret
+    // and renew the CA.
     let labels = json!({ names::CLUSTER: cluster.name, names::COMPONENT: "authority", names::MANAGED_BY: "milena-operator" });
     if kafka.field.at("spec.clusterCa.generateCertificateAuthority").flag() != Some(false) {
         set(secret.get_mut("metadata"), "labels", labels);

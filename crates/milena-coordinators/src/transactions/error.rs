@@ -26,7 +26,8 @@ pub enum Error {
     ProducerFenced = 90,
     /// The transactional id is unknown or has expired.
     TransactionalIdNotFound = 105,
-    /// The partition is not part of the transaction, which can be aborted (KIP-890).
+    /// The producer wrote to a partition that is not part of its transaction. It can recover by aborting the
+    /// transaction (KIP-890).
     TransactionAbortable = 120,
 }
 

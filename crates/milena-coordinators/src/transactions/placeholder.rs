@@ -22,15 +22,16 @@ pub struct Placeholder {
     pub kind: PlaceholderKind,
 }
 
-/// What a transaction that is open at the source had written to a partition at cutover.
+/// Whether a transaction that was open in the source cluster at cutover has records in a partition and, if
+/// not, which cluster ends it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PlaceholderKind {
-    /// The transaction has records in the partition. Both clusters must end it in the same way.
+    /// The transaction has records in the partition. Both clusters must commit it, or both must abort it.
     Records = 0,
     /// The transaction has no records in the partition, and a coordinator of this cluster ends it.
     Empty = 1,
-    /// The transaction has no records in the partition. Its producer is connected directly to the mirror's
-    /// source cluster, so no coordinator of this cluster ends the transaction.
+    /// The transaction has no records in the partition, and only the source cluster ends it, because its
+    /// producer is connected directly to the source.
     Direct = 2,
 }
 

@@ -90,8 +90,9 @@ pub enum Generation {
 pub struct Anchor {
     /// The start time that the source reports for the transaction, or -1. It is only compared for equality.
     pub started_ms: i64,
-    /// The topic, index and offset of a mirrored partition. The producer's first marker at or after this
-    /// offset ends the transaction. `None` if the transaction has only group offsets at the source.
+    /// Where to look for the outcome in the source cluster: topic, partition and offset. The producer's first
+    /// commit or abort marker at or after this offset belongs to this transaction. `None` if the transaction
+    /// has written only group offsets to the source.
     pub position: Option<(Arc<str>, i32, i64)>,
 }
 
@@ -125,8 +126,9 @@ pub struct Transaction {
     /// Whether this ongoing transaction's commit was forwarded to a mirror's source cluster and the outcome
     /// is unknown. The transaction is not aborted until the outcome is known.
     pub is_in_doubt: bool,
-    /// Set while the transaction is open at a mirror's source and also has local topics. It then does not time
-    /// out here, because its producer may have committed it directly at the source.
+    /// Identifies this transaction in a mirror's source cluster. Set while the transaction is open there and
+    /// also writes to topics that exist only in this cluster. It then does not time out here, because its
+    /// producer may have committed it directly at the source.
     pub anchor: Option<Box<Anchor>>,
 }
 
@@ -183,8 +185,9 @@ impl Transaction {
             Some(expected) if present.epoch == NONE || expected.epoch == present.epoch => {
                 (self.next_producer(new_id), present.epoch)
             }
-            // The producer sent the previous epoch: it is retrying, or a transaction timeout bumped the
-            // epoch. It is not fenced, because initializing another producer would have cleared `last_epoch`.
+            // The producer sent its previous epoch, either because it is retrying or because a transaction
+            // timeout bumped the epoch. No other producer has taken over the transactional id, because that
+            // would have cleared `last_epoch`.
             Some(expected) if expected.epoch == self.last_epoch => {
                 (self.with_usable_epoch(new_id).map_or(present, |next| next.producer), self.last_epoch)
             }
@@ -222,7 +225,8 @@ impl Transaction {
             || (expected.id == self.previous_id && expected.epoch >= LAST_EPOCH)
     }
 
-    /// Returns the state with more partitions. The first partitions start a transaction.
+    /// Returns the state after the partitions in `added` are added to the transaction. Starts a new
+    /// transaction if none is ongoing.
     pub(super) fn with_partitions(&self, added: &Topics, generation: Generation, now_ms: i64) -> Self {
         let mut next = self.clone();
         if self.state != State::Ongoing {

@@ -3,12 +3,12 @@
 //!
 //! | phase | what it does |
 //! |---|---|
-//! | Following | keeps a round from starting while a transaction cannot be carried, and names that transaction |
-//! | Draining | checks once more, and ends the round at once if it would fail |
-//! | Holding | checks each partition that this broker leads at its final log end, which lets the partition become ready |
+//! | Following | delays the start of a round while a transaction cannot be carried, and names that transaction in the status |
+//! | Draining | checks the open transactions again, and ends the round at once if one cannot be carried |
+//! | Holding | checks the open transactions at the final log end of each partition that this broker leads; only then is the partition ready for the cutover |
 //!
-//! In every phase it completes commits that are *in doubt*: the source was asked to commit, but the outcome
-//! is unknown.
+//! In every phase, the task also completes commits that are *in doubt*: the source was asked to commit, but
+//! the outcome is unknown.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -32,24 +32,25 @@ use super::{
 };
 use crate::{Mirror, records::Slot};
 
-/// Name of this task in the mirror's report.
+/// Name under which this task adds its findings to the broker's status report for the mirror.
 const PART: &str = "open transactions";
 /// Interval between checks of open transactions while no cutover is in progress.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between checks of open transactions while a cutover makes clients wait.
 const ROUND_INTERVAL: Duration = Duration::from_millis(10);
-/// Interval between requests for the source's open transactions, while no transaction is suspected of
-/// blocking a cutover.
+/// Interval at which the source cluster is asked for its open transactions. The source is asked more often if
+/// a transaction may be blocking a cutover.
 const SOURCE_INTERVAL: Duration = Duration::from_secs(5);
-/// How long a transaction that cannot stay open across a cutover keeps delaying the cutover after it was last
-/// seen. A producer with short transactions is not seen by every check.
+/// How long a cutover stays delayed after a check last found a transaction that cannot stay open across it.
+/// The delay outlasts the transaction, because a producer with short transactions would be missed by some
+/// checks.
 const FINDING_LIFETIME: Duration = Duration::from_secs(3);
 /// Time in milliseconds after which a commit or abort that has not completed delays a cutover.
 const SLOW_END_MS: i64 = 2_000;
 /// Timeout of one attempt to complete the commits whose outcome at the source is unknown.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
-/// Time in milliseconds after its timeout at which an anchored transaction is reported. Kafka checks for
-/// timeouts every 10 s.
+/// Milliseconds by which a transaction may exceed its timeout, while it waits for its outcome in the source
+/// cluster, before the status reports it as overdue. This allows for Kafka checking timeouts only every 10 s.
 const OVERDUE_MS: i64 = 15_000;
 
 struct Carrier {
@@ -62,7 +63,8 @@ struct Carrier {
     checked: Option<Vec<(Arc<Slot>, i64)>>,
 }
 
-/// The state of a partition's log, read before any coordinator is queried.
+/// A partition's log end offset and transactional producers, read before the transaction coordinators are
+/// asked for their open transactions.
 struct Snapshot {
     slot: Arc<Slot>,
     end: i64,
@@ -111,8 +113,8 @@ async fn recover_commits(link: &CoordinatorLink) {
     }
 }
 
-/// Returns the transactional ids whose transaction this broker has been ending for at least `age_ms`, each
-/// with whether its outcome at the source is unknown.
+/// Returns the transactional ids whose commit or abort has been in progress on this broker for at least
+/// `age_ms`. The flag is true if the outcome in the source cluster is unknown.
 fn slow_ends(link: &CoordinatorLink, age_ms: i64) -> Vec<(Arc<str>, bool)> {
     let (image, now, mut found) = (link.image(), now_ms(), Vec::new());
     link.relay.coordinators.transactions.act_on_each(&mut |here, _, _| {
@@ -140,8 +142,8 @@ impl Carrier {
         }
         self.report(plan, Some("open transactions are being checked".to_owned()));
         loop {
-            // Time out the check of open transactions. Otherwise an unresponsive source would hold up the
-            // status report, which lists the commits whose outcome is unknown.
+            // Outside a cutover, limit how long the check may take. Otherwise an unresponsive source would
+            // hold up the status report, which lists the commits whose outcome is unknown.
             let limit = if plan.phase == Phase::Following { SOURCE_INTERVAL } else { Duration::MAX };
             let unfinished =
                 timeout(limit, self.check(plan)).await.ok().and_then(Result::err).map(|why| why.reason);
@@ -157,7 +159,8 @@ impl Carrier {
         let (mut report, is_in_round) = (MirrorFindings::default(), plan.phase != Phase::Following);
         self.finding.take_if(|(_, seen)| !is_in_round && seen.elapsed() >= FINDING_LIFETIME);
         if let Some((message, _)) = &self.finding {
-            // It is normal for producers to connect directly to the source until a cutover is requested.
+            // Report this as a blocking problem only during a cutover attempt. Before that, it is normal for
+            // producers to connect directly to the source.
             let reason = "TransactionsAtSource".to_owned();
             report.troubles.push(MirrorIssue { reason, message: message.clone(), stops_cut: is_in_round });
             report.waits_for.push(message.clone());
@@ -216,8 +219,8 @@ impl Carrier {
         }
     }
 
-    /// Returns whether the last check of open transactions is still valid. In the `Holding` phase, new
-    /// records or a new leader epoch require another check.
+    /// Returns whether the open transactions need no further check in this phase. In `Draining`, one check is
+    /// enough. In `Holding`, the check must be repeated if a partition has new records or a new leader epoch.
     fn is_checked(&self, plan: &MirrorPlan, slots: &[Arc<Slot>]) -> bool {
         let is_unchanged = |(slot, (checked, end)): (&Arc<Slot>, &(Arc<Slot>, i64))| {
             Arc::ptr_eq(slot, checked) && slot.replica.reader().log_end_offset() == *end
@@ -241,9 +244,9 @@ impl Carrier {
             return Ok(());
         }
         let here = link.open_here().await?;
-        // Check partitions against the source's list of open transactions only in the cutover's `Holding`
-        // phase. In earlier phases, transactions can begin and end at the source between two requests, so the
-        // list proves nothing about a partition.
+        // Compare each partition with the source's list of open transactions only in the cutover's `Holding`
+        // phase. In earlier phases, transactions can still begin and end at the source, so the list may not
+        // match the log that was read a moment before.
         let is_final = plan.phase == Phase::Holding && !plan.without_source;
         let mut source = if is_final { Some(link.open_at_source().await) } else { None };
         let listed = source.as_ref().and_then(|source| source.as_ref().ok()?.as_deref());
@@ -254,8 +257,9 @@ impl Carrier {
             let at_source = source_index.as_ref().map(|source| source.get(topic, index));
             match check_transactions(producers, here_index.get(topic, index), at_source) {
                 Ok(mut placeholders) => {
-                    // This transaction has no records in the local log, so only the source can confirm that
-                    // it is still open. If the request to the source failed, the check must be repeated.
+                    // An `Empty` placeholder stands for a transaction without records in the local log, so
+                    // only the source can confirm that it is still open. If the request to the source failed,
+                    // the check must be repeated.
                     if let Some(Err(error)) = &source
                         && placeholders.iter().any(|one| one.kind == PlaceholderKind::Empty)
                     {
@@ -270,8 +274,9 @@ impl Carrier {
                     }
                 }
                 Err(found) => {
-                    // Read the log's producers again. A transaction that ended after the first read is no
-                    // longer known to its coordinator, but does not block the cutover.
+                    // Read the log's producers again to rule out a false alarm. A transaction that ended
+                    // after the first read looks like a blocker, because it was open in the log but its
+                    // coordinator no longer lists it.
                     let now = log_producers(&slot.replica);
                     let remains =
                         |blocker: &Blocker| !matches!(blocker, Blocker::Direct(one) if !now.contains(one));
@@ -319,8 +324,8 @@ impl Carrier {
             };
         }
         if !direct.is_empty() {
-            // The mirror's status shows the message of only one broker, so also name the blocking
-            // transactions in partitions that other brokers lead.
+            // Also name the blocking transactions in partitions that other brokers lead, because the mirror's
+            // status shows only one broker's message.
             let is_mirrored = |one: &&OpenTransaction| {
                 one.partitions.keys().any(|name| self.link.topic(&image, name).is_some())
             };
@@ -353,15 +358,17 @@ impl Carrier {
 impl Snapshot {
     /// Reads a partition's log end offset and transactional producers. Returns `None` if the log is closed.
     fn take(slot: Arc<Slot>) -> Option<Snapshot> {
-        // Read the log end offset before the producers. If a batch arrives in between, the offset is outdated
-        // and the partition does not count as ready.
+        // Read the log end offset before the producers. If a batch arrives between the two reads, the offset
+        // no longer matches the log end, so the partition is checked again before it counts as ready for the
+        // cutover.
         let end = slot.replica.with_log(|log| log.log_end_offset())?;
         let producers = log_producers(&slot.replica);
         Some(Snapshot { slot, end, producers })
     }
 }
 
-/// Returns the producers that have a transaction open in a log, or have ended one there.
+/// Returns the transactional producers in a log: those with an open transaction, and those that have
+/// committed or aborted one.
 fn log_producers(replica: &Partition) -> Vec<LogProducer> {
     let producers = replica.with_log(|log| {
         let all = log.producers().active();

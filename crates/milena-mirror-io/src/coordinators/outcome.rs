@@ -1,4 +1,5 @@
-//! Finds out how the source ended a transaction after its coordinator has moved on to a later producer epoch.
+//! Finds out whether a mirror's source cluster committed or aborted a transaction, after the source's
+//! transaction coordinator has moved on to a later producer epoch.
 
 use kafka_protocol::{ResponseError, messages::DescribeTransactionsRequest};
 use milena_admin::{Error, Topics};
@@ -18,9 +19,9 @@ use crate::topics::logs::Log;
 pub const SEARCH_OFFSETS: i64 = 4096;
 
 impl CoordinatorLink {
-    /// Returns whether the source committed a transaction that is no longer open there. `rejection` is its
-    /// response to the repeated commit. Fails with a retriable error while the outcome is unknown, so that the
-    /// transaction stays in doubt.
+    /// Returns whether the source cluster committed a transaction that is no longer open there. `rejection`
+    /// is the error with which the source rejected the retried commit. While the outcome is unknown, this
+    /// fails with a retriable error, so that the transaction is neither committed nor aborted here.
     pub async fn was_committed_at_source(
         &self,
         id: &str,
@@ -33,13 +34,15 @@ impl CoordinatorLink {
             SourceOutcome::Committed => Ok(Some(true)),
             SourceOutcome::Aborted | SourceOutcome::Fenced => Ok(Some(false)),
             SourceOutcome::Open => return Err(UNAVAILABLE),
-            // The producer's last marker may belong to a later transaction than the anchored one.
+            // Do not search the source's logs again, and never for a transaction that has an `Anchor`. The
+            // search finds the producer's last marker, which may belong to a later transaction.
             SourceOutcome::Unknown if was_searched || here.anchor.is_some() => Ok(None),
             SourceOutcome::Unknown => self.outcome_in_logs(here).await,
         };
         let outcome = match in_logs {
             Ok(Some(is_committed)) => Some(is_committed),
-            // The source still knows this transaction, and would have confirmed its commit.
+            // INVALID_TXN_STATE means that the source still knows this transaction. It would have accepted
+            // the retried commit of a committed transaction, so this one was aborted.
             Ok(None)
                 if here.anchor.is_none() && rejection == NotProxied::from(ResponseError::InvalidTxnState) =>
             {
@@ -73,8 +76,9 @@ impl CoordinatorLink {
             for index in indexes {
                 match last_outcome(Log::at_source(&source, name, listed, *index)?, here.producer).await? {
                     Some(false) => return Ok(Some(false)),
-                    // Check the other partitions too. If the transaction has no records in this partition,
-                    // the commit marker may belong to the producer's previous transaction.
+                    // A commit marker is not conclusive, so check the other partitions too. If the
+                    // transaction has no records in this partition, the marker may belong to the producer's
+                    // previous transaction.
                     Some(true) => outcome = Some(true),
                     None => {}
                 }
@@ -106,8 +110,9 @@ impl CoordinatorLink {
     }
 }
 
-/// Returns whether the last transaction of a producer epoch in a log was committed, or `None` if the log has
-/// no batch of that epoch. Fails while the marker is missing.
+/// Returns whether the last transaction that `producer` wrote to the log in its epoch was committed. Returns
+/// `None` if the log has no batch from that epoch. Fails if the transaction has no commit or abort marker
+/// yet.
 async fn last_outcome(log: Log<'_>, producer: Producer) -> Result<Option<bool>, Error> {
     let (start, mut end, mut next_marker) = (log.start().await?, log.end().await?, None);
     while end > start {
@@ -121,7 +126,8 @@ async fn last_outcome(log: Log<'_>, producer: Producer) -> Result<Option<bool>, 
             if epoch < producer.epoch {
                 return Ok(None);
             }
-            // A marker that fences the producer has the next epoch.
+            // Remember markers of later epochs too, because an abort that fences the producer is written with
+            // the next epoch.
             next_marker = marker.or(next_marker);
             if epoch == producer.epoch {
                 let missing = || Error::Missing(format!("marker of producer {}", producer.id));

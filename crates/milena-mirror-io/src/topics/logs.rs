@@ -190,7 +190,8 @@ impl<'a> Log<'a> {
         Ok(Comparison { logs, our_start: self.start().await?, their_start: theirs.start().await? })
     }
 
-    /// Compares the last records before an offset that both logs have reached.
+    /// Compares the records of the two logs at the last [`COMPARED_OFFSETS`] offsets before `end`. Both logs
+    /// must have reached `end`.
     pub async fn compare_before(self, other: Log<'_>, end: i64) -> Result<LogMatch> {
         let offsets = (end - COMPARED_OFFSETS).max(0)..end;
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());

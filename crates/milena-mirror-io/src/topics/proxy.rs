@@ -1,5 +1,5 @@
-//! Proxies clients' topic changes while the source serves. A change is made at the source, and the client
-//! gets its response once the change is visible in this cluster.
+//! Proxies clients' topic changes to a mirror's source cluster until the cutover. The client gets its
+//! response once the change is also visible in this cluster.
 
 use std::{sync::Arc, time::Duration};
 
@@ -55,7 +55,8 @@ pub struct TopicProxy {
     _delays_cutover: OwnedRwLockReadGuard<()>,
 }
 
-/// Returns the mirror whose source owns the topic with this name, or will own it after a failback.
+/// Returns the mirror through which changes to this topic must be proxied, because the topic belongs to the
+/// mirror's source cluster or is being failed back to it.
 fn owning_mirror<'a>(image: &'a ClusterImage, name: &str) -> Option<&'a MirrorPlan> {
     let is_its = |plan: &MirrorPlan| {
         image.topic(name).is_none_or(|it| {
@@ -100,8 +101,9 @@ impl TopicProxy {
             let view = mirrors.node.view();
             let Some(wanted) = owning_mirror(&view.image, name) else { return Ok(None) };
             if let Some(mirror) = mirrors.get(&wanted.name) {
-                // Take the lock before reading the mirror's phase. Then either a cutover waits for this topic
-                // change before its final sync of topics, or the change is not proxied.
+                // Take the lock before reading the mirror's phase, so that a cutover cannot miss this topic
+                // change. Either the cutover waits for the lock before its final sync of topics, or the phase
+                // read here shows the cutover and the change is not proxied.
                 let _delays_cutover = mirror.proxied_topic_changes.clone().read_owned().await;
                 let plan = mirror.plan();
                 if matches!(plan.phase, Phase::Following | Phase::Draining) {
@@ -135,8 +137,8 @@ impl TopicProxy {
         self.until.saturating_duration_since(Instant::now())
     }
 
-    /// Lists the topic at the source, and checks that the source is still the mirrored cluster. The request
-    /// also refreshes the controller id.
+    /// Fetches the topic's metadata from the source, and checks that the source is still the cluster that the
+    /// mirror was set up for. The request also refreshes the cached id of the source's controller.
     async fn listing(&self) -> Result<Listing, Refusal> {
         let listing =
             Listing::of(&self.source.metadata(&Topics::Named(&[&self.name])).await.map_err(client_error)?);
@@ -209,7 +211,8 @@ impl TopicProxy {
         match requests::create_topic(&self.source, topic, validate_only).await.map_err(client_error) {
             Ok(()) if validate_only => Ok(None),
             Ok(()) => self.follow(1).await.map(Some),
-            // The client is about to use the topic, so wait until it exists locally.
+            // The topic already exists at the source. Return that error only once the topic also exists here,
+            // because the client is about to use it.
             Err(refusal) if refusal.code == ResponseError::TopicAlreadyExists => {
                 self.follow(1).await.and(Err(refusal))
             }

@@ -1,5 +1,6 @@
-//! Checks whether the source has the same records as a local log. The bytes may differ, because each cluster
-//! compacts independently, legacy messages are stored as batches, and write-back builds its own batches.
+//! Checks whether a mirror's source cluster has the same records as a local log. The bytes may differ even if
+//! the records are equal: each cluster compacts independently, legacy messages are stored here as batches,
+//! and records that are copied back to the source after a cutover (*write-back*) may be put into new batches.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
@@ -31,7 +32,7 @@ pub trait LocalLog {
 /// declared last wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum LogMatch {
-    /// No offset has a record in both logs.
+    /// Nothing could be compared, because no offset has a record in both logs.
     Unknown,
     /// Some offsets have a record in both logs, and all of those records are equal.
     Same,
@@ -69,7 +70,8 @@ pub fn is_stored(sent: &Batch<'_>, base_offset: i64, log: &dyn LocalLog) -> Resu
         (batch.base_offset, batch.producer_id, batch.producer_epoch, batch.base_sequence)
     };
     let Ok(ours) = BatchHeader::parse(&log.batch_at(base_offset)?) else { return Ok(false) };
-    // As in duplicate detection, the producer id, epoch and sequence identify a batch.
+    // Identify the batch by its producer id, epoch and sequence number, as duplicate detection does. A batch
+    // without a producer id must have the same checksum.
     if identity(&ours) == identity(&placed.header) && (ours.has_producer_id() || ours.crc == sent.header.crc)
     {
         return Ok(true);
@@ -85,7 +87,8 @@ fn compare_batches(ours: &Batch<'_>, theirs: &Batch<'_>) -> LogMatch {
     if (a.base_offset, a.crc, a.magic) == (b.base_offset, b.crc, b.magic) {
         return LogMatch::Same;
     }
-    // Write-back may replace an aborted record or a marker with a marker of its own producer.
+    // These batches cannot be compared. When the mirror copies records back to the source, it may write a
+    // marker with its own producer id in place of an aborted record or of another marker.
     if b.is_control() && a.is_transactional() && (!a.is_control() || a.producer_id != b.producer_id) {
         return LogMatch::Unknown;
     }

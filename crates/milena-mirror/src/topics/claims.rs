@@ -38,8 +38,8 @@ pub struct Comparison {
     pub their_start: i64,
 }
 
-/// Returns whether a mirror may take over (claim) an existing local topic, provided that the topic's logs
-/// match the source's.
+/// Returns whether a mirror may take over (claim) an existing local topic, judging only by the metadata. The
+/// caller must also check that the topic's logs match the source's.
 #[must_use]
 pub fn may_claim(plan: &MirrorPlan, image: &ClusterImage, topic: &Topic) -> bool {
     selects_topic(plan, &topic.name)
@@ -47,10 +47,11 @@ pub fn may_claim(plan: &MirrorPlan, image: &ClusterImage, topic: &Topic) -> bool
         && active_mirror(image, topic).is_none_or(|other| other.name == plan.name)
 }
 
-/// Returns whether a leader may fetch a topic from the source. Fetching can delete local records, so an
-/// existing local topic is fetched only after the mirror has finished taking it over. The takeover is
-/// finished when the KafkaTopic names its source topic, which happens after writes are blocked and the logs
-/// are compared a last time.
+/// Returns whether a partition leader may fetch a topic's records from the source.
+///
+/// Fetching can delete local records, so it starts only after the mirror has finished taking over an existing
+/// local topic. The takeover blocks writes, compares the logs a last time, and finally records the source
+/// topic in the KafkaTopic (`topic.origin`).
 #[must_use]
 pub fn may_fetch(mirror: &str, topic: &Topic) -> bool {
     topic.mirror.as_deref() == Some(mirror) && topic.origin.is_some()
@@ -76,19 +77,21 @@ pub fn check_topic(here: &Topic, there: &SourceTopic, comparisons: &[Comparison]
     Err(blocking_trouble("RecordsOnlyHere", message))
 }
 
-/// Returns whether one partition can follow the source without dropping a record that only this cluster has.
+/// Returns whether a partition can be mirrored from the source without losing a record that only this cluster
+/// has.
 #[must_use]
 pub fn partition_matches(here: &Topic, there: &SourceTopic, index: i32, found: &Comparison) -> bool {
     let logs = logs_at_risk(here, index, found);
-    // Mirroring would empty a local log that ends before the source's log starts. That is safe only if all
-    // its records came from the source.
+    // If the local log ends before the source's log starts, mirroring would delete all local records. That is
+    // safe only if they all came from the source.
     let would_be_emptied = logs.our_end > 0 && logs.our_end <= found.their_start;
     let is_copy = here.origin.is_some() && is_mirrored(here, index);
     (is_copy || !would_be_emptied) && check_claim(here, there, &[logs]).is_ok()
 }
 
-/// Returns the log ends with which to check whether taking over a partition would lose local records. A
-/// mirrored log that the source's retention has emptied has nothing to lose, so its end counts as 0.
+/// Returns the log end offsets to use when checking whether mirroring a partition would lose local records.
+/// If the partition is already mirrored and the source's retention has emptied it, nothing can be lost, so
+/// the local end offset is returned as 0.
 fn logs_at_risk(here: &Topic, index: i32, found: &Comparison) -> LogEnds {
     let logs = found.logs;
     let is_emptied = is_mirrored(here, index) && found.our_start == logs.our_end && logs.may_be_prefix();

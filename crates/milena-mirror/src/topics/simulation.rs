@@ -1,14 +1,15 @@
-//! A seeded simulation of mirrors under operator mistakes: wiping the source, re-creating its topics, adding, deleting and
-//! re-creating mirrors, and restoring old backups of the resources.
+//! A seeded simulation of mirrors under human error: wiping the source, re-creating its topics, adding,
+//! deleting and re-creating mirrors, and restoring old backups of the custom resources.
 //!
-//! The controller and this crate's decisions are the real ones. Logs and the network are modeled. The broker
-//! sees plans and partition states late and separately, and the operator's partition writes may be applied at
-//! any later time.
+//! The simulation runs the real controller and this crate's real decision logic. Logs and the network are
+//! modeled. Mirror plans and partition states reach the broker late and independently, and the operator's
+//! writes of partition states may be applied at any later time.
 //!
 //! It checks that
-//! - a record acknowledged by this cluster alone stays readable,
-//! - a mirrored record stays readable or restorable until the source's retention deletes that very record,
-//! - a topic that was cut over never follows again, and no failback starts, because nobody asks for one.
+//! - a record that only this cluster acknowledged stays readable,
+//! - a mirrored record stays readable or restorable until the source's retention deletes it,
+//! - a topic that was cut over is never mirrored again,
+//! - no failback starts, because the simulation never requests one.
 
 mod broker;
 mod store;
@@ -95,8 +96,8 @@ impl Run {
             65..75 => self.broker.compare_claims(&self.source),
             75..85 => self.broker.fetch(&self.source, &mut self.ledger),
             85..89 => {
-                // Producers mostly start while a mirror is taking over the topic, which is the dangerous
-                // case.
+                // Produce mostly to topics that a mirror has started to take over, because that is when
+                // records could be lost.
                 if self.broker.has_seen_mirror(topic) || self.random.random_bool(0.05) {
                     self.broker.produce(topic, index, &mut self.source, &mut self.ledger);
                 }

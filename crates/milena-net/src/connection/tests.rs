@@ -116,7 +116,7 @@ async fn both_sides_leave_tls_and_no_byte_is_lost() {
     one.write_all(&mut [IoSlice::new(b"secret")]).await.unwrap();
     assert_eq!(read(&other, 6, &[64]).await, b"secret");
     let time_limit = crate::testing::TEST_TIMEOUT;
-    // The side that finishes first starts sending plaintext immediately.
+    // Each side sends plaintext as soon as it has left TLS, even if the other side has not left it yet.
     let speak = |connection: Connection| async move {
         let mut connection = connection.leave_tls(time_limit).await.unwrap();
         assert!(!connection.is_encrypted());

@@ -50,7 +50,7 @@ struct Active<M> {
     memory: StateMemory,
     /// Writes that are waiting to be appended.
     outbox: VecDeque<Write>,
-    /// Whether queued writes must wait until more replicas are in sync.
+    /// Whether the writes in `outbox` must wait because the partition has too few in-sync replicas.
     is_blocked: bool,
     /// Writes that are appended, but not below the high watermark yet.
     unreplicated: VecDeque<Appended>,
@@ -301,8 +301,8 @@ impl<M: HostedMachine> Shard<M> {
         self.write_queued_records();
     }
 
-    /// Handles a rejected append: drops the in-memory state for a reload, because it reflects a record that
-    /// is not in the log.
+    /// Handles an append that the log rejected. The in-memory state already includes the rejected record, so
+    /// it is dropped and reloaded from the log.
     fn refused(&self, error: impl std::fmt::Display) {
         if !self.is_current() {
             return self.unload(State::Closed, Unavailable::Elsewhere);
@@ -316,7 +316,8 @@ impl<M: HostedMachine> Shard<M> {
         self.unload(State::Loading, Unavailable::NotAvailable);
     }
 
-    /// Handles deadlines and replication until the coordinator is closed or must be reloaded.
+    /// Fires the state machine's timers and tells it which writes have been replicated. Runs until the
+    /// coordinator is closed or must be reloaded.
     pub async fn run(&self) {
         loop {
             let Some((until_ms, waits_for)) = self.next_wait() else { return };
@@ -350,9 +351,9 @@ impl<M: HostedMachine> Shard<M> {
         }
     }
 
-    /// Completes when the append `waits_for` is below the high watermark. Never completes if it is `None`.
-    /// Also never completes if leadership may have moved since the append, because then only the next
-    /// coordinator can tell whether the append survived.
+    /// Completes when the high watermark has passed the append `waits_for`. Never completes if `waits_for` is
+    /// `None`, or if leadership may have moved since the append. In the second case, only the next
+    /// coordinator can tell whether the appended records survived.
     async fn replicated(&self, waits_for: Option<Produced>) {
         let Some(produced) = waits_for else { return std::future::pending().await };
         if self.partition.replicated(&produced).await.is_err() {
@@ -367,8 +368,8 @@ impl<M: HostedMachine> Active<M> {
         !self.outbox.is_empty() && !self.is_blocked
     }
 
-    /// Reports committed writes to the state machine, in order. Reports none if this broker has lost
-    /// leadership.
+    /// Tells the state machine, in order, about the writes below the offset `committed`. `committed` is
+    /// `None` if this broker has lost leadership, and nothing is reported then.
     fn acknowledge(&mut self, committed: Option<i64>, now_ms: i64, effects: &mut EffectsOf<M>) {
         while let Some(appended) = self.unreplicated.front() {
             if committed.is_none_or(|end| appended.produced.last_offset >= end) {

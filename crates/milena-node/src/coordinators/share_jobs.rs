@@ -61,7 +61,8 @@ async fn change_state(
         StateChange::Initialize(start_offset) => {
             coordinators.initialize_share_state(&key, job.state_epoch, start_offset).await.err()?
         }
-        // An unknown topic is not a failure, because deleting a topic also deletes its share state.
+        // Treat UNKNOWN_TOPIC_OR_PARTITION as success: the topic was deleted, which also deletes its share
+        // state.
         StateChange::Delete => {
             let refusal = coordinators.delete_share_state(&key).await.err();
             refusal.filter(|refusal| refusal.code != ResponseError::UnknownTopicOrPartition)?

@@ -178,8 +178,8 @@ async fn rejected_append_reloads_state_from_the_log() {
     let partition = partition(&dir);
     let shard = start(&partition).await;
     commit(&shard, 0, 7).await.unwrap();
-    // Send a transactional offset commit whose transaction ends before the commit is appended, so that the
-    // log rejects the append.
+    // To make the log reject an append, end a transaction and then append an offset commit that belongs to
+    // it.
     let asked = partition.guard(PRODUCER).unwrap();
     end_transaction(&partition);
     let (token, answer) = oneshot::channel();

@@ -108,10 +108,12 @@ impl Slot {
         self.is_rebuilding = true;
     }
 
-    /// Returns which replication throttle applies to this follower, if any. Only an out-of-sync follower is
-    /// throttled: if the topic's throttled replicas include this leader (KIP-73), or if the follower is
-    /// copying the whole log. In the second case, also records newly produced bytes in `growth`, because they
-    /// may be sent on top of the throttle rate.
+    /// Returns which replication throttle applies to this follower, if any.
+    ///
+    /// An in-sync follower is never throttled. An out-of-sync follower is throttled if the topic's throttled
+    /// replicas include this leader (KIP-73), or if the follower is copying the whole log. During such a
+    /// copy, newly produced bytes may be sent on top of the throttle rate, so this also counts them in
+    /// `growth`.
     pub(super) fn throttled_by(&mut self) -> Option<Throttled> {
         let partition = self.partition.as_ref().filter(|_| self.state == State::Ready)?;
         let (state, follower) = (partition.state(), self.fetch.replica);

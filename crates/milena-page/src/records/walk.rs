@@ -78,7 +78,8 @@ impl<R> Walk<R> {
         self.ways.iter_mut().filter(is_open).map(|way| way.step(backwards, stride)).collect()
     }
 
-    /// Reports a record that was read, with its row if it matches the filter.
+    /// Adds a record that the caller has read to the scan. `what` is the row to display, or `None` if the
+    /// record does not match the filter.
     pub fn see(&mut self, (partition, offset, time): (i32, i64, i64), what: Option<R>) {
         let way = self.ways.binary_search_by_key(&partition, |way| way.partition).ok();
         if let Some(way) = way.and_then(|index| self.ways.get_mut(index)) {
@@ -118,8 +119,8 @@ impl<R> Walk<R> {
         reached.filter(|time| *time >= 0)
     }
 
-    /// Sorts the found records by timestamp, but keeps offset order within a partition. To achieve that, a
-    /// record whose timestamp is out of order is sorted with the timestamp of the record scanned before it.
+    /// Sorts the found records by timestamp, but keeps offset order within a partition. A record whose
+    /// timestamp would break that order is given the timestamp of the previous record in its partition.
     fn sort(&mut self) {
         self.found.sort_by_key(|found| (found.partition, found.offset));
         if self.backwards {

@@ -51,7 +51,7 @@ impl Schema {
             .ok_or_else(|| Error("the schema has no such message type".to_owned()))
     }
 
-    /// Returns the ID of the message that the type URL of an `Any` names.
+    /// Resolves the type URL in a `google.protobuf.Any` value to the ID of a message type in this schema.
     pub(super) fn resolve_type_url(&self, url: &str) -> Option<usize> {
         if let Kind::Message(id) = self.types.get(url.rsplit_once('/')?.1)? { Some(*id) } else { None }
     }

@@ -227,8 +227,9 @@ impl<'a> Comparison<'a> {
 
 /// Checks that the fields of each oneof in the reader are also mutually exclusive in the writer.
 fn check_oneofs(reader: &Message, written: &BTreeMap<i32, &Field>, found: &mut Findings) {
-    // One entry for each oneof in the reader schema. It says where the writer schema has that oneof's fields:
-    // the number that are outside any oneof, and the oneofs that contain the rest.
+    // For each oneof in the reader schema, find where its fields are in the writer schema. Each entry holds
+    // the number of those fields that are outside any oneof, and the writer's oneofs that contain the other
+    // fields.
     let mut origins = vec![(0, HashSet::new()); reader.oneofs.len()];
     for field in &reader.fields {
         if let Some((loose, oneofs)) = field.oneof.and_then(|index| origins.get_mut(index))

@@ -69,8 +69,8 @@ impl Schema {
 
     fn put_scope(&self, out: &mut Vec<u8>, lists: [i32; 3], scope: &Scope, name: &str) {
         let [messages, enums, extensions] = lists;
-        // Write the messages of map entries and groups last. The `.proto` text has no `message` declaration
-        // for them, so this keeps the indexes of the other messages the same in the descriptor and in the
+        // Map entries and groups imply message types that have no `message` declaration in the `.proto` text.
+        // Write those last, so that the declared messages have the same indexes in the descriptor as in the
         // text.
         for message in
             self.declared(scope).chain(self.messages_of(scope).filter(|message| message.is_implied))

@@ -1,16 +1,18 @@
-//! Tracks forward jumps of the wall clock, so that retention can ignore them for a while. Broker downtime
-//! counts as a jump too, because a week of downtime looks the same as a clock that is a week ahead. Ignoring
-//! the downtime costs no disk space, because nothing was written during it.
+//! Tracks forward jumps of the wall clock, so that a wrong clock does not make retention delete records
+//! early. Retention ignores a jump until it is *trusted* (see [`TRUST_AFTER_MS`]).
+//!
+//! Broker downtime counts as a jump too, because a week of downtime looks the same as a clock that is a week
+//! ahead. Ignoring the downtime costs no disk space, because nothing was written during it.
 
 use std::fmt::Write as _;
 
 /// Largest difference between two readings that is not a jump, in milliseconds.
 const TOLERANCE_MS: i64 = 15 * 60_000;
-/// Uptime in milliseconds after which a forward clock jump is trusted, unless the clock was set back or
-/// another machine's clock disagrees.
+/// Broker uptime in milliseconds after which retention stops ignoring a forward clock jump. Time during which
+/// the clock is ahead of another machine's does not count. Setting the clock back undoes the jump.
 const TRUST_AFTER_MS: i64 = 24 * 3_600_000;
-/// Maximum number of untrusted clock jumps. If there are more, the oldest becomes trusted. A laptop adds a
-/// jump each time it wakes up.
+/// Maximum number of clock jumps that retention ignores at a time. Beyond that, the oldest jump is trusted.
+/// Jumps can pile up on a laptop, where each wake-up from sleep is a jump.
 const MAX_JUMPS: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,15 +31,16 @@ pub(super) struct Jumps {
     seen_ms: Option<i64>,
     /// Jumps that are not trusted yet, oldest first.
     untrusted: Vec<Jump>,
-    /// Milliseconds by which the clock is ahead of another machine's, or 0 if that is within the tolerance.
+    /// Milliseconds by which the local clock was ahead of another machine's clock at the last comparison, or
+    /// 0 if it was ahead by at most [`TOLERANCE_MS`].
     lead_ms: i64,
 }
 
 impl Jumps {
     pub(super) const NONE: Jumps = Jumps { seen_ms: None, untrusted: Vec::new(), lead_ms: 0 };
 
-    /// Adopts the clock history that a previous run of the broker saved, unless this run has already read the
-    /// clock.
+    /// Restores the clock history that was saved before the broker restarted. Does nothing if this process
+    /// has already recorded a clock reading.
     pub(super) fn resume(&mut self, noted: Jumps) {
         if self.seen_ms.is_none() {
             *self = Jumps { lead_ms: self.lead_ms, ..noted };
@@ -81,9 +84,9 @@ impl Jumps {
         }
     }
 
-    /// Records and returns how many milliseconds the local clock is ahead of another machine's, or 0 if that
-    /// is within the tolerance. Matching clocks do not make an earlier jump trusted, because both may follow
-    /// the same faulty time server.
+    /// Records and returns how many milliseconds the local clock is ahead of another machine's clock, or 0 if
+    /// it is ahead by at most [`TOLERANCE_MS`]. Even if the clocks agree, earlier jumps stay untrusted,
+    /// because both machines may follow the same faulty time server.
     pub(super) fn compare(&mut self, own_ms: i64, other_ms: i64) -> i64 {
         let lead_ms = own_ms.saturating_sub(other_ms);
         self.lead_ms = if lead_ms > TOLERANCE_MS { lead_ms } else { 0 };
@@ -94,19 +97,22 @@ impl Jumps {
         self.lead_ms
     }
 
-    /// Returns `now_ms`, or the last recorded reading if `now_ms` is far ahead of it. That happens if
-    /// `now_ms` was read after a jump that is not recorded yet, or just before the clock was set back.
+    /// Returns `now_ms`, unless it is more than [`TOLERANCE_MS`] ahead of the last recorded reading, in which
+    /// case it returns that reading. `now_ms` can be that far ahead if it was read after a jump that is not
+    /// recorded yet, or just before the clock was set back.
     fn seen(&self, now_ms: i64) -> i64 {
         self.seen_ms.filter(|seen_ms| now_ms.saturating_sub(*seen_ms) > TOLERANCE_MS).unwrap_or(now_ms)
     }
 
-    /// Returns a lower bound of the real time.
+    /// Returns a lower bound of the real time: the clock reading minus the untrusted jumps, or minus the
+    /// clock's lead over another machine if that is larger.
     pub(super) fn trusted_now_ms(&self, now_ms: i64) -> i64 {
         let jumped_ms = self.untrusted.iter().fold(0, |sum: i64, jump| sum.saturating_add(jump.size_ms));
         self.seen(now_ms).saturating_sub(jumped_ms.max(self.lead_ms))
     }
 
-    /// Returns the clock reading from `age_ms` ago, not counting untrusted jumps toward the age.
+    /// Returns what the clock showed `age_ms` ago. The time that untrusted jumps skipped does not count as
+    /// elapsed.
     pub(super) fn before(&self, now_ms: i64, age_ms: i64) -> i64 {
         self.untrusted.iter().rev().fold(self.seen(now_ms).saturating_sub(age_ms), |then_ms, jump| {
             if then_ms < jump.to_ms { then_ms.saturating_sub(jump.size_ms) } else { then_ms }

@@ -65,7 +65,8 @@ pub(super) struct World {
     decided: BTreeMap<(i64, Option<i64>), bool>,
     /// Whether the log's state is no longer predictable, which ends the simulation.
     over: bool,
-    /// Offset below which nothing is truncated, and records may be compacted or deleted.
+    /// The simulated high watermark. The log is never truncated below it, and only records below it may be
+    /// compacted or deleted.
     high_watermark: i64,
     /// Trace of the operations, printed on failure.
     history: Vec<String>,
@@ -209,7 +210,8 @@ impl World {
         }
         self.was_refused |= !failed.is_empty();
         if failed.iter().any(|(op, _)| *op == Op::Sync) {
-            // After a failed sync, the page cache is not trusted, as after a power loss.
+            // After a failed sync, data in the page cache may never reach the disk, so expect the same losses
+            // as after a power loss.
             self.ended = Crash::Machine;
         }
         match result {
@@ -332,7 +334,8 @@ impl World {
     }
 }
 
-/// Creates a log in Kafka's legacy message formats, in a directory that has never been served.
+/// Creates a log in Kafka's legacy message formats (magic 0 and 1) by writing its files directly, before the
+/// simulated broker first starts.
 fn old_log(root: &std::path::Path) -> Model {
     drop(LogDir::open(root, OWNER).unwrap());
     let partition = root.join("sample-0");

@@ -101,8 +101,8 @@ fn requires_certificate(
 
 struct Finder<'a> {
     settings: &'a mut Settings,
-    /// A copy of the container's config before any key was removed, because several listeners read the same
-    /// keys.
+    /// An unmodified copy of the container's config. Keys are removed from `settings` as they are read, but
+    /// several listeners may need the same key.
     said: Settings,
     listener: &'a Listener,
     file_system: &'a FileSystem<'a>,
@@ -125,7 +125,8 @@ impl Finder<'_> {
         said.map(Ok).or_else(|| file.map(read)).transpose()
     }
 
-    /// Finds the keystore or truststore. `in_settings` lists the key suffixes that may hold inline PEM.
+    /// Finds the store that `kind` names: `keystore` or `truststore`. `in_settings` lists the suffixes of the
+    /// config keys (`ssl.KIND.SUFFIX`) that may hold the store's content as PEM text.
     fn store(&mut self, kind: &str, in_settings: &[&str]) -> Result<Option<Store>, String> {
         // Ignore the declared type and detect it from the content, because `keytool` writes PKCS12 even to
         // `.jks` files.

@@ -1,8 +1,11 @@
-//! Local copies of groups that a mirror's source coordinates.
+//! Local copies of groups whose coordinator is in a mirror's source cluster.
 //!
-//! Every proxied response is committed to the local log before the member receives it. So this cluster can
-//! take over the group at any time, even on another broker and without the source. A copy has no deadlines.
-//! The first locally served request turns it into an ordinary group.
+//! This cluster proxies the members' requests to the source, and commits each response to its own
+//! `__consumer_offsets` before the member receives it. It can therefore take over the group at any time, even
+//! on another broker or if the source is unreachable.
+//!
+//! Session and rebalance timeouts do not run in a copy. The copy becomes an ordinary group when this cluster
+//! first handles one of its requests instead of proxying it.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -18,13 +21,13 @@ use crate::groups::offsets::{CommitRequest, CommittedOffset};
 use crate::groups::{Effects, Error, Response};
 use crate::transactions::Producer;
 
-/// The extra state of the local copy of a group that a mirror's source coordinates.
+/// The additional state of a group that is a local copy of a group in a mirror's source cluster.
 #[derive(Debug)]
 pub(super) enum Copied {
     Classic {
         generation: CopiedGeneration,
-        /// Whether the current state of the copied group generation has been submitted to the local
-        /// `__consumer_offsets` log. This lets members whose responses arrive together share one write.
+        /// Whether `generation` has been queued for writing to the local `__consumer_offsets` since it last
+        /// changed. With this flag, members whose responses arrive together share one write.
         is_written: bool,
     },
     Consumer,
@@ -71,8 +74,9 @@ pub struct OffsetChange {
     pub topic: Arc<str>,
     /// The partition.
     pub partition: i32,
-    /// The log offset in `__consumer_offsets` of the local commit record when the source cluster was queried.
-    /// If the group has committed locally since then, the source's value is not applied.
+    /// Identifies the local commit that this change replaces, by the offset of its record in
+    /// `__consumer_offsets`. It is the latest commit at the time when the source cluster was queried. If the
+    /// group has committed locally since then, the change is skipped.
     pub replaces: Option<i64>,
     /// The committed offset in the mirror's source cluster, or `None` if it has none.
     pub value: Option<OffsetValue>,
@@ -144,7 +148,8 @@ impl<R> Coordinator<R> {
         if self.groups.get(group_id).is_none_or(|slot| slot.copied.is_none()) {
             return;
         }
-        // No write is needed, because a coordinator that loads the copy from the log reaches the same state.
+        // The takeover is not written to the log, because a coordinator that loads the copy's records gets
+        // the same ordinary group anyway.
         self.run(group_id, now_ms, effects, |slot, cx| match slot.copied.take().as_deref() {
             Some(Copied::Classic { generation, .. }) => {
                 slot.group = Group::Classic(generation.resume(slot.group.group_id().clone(), cx));
@@ -157,8 +162,8 @@ impl<R> Coordinator<R> {
         });
     }
 
-    /// Checks whether the group would accept this commit. For a group that a mirror's source coordinates, the
-    /// local copy decides.
+    /// Checks whether the group would accept this offset commit. If the group's coordinator is in a mirror's
+    /// source cluster, the commit is checked against the local copy of the group.
     ///
     /// # Errors
     /// The client is not a member of the newest generation.
@@ -243,7 +248,8 @@ impl<R> Coordinator<R> {
 impl<R> Slot<R> {
     fn copy_members(&mut self, told: SourceResponse, cx: &mut Context<'_, R>) {
         match told {
-            // For a group with members of both protocols, only the consumer-protocol members are copied.
+            // Ignore a classic member's JoinGroup if the group uses the consumer protocol (KIP-848). In a
+            // group with both kinds of members, only the consumer-protocol members are copied.
             SourceResponse::Joined(_) if matches!(self.copied.as_deref(), Some(Copied::Consumer)) => {}
             SourceResponse::Joined(joined) => {
                 if self.copied.is_none() {
@@ -282,8 +288,8 @@ impl<R> Slot<R> {
         }
     }
 
-    /// Replaces a locally coordinated group with a copy of the group at a mirror's source. The previous
-    /// members are unknown at the source and must join there.
+    /// Deletes the local group, and replaces it with a copy of the group in a mirror's source cluster. The
+    /// source does not know the local group's members, so they must rejoin.
     fn begin_copy(&mut self, group: Group<R>, cx: &mut Context<'_, R>) {
         let mut last = std::mem::replace(&mut self.group, group);
         if !last.is_unused() {

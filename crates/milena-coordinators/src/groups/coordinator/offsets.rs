@@ -24,8 +24,8 @@ impl<R> Coordinator<R> {
         self.run(&group_id, now_ms, effects, |slot, cx| slot.commit(request, token, cx));
     }
 
-    /// Rejects OffsetCommit versions below 9 from members with epochs, because those versions support only
-    /// generations.
+    /// Rejects an OffsetCommit below version 9 from a consumer-protocol or Streams member. Such a member has
+    /// a member epoch, but those versions can only carry a classic group's generation id.
     fn check_version(&self, request: &CommitRequest) -> Result<(), Error> {
         match self.groups.get(request.group_id.as_str()).map(|slot| &slot.group) {
             Some(Group::Consumer(group))
@@ -122,7 +122,8 @@ impl<R> Coordinator<R> {
     #[must_use]
     pub fn may_read(&self, group_id: &str, topic: &str) -> bool {
         let group = self.groups.get(group_id).map(|slot| &slot.group);
-        // The subscriptions of a forming group are unknown until its first generation starts.
+        // A classic group that is waiting for its members to join may read any topic, because their
+        // subscriptions are unknown until its first generation starts.
         let is_forming =
             |group: &Group<R>| matches!(group, Group::Classic(it) if it.state() == State::PreparingRebalance);
         group.is_some_and(|group| {

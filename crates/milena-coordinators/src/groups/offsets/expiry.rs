@@ -25,8 +25,8 @@ impl ExpiryBase {
 }
 
 impl Offsets {
-    /// Returns the offsets past their retention, except for subscribed topics and partitions with a pending
-    /// commit.
+    /// Returns the partitions whose committed offsets have expired. An offset does not expire while the group
+    /// subscribes to its topic, or while a commit for its partition is pending.
     pub(crate) fn expired(
         &self,
         base: ExpiryBase,

@@ -13,8 +13,8 @@ use crate::groups::log::{ShareAssignment, ShareMember, ShareRecord, TargetEpoch}
 /// during the wait.
 const MAX_WAIT_MS: i64 = 1_500;
 
-/// A heartbeat that bumped the group epoch and waits for the new target, which saves its member a heartbeat
-/// interval.
+/// A heartbeat that bumped the group epoch, and whose response waits until the new target assignment is
+/// computed. The member then gets its assignment without waiting for its next heartbeat.
 #[derive(Debug)]
 pub(super) struct PendingRequest<R> {
     pub(super) deadline_ms: i64,
@@ -165,8 +165,8 @@ impl<R> Group<R> {
         }
         self.bump_epoch_if_changed(true, &mut records, cx);
         if self.is_empty() {
-            // An empty group's share state may be deleted at any time. Discard a running assignment, because
-            // it could assign partitions that no longer have state.
+            // Discard any assignment that is still being computed. The share state of an empty group may be
+            // deleted at any time, so the result could include partitions that no longer have state.
             (self.assigning, self.assigned_at_ms) = (None, None);
             let epoch = TargetEpoch { epoch: self.state.epoch(), timestamp_ms: 0 };
             self.put(ShareRecord::TargetEpoch(Some(epoch)), &mut records);

@@ -44,7 +44,7 @@ pub struct HeartbeatRequest {
     pub rebalance_timeout_ms: Option<i32>,
     /// The topology, sent only on join.
     pub topology: Option<Arc<Topology>>,
-    /// The owned tasks per role, in the order of [`Role::ALL`].
+    /// The active, standby and warm-up tasks that the member owns, in that order ([`Role::ALL`]).
     pub owned: [Option<Vec<Task>>; 3],
     /// The id of the member's process.
     pub process_id: Option<String>,
@@ -205,8 +205,8 @@ pub struct Heartbeat {
     pub endpoints: Option<Vec<EndpointPartitions>>,
     /// Internal topics that do not exist.
     pub missing_topics: Vec<InternalTopic>,
-    /// Whether the broker must create `missing_topics` now, authorized by this member's ACLs. False for half
-    /// a heartbeat interval after the last attempt to create them.
+    /// Whether the broker must create `missing_topics` now, using this member's permissions. To limit
+    /// retries, it is false for half a heartbeat interval after each attempt.
     pub creates_topics: bool,
 }
 

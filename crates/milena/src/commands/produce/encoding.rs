@@ -95,8 +95,8 @@ impl<'a> Encoding<'a> {
             let mut old_payload = None;
             let schema = match given {
                 InputForm::Bytes => continue,
-                // The bytes start with the schema id prefix of an encoded record, and only happen to be valid
-                // text. Do not encode them again.
+                // The input is valid text, but starts with a schema id prefix, so it is already encoded. Do
+                // not encode it again.
                 InputForm::Text(None) if has_schema_id(&mut record, part) => continue,
                 InputForm::Text(schema) => schema,
                 InputForm::Both { text, schema } => {
@@ -121,8 +121,8 @@ impl<'a> Encoding<'a> {
                     format!("Select a schema with --{}-schema.", part.name()),
                 ));
             };
-            // Check whether the original bytes used the first message type of their Protobuf schema, which is
-            // what the encoder defaults to. In that case, the byte after the schema id is 0.
+            // The encoder defaults to the first message type of a Protobuf schema. Check that the bytes from
+            // before the edit used that type too, which is the case if the byte after the schema id is 0.
             let was_first = old_payload
                 .is_none_or(|old| wire::split(&old).is_some_and(|(_, rest)| rest.starts_with(&[0])));
             if encoder.is_protobuf() && message.is_none() && !was_first {

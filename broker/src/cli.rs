@@ -71,8 +71,8 @@ pub struct Cli {
     #[arg(long, env = "MILENA_APPLY", value_name = "FILE", value_delimiter = '\n')]
     pub apply: Vec<PathBuf>,
 
-    /// Standalone mode: a user and password for PLAIN or SCRAM. The password is removed at the first start
-    /// that omits the user. Repeatable; one per line in the environment variable, which other users of the
+    /// Standalone mode: a user and password for PLAIN or SCRAM. Pass it at every start, or the user's
+    /// password is removed. Repeatable; one per line in the environment variable, which other users of the
     /// machine cannot see.
     #[arg(long = "user", env = "MILENA_USERS", hide_env_values = true, value_name = "NAME=VALUE", value_delimiter = '\n', value_parser = name_and_password)]
     pub users: Vec<(String, String)>,

@@ -110,11 +110,12 @@ fn check(
     Ok(replicas)
 }
 
-/// Returns the new replication factor for the KafkaTopic's spec, if all partitions will have the same number
-/// of replicas after `moves` and the spec has a different number.
+/// Returns the replication factor to write to the KafkaTopic's spec: the number of replicas that every
+/// partition has after `moves`.
 ///
-/// Otherwise, or if the spec sets no replication factor, returns `None`. The control plane then does not
-/// adjust the partitions' replica counts.
+/// Returns `None` if the partitions will have different replica counts, if the spec already has that number,
+/// or if the spec sets no replication factor. The control plane then does not adjust the partitions' replica
+/// counts.
 fn new_replication_factor(topic: &Topic, moves: &BTreeMap<i32, Vec<i32>>) -> Option<i32> {
     let count = |index: i32| match moves.get(&index) {
         Some(target) => target.len(),

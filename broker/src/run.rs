@@ -156,8 +156,8 @@ impl Running {
             let view = self.broker.node.view();
             view.hosted.replicas().any(|replica| replica.is_leader() && replica.state().isr.len() > 1)
         };
-        // Check whether any leadership can move before calling `ask`. Afterward it may already have moved,
-        // and the broker would skip redirecting its clients.
+        // Call `can_move` before `ask`. After `ask`, all leaderships may already have moved, and this
+        // function would return early without redirecting clients to the new leaders.
         let leads = can_move();
         ask();
         if !leads {

@@ -1,5 +1,5 @@
 //! KafkaConnector: one connector on the workers of a KafkaConnect.
-// Clippy mistakes printer columns of the same type for duplicated attributes.
+// Clippy mistakes the CRD's `printcolumn` attributes for duplicates if their columns have the same type.
 #![allow(clippy::duplicated_attributes)]
 
 use std::collections::BTreeMap;
@@ -177,7 +177,7 @@ pub struct KafkaConnectorStatus {
     /// Time of the next automatic restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_restart: Option<Time>,
-    /// Completed requests, by the annotation that made them. A completed request is ignored if it stays in the
+    /// Completed one-time requests, keyed by annotation. A completed request is ignored if it stays in the
     /// annotation or is re-applied. To repeat it, append `#` and any text.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub carried_out: CompletedRequests,

@@ -208,7 +208,8 @@ async fn restart(
         Next::Nothing => return Ok(String::new()),
     }
     context.may_write()?;
-    // Record the attempt before deleting the pod, so that the broker is not restarted forever.
+    // Record the attempt before deleting the pod. If the pod is scheduled onto the same node again, the
+    // record keeps the operator from restarting it over and over.
     tried.entry(broker).or_default().extend(free.clone());
     record_attempts(handle, context, set, &tried).await?;
     let name = cluster.spec.pod_name(&handle.name.1, broker);
@@ -226,7 +227,7 @@ async fn restart(
     Ok(format!("broker {broker} is restarting to move to another node"))
 }
 
-/// Returns the cluster's main StatefulSet from the cache.
+/// Returns the StatefulSet that has the same name as the cluster, from the cache.
 fn stateful_set(handle: &Handle) -> Option<StatefulSet> {
     let key = ("statefulsets".to_owned(), handle.name.1.clone());
     let set = handle.state().owned.get(&key).cloned()?;

@@ -25,8 +25,8 @@ pub trait Object:
 
 impl<K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static> Object for K {}
 
-/// The key of a reconciler that handles all resources of one cluster together. It has only a namespace and a name,
-/// because resources can refer to a KafkaCluster that does not exist.
+/// The work queue key for a reconciler that handles all resources of one cluster together. It has only the
+/// KafkaCluster's namespace and name, because resources can refer to a KafkaCluster that does not exist.
 pub type ClusterKey = PartialObjectMeta<KafkaCluster>;
 
 /// The objects of one kind.

@@ -125,8 +125,8 @@ pub async fn clean_up_secrets(
         let name = secret.name_any();
         let is_lasting = lasting.contains(&name);
         let is_users = SecretMetadata::of(&secret.metadata).component == Component::User.name();
-        // Labels do not prove that the operator created a Secret, because someone may have copied one with
-        // its labels. Require an owner reference that the operator set.
+        // Touch only Secrets with an owner reference that the operator set. Labels do not prove that the
+        // operator created a Secret, because a user's copy of a Secret has the same labels.
         let is_owned = secret.owner_references().iter().any(is_set_by_operator);
         if deletes_volumes && is_owned && (is_lasting || is_users) {
             Secrets::new(context, namespace).delete(&name, secret.uid()).await?;

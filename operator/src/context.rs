@@ -49,13 +49,13 @@ pub struct Context {
     pub metrics: Metrics,
     /// Namespace and name of the leader election Lease, which also identify this installation.
     pub lease: ObjectName,
-    /// Whether this replica is the leader. For a cluster's tasks, it also requires that this installation
-    /// holds the namespace's Lease.
+    /// Whether this operator replica is the leader. In the context of a single cluster's tasks, it is true
+    /// only if this operator installation also holds the Lease of that cluster's namespace.
     pub leader: watch::Receiver<bool>,
     /// Whether the initial lists of the core watches are complete.
     pub synced: watch::Receiver<bool>,
-    /// Whether the initial list of KafkaUsers is complete. An operator with the RBAC roles of an earlier
-    /// version may not read them.
+    /// Whether the initial list of KafkaUsers is complete. It may stay false if the operator still has the
+    /// RBAC roles of an earlier version, which do not allow reading KafkaUsers.
     pub users_synced: watch::Receiver<bool>,
     /// Whether the initial list of KafkaMirrors is complete. Their CRD may be missing.
     pub mirrors_synced: watch::Receiver<bool>,
@@ -121,8 +121,9 @@ impl Context {
         Ok(Some(trim(with_timeout(api.patch_status(&name, &parameters, &Patch::Merge(patch))).await?)))
     }
 
-    /// Publishes an Event on a best-effort basis; failures are only logged. A replica that has just lost
-    /// leadership may still publish, because no other replica could report what it did.
+    /// Publishes an Event on a best-effort basis; failures are only logged. Unlike other writes, this is
+    /// allowed after the replica has lost leadership, because no other replica could report this replica's
+    /// last actions.
     pub async fn publish_event(
         &self,
         about: &ObjectReference,

@@ -34,7 +34,8 @@ pub struct Liveness {
     context: Context,
     clock: Clock,
     connections: Connections,
-    /// Brokers, with their epochs, whose Lease expiry was confirmed.
+    /// ID and broker epoch of each broker whose Lease was found expired by a direct read from the API server,
+    /// not only in the watch cache.
     confirmed: BTreeSet<ExitedProcess>,
     publishing_key: KeyWriteInProgress,
     updating_members: MembersUpdateInProgress,

@@ -93,7 +93,8 @@ pub fn is_optional_part(plural: &str, object: &ObjectMeta) -> bool {
         }
 }
 
-/// Returns whether the operator sets this kind of owner: one of Milena's kinds, or a backup Secret.
+/// Returns whether the operator would have set this owner reference: it points to a Milena custom resource or
+/// to a backup Secret.
 pub fn is_set_by_operator(owner: &OwnerReference) -> bool {
     owner.api_version.split_once('/').is_some_and(|(group, _)| group == GROUP)
         || owner.kind == "Secret" && owner.name.ends_with("-copies")
@@ -170,7 +171,8 @@ pub async fn release(
             name,
             "removing owner references so that the object outlives its KafkaCluster"
         );
-        // Without these annotations, Argo CD would prune an object that has no owner.
+        // The object is about to lose its owner. Add the annotations that keep Argo CD from pruning it as
+        // removed from Git.
         let annotations =
             Some(names::NOT_FROM_GIT.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
         write(context, &api, &present, ObjectMeta { annotations, ..metadata_with_owners(others) }).await?;

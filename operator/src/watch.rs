@@ -78,8 +78,9 @@ pub struct Watch<K: Resource> {
     pub definition: Option<CrdTracker>,
 }
 
-/// Runs a watch and passes every change to `sink`. Never returns. If the kind's CRD is deleted, it stops
-/// delivering changes, so that the resulting deletions are not mistaken for a user's.
+/// Runs a watch and passes every change to `sink`. Never returns. If the kind's CRD is deleted, Kubernetes
+/// deletes all its objects. The watch then stops delivering changes, so that the operator does not act as if
+/// a user had deleted them.
 pub async fn deliver<K>(watch: Watch<K>, metrics: Metrics, mut sink: impl FnMut(Change<K>))
 where
     K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
@@ -99,8 +100,8 @@ where
                     refused_since.take_if(|_| matches!(event, Event::InitDone));
                     if let Some(definition) = &mut definition {
                         if !is_intentional && index.removes_known(&event) {
-                            // Check that the objects were not deleted along with their CRD. One check is
-                            // enough for the whole batch of events.
+                            // Check that the CRD still exists. Otherwise the object was deleted along with
+                            // it, and not by a user. One check is enough for the whole batch of events.
                             is_intentional = definition.still_exists(matches!(event, Event::InitDone)).await;
                             if !is_intentional {
                                 definition.signal_deletion();

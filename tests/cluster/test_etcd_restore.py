@@ -178,7 +178,8 @@ def test_restore_without_a_missing_broker(three, operator):
     until("a RestoredWithout Event is recorded", lambda: "RestoredWithout" in {event["reason"] for event in three.events("wide")})
     three.wait_ready("kafkatopic", "wide")
     wide.check()
-    # Start the broker that the restore was completed without. Its state is now obsolete.
+    # Start the node of the broker that stayed down during the restore. That broker's partition states are now
+    # obsolete.
     machine.tool("start-node", node.removeprefix("node-"))
     three.wait_ready("kafkacluster", NAME)
     until("all replicas are in sync", lambda: three.get("kafkacluster", NAME)["status"]["underReplicatedPartitions"] == 0)

@@ -71,8 +71,8 @@ def test_applied_before_its_cluster(space):
 def test_two_objects_that_claim_one_name(demo):
     demo.apply(topic("first", topicName="claimed"))
     demo.wait_ready("kafkatopic", "first")
-    # The older KafkaTopic gets the topic name. Sleep, because creation timestamps have a resolution of 1
-    # second.
+    # If two KafkaTopics ask for the same topic name, the older object wins. Sleep so that their ages differ,
+    # because creation timestamps have a resolution of 1 second.
     time.sleep(1.1)
     demo.apply(topic("second", topicName="claimed"))
     condition = demo.wait_reason("kafkatopic", "second", "NameTaken")

@@ -58,14 +58,14 @@ pub async fn serve_internal_port(listener: Listener, broker: Arc<Broker>, stop: 
     while connections.join_next().await.is_some() {}
 }
 
-/// Counts a new connection against the limits on unauthenticated connections. Returns `None` to reject it,
-/// and `Some(None)` if it is exempt.
+/// Counts a new connection against the limits on unauthenticated connections. Returns `None` if a limit is
+/// reached, and `Some(None)` if the connection is exempt because it comes from another broker's pod IP.
 fn admit(unproven: &Arc<Connections>, connection: &Connection, broker: &Broker) -> Option<Option<Slot>> {
     let from = connection.peer().remote.ip();
     let is_brokers = |address: &Arc<str>| address.parse() == Ok(from);
     let image = broker.node.control.image().borrow().clone();
-    // Connections from this pod's own address count against the limits, because a sidecar may proxy any peer
-    // from that address.
+    // Exempt only the addresses of other brokers. This pod's own address is not exempt, because a sidecar
+    // proxy can make any peer appear to come from it.
     let mut others = image.brokers.iter().filter(|(id, _)| **id != broker.node.id);
     if others.any(|(_, other)| other.pod_ip.as_ref().is_some_and(is_brokers)) {
         return Some(None);
@@ -93,8 +93,8 @@ async fn serve(
     stop: watch::Receiver<bool>,
 ) {
     let from = connection.peer().remote;
-    // Size the socket buffers as if this were the only connection. Client buffers shrink as connections are
-    // added, but there are only a few brokers.
+    // Size the socket buffers as if this were the only connection. Kafka clients get smaller buffers as their
+    // number grows, but this listener has only a few connections.
     let proven = match connection.prepare(&broker.node.config(), 1) {
         Ok(()) => receive(connection, &broker.peers).await,
         Err(error) => Err(error),
@@ -159,7 +159,7 @@ async fn serve_member(
 
 async fn answer_broker(connection: &Connection, frame: Bytes, broker: &Arc<Broker>) -> io::Result<()> {
     let requester = Requester::new(connection.peer().clone());
-    // Brokers send Produce requests only to write the dead letters of share groups.
+    // A broker sends Produce to another broker only to write to a share group's dead-letter topic.
     if api::is_produce(&frame) {
         let appended = api::begin_produce(&broker.node, &requester, frame, api::Outcomes::default());
         let (mut appended, mut answer) = (appended.map_err(invalid)?, Vec::new());

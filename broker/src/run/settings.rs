@@ -27,15 +27,15 @@ pub struct StartupConfig {
 }
 
 impl StartupConfig {
-    /// Combines the config file that the operator wrote, the values from the command line, and the throttle
-    /// rates that an earlier release saved.
+    /// Creates the startup config from the config file that the operator wrote (`file`), the command line
+    /// (`given`), and the replication throttle rates that an earlier Milena version saved on disk (`former`).
     pub fn new(file: Values, given: Values, former: LegacyThrottles) -> StartupConfig {
         StartupConfig { file, given, former, waiting: BTreeSet::new() }
     }
 
     /// Replaces the values from the mounted config file with those of the KafkaCluster, if `image` came from
-    /// the API server. The file comes from a ConfigMap, and the permission to write ConfigMaps must not be
-    /// enough to configure brokers.
+    /// the API server. The file is not trusted because it comes from a ConfigMap: a user who may only write
+    /// ConfigMaps must not be able to configure brokers.
     #[must_use]
     pub fn in_cluster(self, image: &ClusterImage) -> StartupConfig {
         match image.from_memory || image.cluster_id.is_empty() {
@@ -48,8 +48,8 @@ impl StartupConfig {
     pub fn layers(&self, broker: i32, image: &ClusterImage) -> Layers {
         let former = self.former.values();
         if image.cluster_id.is_empty() {
-            // The cluster metadata has not been loaded yet, so `image` has no configs even if the cluster
-            // sets some. Use the configs that the broker was started with.
+            // An empty cluster ID means that the cluster metadata is not loaded yet, so `image` lacks the
+            // cluster's configs. Use only the configs that the broker was started with.
             let (start, all) = (self.file.with(&self.given), Values::default());
             return Layers { own: former, all, start, ..Layers::default() };
         }

@@ -121,7 +121,8 @@ mod tests {
     use super::*;
     use crate::{testing, testing::broker_info};
 
-    /// Returns broker 1's endpoints for a client, as `PROTOCOL://HOST:PORT`.
+    /// Returns the endpoints that broker 1 advertises to a client at the address `remote`, as
+    /// `PROTOCOL://HOST:PORT`.
     fn told(picture: &ClusterView, remote: &str) -> Vec<String> {
         let client = Client { remote: remote.parse().unwrap(), local: "127.0.0.1:2181".parse().unwrap() };
         let broker = picture.broker(1, &client).unwrap();

@@ -73,8 +73,9 @@ impl Scene {
         broker.kill_and_restart();
         belongs_to(&second).await;
 
-        // Simulate another Kubernetes cluster: same names and volume, new UIDs, and an earlier restore's
-        // annotation.
+        // Simulate a restore into another Kubernetes cluster: the resources have the same names but new UIDs,
+        // and the volume is the same. The `takes-over` annotation is left over from an earlier restore, so it
+        // has the wrong UID.
         assert!(broker.terminate());
         let before = owners();
         self.api::<KafkaPartitions>().delete("demo-0", &DeleteParams::default()).await.unwrap();
@@ -157,8 +158,8 @@ impl Scene {
 
         let mut backed_up = Value::Null;
         broker.kill_change_restart(|_| backed_up = read());
-        // The original cluster has lost its API server, so it writes heartbeats to the bucket and keeps its
-        // ownership token.
+        // Act as an original cluster that has lost its API server. It cannot replace its ownership token, so
+        // it only increments the heartbeat count in `owner.json`.
         let mut heartbeats = 0;
         wait_for("the backup yields", async || {
             let (mut record, next) = (read(), file.with_extension("next"));

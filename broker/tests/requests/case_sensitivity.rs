@@ -12,8 +12,9 @@ use milena_test_support::wire::{
 
 use crate::retention::{now_ms, record, span, until_span};
 
-/// Makes `Orders-0` and the broker's probe file reachable in another case. Creates no links if the file
-/// system is already case-insensitive.
+/// Simulates a case-insensitive file system with symlinks such as `orders-0` to `Orders-0`. The broker
+/// detects such a file system by looking for `.LOCK`. Creates no links if the file system is already
+/// case-insensitive.
 fn ignore_case(data: &Path) {
     let names =
         [(".lock", ".LOCK"), ("__cluster_metadata-1", "__CLUSTER_METADATA-1"), ("Orders-0", "orders-0")];

@@ -234,8 +234,8 @@ fn a_newer_request_takes_over() {
         let superseded = while_it_waits(&broker, first, || {
             newer = Some(scope.spawn(|| {
                 let request = second.request(topic, &[], &[]);
-                // Retry, because the broker counts the first fetch in its metrics slightly before that fetch
-                // has advanced the session's epoch.
+                // `while_it_waits` sees the first fetch in the broker's metrics slightly before that fetch
+                // advances the session's epoch. The second fetch fails until then, so retry it.
                 wait_for("the first is in the session", || match second.client.ask(VERSION, &request) {
                     answer if answer.error_code == 0 => Ok(answer.responses),
                     answer => Err(answer.error_code),

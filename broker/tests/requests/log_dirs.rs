@@ -134,8 +134,8 @@ fn replicas_in_a_failed_directory_are_offline() {
     let mut process = Process::start_several(3, &args);
     let topic = CreatableTopic::default().with_name(name("t")).with_num_partitions(PARTITIONS);
     let request = CreateTopicsRequest::default()
-        // Use a replication factor of 1. With another in-sync replica, the broker would re-create its lost
-        // replica in the remaining log directory instead of reporting it as offline.
+        // Use a replication factor of 1. If a partition had an in-sync replica elsewhere, the broker would
+        // re-create its lost replica in the remaining log directory instead of reporting it as offline.
         .with_topics(vec![topic.with_replication_factor(1)])
         .with_timeout_ms(TEST_TIMEOUT_MS);
     assert_eq!(process.connect().ask(7, &request).topics[0].error_code, 0);

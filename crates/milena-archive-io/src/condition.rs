@@ -139,7 +139,8 @@ fn find_problem(
         })
 }
 
-/// Returns a message if the cluster is configured to be restored or copied from another cluster, but was not.
+/// Returns a message if the cluster is configured to be restored or copied from another cluster's bucket, but
+/// ignored that because it is not a new cluster.
 pub(super) fn ignored_origin(storage: &Storage) -> Option<String> {
     let origin = storage.args.origin()?.to_string();
     let began = storage

@@ -1,8 +1,8 @@
 //! Tiered storage: uploads the sealed segments of a partition to the bucket, and reads them back.
 //!
-//! A broker with a bucket has one [`Archive`], and an [`ArchivedLog`] for each replica. On the leader, a
-//! [`Keeper`] uploads, expires and compacts segments, and publishes each manifest to readers. The local log
-//! stays an ordinary log with a later start offset.
+//! A broker with a bucket has one [`Archive`], and an [`ArchivedLog`] for each replica. On a partition's
+//! leader, a [`Keeper`] uploads, expires and compacts segments, and passes each new manifest (the list of
+//! segments in the bucket) to readers. The local log stays an ordinary log with a later start offset.
 
 mod archive;
 mod cache;

@@ -193,7 +193,7 @@ fn v1_and_directly_trusted_client_certificates_are_accepted() {
     let mut damaged = alice.to_vec();
     *damaged.last_mut().unwrap() ^= 1;
     assert_eq!(check(&damaged.into(), &trusted, NOW), Err(CertificateError::UnknownIssuer));
-    // This check rejects a valid CA-signed X.509 v3 certificate, because verifying those is webpki's job.
+    // `check_client` rejects even a valid CA-signed X.509 v3 certificate, because webpki verifies those.
     let newer = Authority::generate("demo", NOW).unwrap();
     let bob = pem(&newer.sign_user("bob", NOW).unwrap().certificate);
     assert_eq!(check(&bob[0], &pem(newer.certificates()), NOW), Err(CertificateError::UnknownIssuer));

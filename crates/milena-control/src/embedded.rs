@@ -118,8 +118,9 @@ impl Embedded {
     /// Registers a started broker and returns its broker epoch, which is normally one more than at its last
     /// start.
     ///
-    /// If `same_life` is true, the broker keeps its epoch, so that leader epochs do not change. This is only
-    /// safe after a clean shutdown, if no other broker has led since.
+    /// If `same_life` is true, the broker keeps its previous broker epoch, so that its partitions keep their
+    /// leader epochs. This is only safe if the broker shut down cleanly and no other broker has led those
+    /// partitions since.
     pub fn register(&self, id: i32, info: BrokerInfo, generation: Generation, same_life: bool) -> i64 {
         let mut store = self.store.lock();
         let epoch = match store.last_epoch(id).filter(|_| same_life) {
@@ -239,8 +240,8 @@ impl Embedded {
         Duration::try_from(due.duration_since(Timestamp::now())).unwrap_or_default()
     }
 
-    /// Returns, by broker, the partitions whose log end offset it must report for a recovery election, with
-    /// the leader epoch to fence.
+    /// Returns the log end offsets that recovery elections still need. For each broker, it lists the
+    /// partitions to report, each with the highest leader epoch that the broker must reject from then on.
     pub fn wanted_log_ends(&self) -> BTreeMap<i32, Vec<(PartitionKey, i32)>> {
         self.store.lock().controller().wanted_log_ends()
     }
@@ -330,7 +331,8 @@ impl ControlPlane for Embedded {
         Box::pin(async move { self.change(|store| store.create(topic)) })
     }
 
-    /// Runs the controller once for all topics, because each run writes the states of hundreds of partitions.
+    /// Adds all topics first and then runs the controller only once, because each controller run writes the
+    /// states of hundreds of partitions.
     fn create_topics(&self, topics: Vec<NewTopic>) -> BoxFuture<'_, Vec<Result<Uuid, Refusal>>> {
         Box::pin(async move {
             let count = topics.len();

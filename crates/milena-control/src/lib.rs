@@ -59,8 +59,8 @@ const MAX_CONCURRENT_CREATIONS: usize = 32;
 
 /// What a broker needs from the control plane.
 ///
-/// Changes are requests, which are complete once the image shows them. No method is on the produce or fetch
-/// path.
+/// A method that changes something only requests the change. The change has taken effect once the metadata
+/// image ([`ControlPlane::image`]) shows it. No method is on the produce or fetch path.
 pub trait ControlPlane: Send + Sync {
     /// Subscribes to the metadata image.
     fn image(&self) -> watch::Receiver<Arc<ClusterImage>>;
@@ -139,24 +139,25 @@ pub trait ControlPlane: Send + Sync {
     /// `answered` with each change's index and outcome as soon as it is known.
     fn change_isr<'a>(&'a self, changes: Vec<IsrChange>, answered: OutcomeCallback<'a>) -> BoxFuture<'a, ()>;
 
-    /// Records whether partitions that this broker leads have records in the bucket (safety rule 18). Changes
-    /// from a former leader are ignored, so a change counts only once the image shows it. The default
-    /// implementation refuses, so no segment is uploaded or moved off the local disks.
+    /// Stores, for partitions that this broker leads, whether they have records in the bucket (safety rule
+    /// 18). The control plane ignores changes from a former leader, so the caller must wait until the
+    /// metadata image shows a change. The default implementation fails, so no segment is uploaded or moved
+    /// off the local disks.
     fn change_remote(&self, _changes: Vec<RemoteChange>) -> BoxFuture<'_, Result<(), Refusal>> {
         let message = "This control plane cannot record which partitions have records in object storage.";
         Box::pin(std::future::ready(Err(Refusal::new(ResponseError::PolicyViolation, message))))
     }
 
-    /// Requests leader elections in a topic. Each election runs if it is possible and its leader epoch is
-    /// still current.
+    /// Requests leader elections for partitions of a topic. An election is skipped if it is not possible, or
+    /// if its request names a leader epoch that is no longer current.
     fn elect_leaders(&self, topic: Uuid, wishes: Vec<ElectionRequest>) -> BoxFuture<'_, Result<(), Refusal>>;
 
     /// Reports the partitions that a broker cannot serve because of an offline log directory or a log that
     /// cannot be opened, so that other brokers can lead them.
     fn cannot_serve(&self, broker: i32, partitions: BTreeSet<PartitionKey>);
 
-    /// Reports the bytes that this broker still has to send to replicas being added. The value is published
-    /// with the next regular update.
+    /// Reports how many bytes this broker still has to send to the new replicas of reassignments. In
+    /// Kubernetes, the value is published with the next renewal of the broker's Lease.
     fn lacks(&self, _broker: i32, _bytes: u64) {}
 
     /// Reports this broker's object storage state: `Ready`, or `Reason: message`.
@@ -170,8 +171,8 @@ pub trait ControlPlane: Send + Sync {
     /// KafkaTopic.
     fn delete_for_good(&self, _topic: Uuid, _uid: Uuid) {}
 
-    /// Returns the newest state of a partition that this broker has acted on or was about to act on (rule
-    /// 13).
+    /// Returns the newest state of a partition that this broker has acted on or was about to act on. After an
+    /// etcd restore, it can be newer than the state in the API server (safety rule 13).
     fn remembered(&self, key: &PartitionKey) -> Option<PartitionState> {
         self.image().borrow().topic_by_id(key.topic_id)?.partition(key.partition).cloned()
     }
@@ -264,7 +265,8 @@ pub struct TopicRestore {
     pub id: Uuid,
     /// Id of the existing topic that the restored topic replaces, if any.
     pub replaces: Option<Uuid>,
-    /// Name of the deleted KafkaTopic, to be reused. `None` if the topic is restored under another name.
+    /// Object name of the deleted KafkaTopic, which the new KafkaTopic reuses. `None` if the topic is
+    /// restored under another name.
     pub object: Option<String>,
     /// Annotations to put on the restored topic's KafkaTopic. They include the annotation that holds the
     /// topic id.

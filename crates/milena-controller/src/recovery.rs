@@ -36,8 +36,9 @@ impl Recovery {
     }
 }
 
-/// Returns the replicas whose logs count: the ISR and ELR members. If it is unknown which replicas were in
-/// sync, returns all replicas, with a placeholder generation that matches no log.
+/// Returns the replicas whose logs a recovery election compares: the ISR and ELR members. If it is unknown
+/// which replicas were in sync, returns all replicas, with a placeholder log generation that matches no real
+/// log.
 fn members(state: &PartitionState) -> Vec<Member> {
     match state.is_unproven() {
         true => state
@@ -63,8 +64,8 @@ impl Election<'_> {
         self.state.leader.is_none() && members(self.state).iter().all(changed)
     }
 
-    /// Returns whether a recovery election is about to succeed: every ISR and ELR member can respond, and at
-    /// least one still has its disk.
+    /// Returns whether the partition needs a recovery election that will succeed soon: every ISR and ELR
+    /// member can report its log end offset, and at least one of them has not lost its disk.
     pub(crate) fn recovers_soon(&self) -> bool {
         let broker = |member: &Member| self.brokers.get(&member.broker);
         let serves = |member: &Member| broker(member).is_some_and(|broker| self.serves(broker));
@@ -83,8 +84,9 @@ impl Election<'_> {
         for member in &recovery.members {
             let (id, known) = (member.broker, self.brokers.get(&member.broker)?);
             let report = recovery.reports.get(&id)?;
-            // Do not compare logs if a replica still has the log generation recorded in the ISR or ELR. It
-            // has lost no records, and is elected normally once its Lease shows that generation.
+            // Skip the recovery election if a replica still has the log generation recorded in the ISR or
+            // ELR. That replica has lost no records, so a normal election chooses it once its Lease shows
+            // that generation.
             if report.generation == member.generation || report.generation != known.generation {
                 return None;
             }
@@ -101,8 +103,8 @@ impl Election<'_> {
 
 /// Returns the first candidate with the longest log.
 ///
-/// Retention deletes only committed records, so a log that ends before another log starts is shorter. This
-/// holds even if the other log is empty and has no last epoch to compare.
+/// A log that ends before another log starts always counts as shorter, because retention deletes only
+/// committed records. This holds even if the other log is empty and so has no last leader epoch to compare.
 fn longest_log(candidates: &[(i32, Report)]) -> Option<(i32, Report)> {
     let floor = candidates.iter().map(|(_, report)| report.log_start).max()?;
     let reach = candidates.iter().filter(|(_, report)| report.log_end >= floor);
@@ -110,8 +112,9 @@ fn longest_log(candidates: &[(i32, Report)]) -> Option<(i32, Report)> {
 }
 
 impl Controller {
-    /// Returns the log end requests that the caller should send: for each broker, the partitions and the
-    /// highest leader epoch that it must reject from then on. Keep asking until the result is empty.
+    /// Returns the requests for log end offsets that the caller should send. For each broker, it lists the
+    /// partitions to report, each with the highest leader epoch that the broker must reject from then on.
+    /// Call this again until the result is empty.
     #[must_use]
     pub fn wanted_log_ends(&self) -> BTreeMap<i32, Vec<(PartitionKey, i32)>> {
         let mut wanted: BTreeMap<i32, Vec<(PartitionKey, i32)>> = BTreeMap::new();

@@ -19,9 +19,11 @@ pub(crate) struct ElectionTally {
     counts: BTreeMap<&'static str, usize>,
     /// By topic and reason: partitions that may have lost records, with their leaders.
     losses: BTreeMap<(Uuid, &'static str), Vec<(i32, i32)>>,
-    /// Number of partitions put on hold because an administrator declared an etcd restore.
+    /// Number of partitions that are leaderless until their latest state is recovered from the brokers,
+    /// because an administrator declared an etcd restore.
     pub(crate) declared: usize,
-    /// Number of partitions put on hold because a broker knows a newer state than the stored state.
+    /// Number of partitions that are leaderless until their latest state is recovered from the brokers,
+    /// because a broker knows a newer state than the API server has.
     pub(crate) found_older: usize,
     /// Every partition that changed.
     pub(crate) changed: Vec<PartitionKey>,
@@ -63,7 +65,8 @@ impl ElectionTally {
         elections
     }
 
-    /// Returns the Events: one for all partitions with the same outcome.
+    /// Returns the Kubernetes Events that report the elections. Partitions with the same outcome share one
+    /// Event.
     pub(crate) fn notes(&self, controller: &Controller) -> Vec<Note> {
         let count = |(reason, count): (&&'static str, &usize)| {
             let (warning, message) = match *reason {

@@ -88,8 +88,8 @@ impl Preflight {
             self.mirror.note(PART, plan, MirrorFindings::default());
             return std::future::pending().await;
         }
-        // Read the source's configs again in the cutover's `Holding` phase, because one may have changed just
-        // before the cutover.
+        // Do not trust the cached source configs once a cutover has reached the `Holding` phase, because a
+        // config may have changed just before the cutover.
         let mut is_current = self.limits.is_some() && plan.phase != Phase::Holding;
         loop {
             self.report(plan, is_current);

@@ -50,11 +50,11 @@ pub type BrokerConfigs = BTreeMap<String, Option<String>>;
 pub struct SourceLimits {
     /// Configs of each broker that responded.
     pub brokers: Vec<BrokerConfigs>,
-    /// The longest transaction timeout in use, in milliseconds, and its transactional id. Read only if the
-    /// source's `transaction.max.timeout.ms` is unknown.
+    /// The longest transaction timeout that a producer uses at the source, in milliseconds, and that
+    /// producer's transactional id. It is read only if the source's `transaction.max.timeout.ms` is unknown.
     pub longest_transaction: Option<(i32, String)>,
-    /// Whether the source is known to deny access to resources that have no ACLs. It is inferred from the
-    /// source's ACLs or a probe request if the source hides the value of [`ALLOW_EVERYONE`].
+    /// Whether the source is known to deny access to resources that have no ACLs. If the source hides the
+    /// value of [`ALLOW_EVERYONE`], this is inferred from its ACLs or from a test request.
     pub requires_acls: bool,
 }
 
@@ -140,7 +140,8 @@ pub fn type_to_probe(acls: &[Binding]) -> Option<AclResourceType> {
     types.into_iter().find(|kind| !acls.iter().any(|acl| acl.kind == *kind && covers(acl)))
 }
 
-/// Returns a blocker if the source is Azure Event Hubs, which lists only groups with members, and `spec.groups` has a wildcard.
+/// Returns a cutover blocker if the source is Azure Event Hubs and `spec.groups` has a wildcard. Event Hubs
+/// lists only groups that have members, so the wildcard would miss the offsets of idle groups.
 #[must_use]
 pub fn idle_groups_blocker(plan: &MirrorPlan) -> Option<Blocker> {
     let is_event_hubs = plan.client.0.get("bootstrap.servers")?.to_ascii_lowercase().contains(".servicebus.");

@@ -1,9 +1,11 @@
 //! Runs the state machines of [`milena_coordinators`] on the internal partitions that this broker leads.
 //!
 //! A shard is the coordinator of one partition in one leader epoch. It is loaded when this broker becomes the
-//! leader and unloaded when it loses leadership. If an append is rejected, the state is dropped and reloaded
-//! from the log. Requests run on the connection's task under the shard's lock. Their records are appended in
-//! order after the lock is released, by whichever thread gets there first.
+//! leader and unloaded when it loses leadership. If an append is rejected, the shard's state is dropped and
+//! reloaded from the log.
+//!
+//! Requests run on the connection's task under the shard's lock. The records that they produce are appended
+//! to the log after the lock is released, in order, by the first thread that is ready to write them.
 
 mod clock;
 mod events;
@@ -340,9 +342,9 @@ impl<M: HostedMachine> Shards<M> {
             Some(_) => return ShardLookup::Loading,
             None => {}
         }
-        // There is no coordinator for the current leader epoch yet, because loading starts shortly after the
-        // metadata changes. A leftover coordinator from an older epoch must not be used: it would not know
-        // members that have since joined on another broker.
+        // No coordinator exists for the current leader epoch. If this broker leads the partition, loading
+        // starts shortly. A leftover coordinator from an older epoch must not be used, because it does not
+        // know the members that have since joined on another broker.
         match view.hosted.partition(topic.id, index) {
             Some(partition) if partition.is_leader() => ShardLookup::Loading,
             _ => ShardLookup::Elsewhere,

@@ -18,7 +18,8 @@ use crate::{
 pub struct BatchBuilder {
     header: BatchHeader,
     codec: Codec,
-    /// Last offset of the original batch, if this batch replaces one.
+    /// If this batch is rebuilt from another batch, as in compaction, the last offset of that batch. The new
+    /// batch keeps it.
     original_last_offset: Option<i64>,
     /// The encoded, uncompressed records.
     encoded: Vec<u8>,

@@ -46,7 +46,7 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
-    /// Creates a guard that accounts for no memory yet.
+    /// Creates a guard for the memory that this thread uses for a batch. It starts with nothing reserved.
     pub(crate) fn open() -> Claim {
         let limit = LIMIT.get();
         if limit.is_some() {

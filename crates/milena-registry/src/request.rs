@@ -69,8 +69,8 @@ impl Request {
         Ok(Request { method, context, path, query, body })
     }
 
-    /// Returns whether the request reads a schema by ID or GUID. Such a schema never changes, so stale state gives the
-    /// correct response.
+    /// Returns whether the request reads a schema by ID or GUID. The schema behind an ID never changes, so a
+    /// registry that has it can respond correctly even if its state is out of date.
     pub fn reads_by_id(&self) -> bool {
         matches!(self.path.as_slice(), [schemas, _, _] if schemas == "schemas")
     }

@@ -22,7 +22,8 @@ pub struct PartitionError {
     pub records: Vec<(i32, RecordFault)>,
     /// The log start offset, or -1 if it does not apply. Producers use it to interpret UNKNOWN_PRODUCER_ID.
     pub log_start_offset: i64,
-    /// Whether a mirror intercepted the write, which is then proxied to the source or has to wait.
+    /// Whether the write is handled later instead of failing: it must be proxied to a mirror's source
+    /// cluster, or must wait for a cutover, a failback or a refresh of the schema registry cache.
     pub is_diverted: bool,
 }
 

@@ -20,14 +20,14 @@ use super::{Partition, follower_slots::FollowerSlot, log_start, remote::HOLD_FIL
 use crate::clock;
 
 impl Partition {
-    /// Gives the replica access to the partition's records in the bucket. `is_new` is set if the local log
-    /// was just created.
+    /// Gives the replica access to the partition's records in the bucket. `is_new` is true if the replica's
+    /// local log was just created.
     #[must_use]
     pub fn with_bucket(mut self, log: Arc<ArchivedLog>, is_new: bool) -> Partition {
         let (reader, state) = (self.reader(), self.state());
         let note = reader.dir().join(HOLD_FILE);
-        // The initial replicas of a new topic can serve at once, because the bucket cannot hold earlier
-        // records for them. Replicas that are created later must first learn where the log starts.
+        // An empty replica that is added to an existing partition must first learn where the log starts,
+        // because the bucket may hold earlier records. The initial replicas of a new topic need not wait.
         let is_late =
             reader.log_end_offset() == 0 && (state.leader_epoch > 0 || !state.isr.contains(&self.me));
         let must_wait = is_late && is_new && self.config().tier.enabled;
@@ -49,9 +49,9 @@ impl Partition {
         self
     }
 
-    /// Notes that a tiered partition may have records in the bucket that the control plane does not know of.
-    /// During an upgrade, a leader that runs an earlier release uploads records without telling the control
-    /// plane.
+    /// If the partition is tiered, notes that it may have records in the bucket even if the control plane
+    /// says otherwise. This happens during an upgrade, because leaders on an earlier Milena version upload
+    /// records without telling the control plane.
     pub(super) fn suspect_legacy_if_tiered(&self) {
         if self.is_tiered() {
             self.update_remote(RemoteTracker::suspect_legacy);
@@ -70,8 +70,8 @@ impl Partition {
         self.archived.as_ref()
     }
 
-    /// If the log is still empty, makes the partition start with the records that another cluster stored in a
-    /// bucket (`origin`).
+    /// Makes the partition's log begin with the records that another cluster stored in its bucket (`origin`),
+    /// as for a restore or copy. Does nothing unless the local log is empty.
     pub fn begin_with(&self, origin: Origin) {
         let Some(archived) = &self.archived else { return };
         self.with_log(|log| {
@@ -101,8 +101,10 @@ impl Partition {
             || self.manifest().is_some_and(|manifest| !manifest.segments.is_empty())
     }
 
-    /// Returns the manifest, if this broker has read it since it became leader. Read the local log start
-    /// offset before this call. The manifest then covers all records up to that offset.
+    /// Returns the partition's tiered storage manifest, if this broker has read it since it became leader.
+    ///
+    /// A caller that also needs the local log start offset must read that offset first. The manifest then
+    /// covers all records below it.
     pub fn manifest(&self) -> Option<Arc<Manifest>> {
         let (epoch, manifest) = self.archived()?.manifest()?;
         (self.leadership.covers(epoch) && !self.remote().has_discarded(&manifest)).then_some(manifest)
@@ -112,8 +114,9 @@ impl Partition {
     /// local log's start offset. Returns `None` if the result depends on the manifest and the manifest has
     /// not been read yet.
     pub(super) fn log_start_with(&self, local_start: i64) -> Option<i64> {
-        // Read the offset of a pending DeleteRecords request before reading the manifest. The request is
-        // cleared once a new manifest includes it, so the opposite order could miss it in both places.
+        // Read the start offset that a pending DeleteRecords asks for before reading the manifest. The
+        // pending offset is cleared once a new manifest includes it, so reading in the opposite order could
+        // miss it in both places.
         let wanted = self.archived().map_or(0, |archived| archived.wanted_start());
         match self.manifest() {
             Some(manifest) if manifest.segments.is_empty() => {
@@ -133,13 +136,13 @@ impl Partition {
         Some(start)
     }
 
-    /// Returns the log start offset that is durable in the bucket: no future leader can find earlier records
-    /// there.
+    /// Returns the log start offset according to the manifest stored in the bucket. No future leader can find
+    /// earlier records there.
     pub(super) fn start_in_manifest(&self) -> i64 {
         match self.manifest() {
             Some(manifest) if !manifest.segments.is_empty() => manifest.start,
-            // Trust an empty manifest only once it is stored in the bucket. Until then, an earlier leader may
-            // still write a manifest with older records.
+            // Trust a manifest without segments only if it has been written to the bucket (`sequence > 0`).
+            // Until then, a former leader may still write a manifest with older records.
             Some(manifest) if (self.is_tiered() || self.remote().is_present()) && manifest.sequence > 0 => {
                 manifest.start
             }

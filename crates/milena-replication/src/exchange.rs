@@ -38,7 +38,7 @@ pub struct FollowerFetch {
     pub last_epoch: i32,
 }
 
-/// A partition's new leader, as a follower reports it to the previous leader.
+/// The new leader of a partition. A follower that knows of it tells the previous leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Successor {
     /// Broker id of the new leader.
@@ -61,8 +61,8 @@ pub enum LeaderResponse {
         /// End offset of `epoch` in the leader's log.
         end_offset: i64,
     },
-    /// The leader cannot verify any of the follower's records. The follower discards its log and starts at
-    /// the leader's log start offset.
+    /// The follower's log has no overlap with the leader's log from which the leader could tell whether they
+    /// diverge. The follower discards its log and starts at the leader's log start offset.
     StartsLater {
         /// The leader's log start offset.
         log_start: i64,

@@ -20,21 +20,22 @@ pub(crate) enum Rule {
     WaitsBelowMin,
     /// The high watermark does not advance while the ELR has members (safety rules 4 and 7).
     WaitsForElr,
-    /// The latest offset is not reported until the high watermark reaches the leader epoch's start offset
-    /// (safety rule 4).
+    /// A new leader does not report the latest offset to clients until its high watermark reaches the start
+    /// offset of its leader epoch (safety rule 4).
     TellsFromStart,
     /// A follower joins the ISR only after it reaches the high watermark (safety rule 5).
     JoinsAtWatermark,
     /// A follower joins the ISR only after it reaches the leader epoch's start offset (safety rule 5).
     JoinsAtStart,
-    /// The high watermark waits for a replica that is leaving the ISR until its removal has succeeded (rule
-    /// 5).
+    /// After the leader proposes to remove a replica from the ISR, the high watermark still waits for that
+    /// replica until the ISR change has succeeded (safety rule 5).
     ShrinkSucceeds,
-    /// A leader that restarts and resumes in the same leader epoch proposes no ISR changes, and its high
-    /// watermark waits for every replica (safety rule 10).
+    /// If a leader restarts and resumes in the same leader epoch, it proposes no ISR changes, and its high
+    /// watermark waits for every replica. ISR changes from before the restart may still be in flight (safety
+    /// rule 10).
     ResumesWaiting,
-    /// A broker that reports its last known state after an etcd restore rejects the reported epochs from then
-    /// on (safety rule 13).
+    /// Once a broker has reported its last known partition state to the operator after an etcd restore, it
+    /// rejects every leader epoch in which it may have acted (safety rule 13).
     ReportFreezes,
 }
 

@@ -119,8 +119,8 @@ impl LeaderEpochs {
         }
         let above = self.entries.partition_point(|entry| entry.epoch <= epoch);
         let higher = self.entries.get(above)?;
-        // If `epoch` is older than all known epochs, its records are deleted. Return it with the start offset
-        // of the oldest known epoch.
+        // If `epoch` is older than all known epochs, its records have been deleted. Return `epoch` itself
+        // then, ending where the oldest known epoch starts.
         let floor = above.checked_sub(1).and_then(|i| self.entries.get(i)).map_or(epoch, |entry| entry.epoch);
         Some(EpochEnd { epoch: floor, end_offset: higher.start_offset })
     }
@@ -140,9 +140,9 @@ impl LeaderEpochs {
         self.entries.truncate(keep);
     }
 
-    /// Removes the epochs that end before `start_offset`. The epoch that contains `start_offset` now starts
-    /// there. The checkpoint file keeps the removed epochs until it is written for another reason, because a
-    /// crash can undo the deletion of their records.
+    /// Removes the epochs that end before `start_offset`, and makes the epoch that contains `start_offset`
+    /// start there. This does not trigger a rewrite of the checkpoint file: a crash can undo the deletion of
+    /// the records, and their epochs are then needed again.
     pub(crate) fn truncate_from_start(&mut self, start_offset: i64) {
         let covered = self.entries.partition_point(|entry| entry.start_offset <= start_offset);
         let Some(first) = covered.checked_sub(1) else { return };
@@ -166,7 +166,7 @@ impl LeaderEpochs {
         &self.entries
     }
 
-    /// Returns the new file content if the entries have changed since the last call.
+    /// Returns the new content for the checkpoint file if the leader epochs have changed since the last call.
     pub(crate) fn take_changes(&mut self) -> Option<Changes> {
         self.unsynced |= self.dirty;
         let dirty = std::mem::take(&mut self.dirty);
@@ -202,9 +202,9 @@ pub(crate) fn content(epochs: &LeaderEpochs) -> Vec<u8> {
 /// Writes pending changes to the checkpoint file.
 ///
 /// If entries were only added and the write need not survive a power loss, the file is overwritten in place.
-/// Thousands of logs do this when a broker becomes their leader, and replacing a file by rename makes the
-/// file system write it to disk immediately. A power loss leaves the old content, the new content, or a file
-/// that does not parse.
+/// The usual replacement by rename makes the file system write to disk immediately, which is slow when a
+/// broker becomes the leader of thousands of logs. After a power loss, an overwritten file has the old
+/// content, the new content, or content that does not parse.
 pub(crate) fn store_changes(
     dir: &Path,
     changes: &Changes,

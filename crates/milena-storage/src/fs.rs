@@ -91,9 +91,9 @@ pub(crate) fn read_small(path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
 /// The kind of failure that a write must survive once the call returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Durability {
-    /// A process crash. The data is in the page cache.
+    /// The write survives a process crash, because the data is in the page cache.
     Process,
-    /// A power loss. The data is synced to disk.
+    /// The write survives a power loss, because the data is synced to disk.
     Machine,
 }
 

@@ -25,8 +25,8 @@ use crate::{
 };
 use requests::{Outcome, Requester, written};
 
-/// Unix time of 2020-01-01, in seconds. The upper 32 bits of the first zxid are the server's start time in
-/// seconds since this date. Counting from 1970 would overflow an `i64` in 2038.
+/// 2020-01-01 in Unix seconds. The server puts its start time, in seconds since this date, into the upper 32
+/// bits of its first zxid. Counting from 1970 would overflow the `i64` zxid in 2038.
 const EPOCH: i64 = 1_577_836_800;
 
 /// The current wall-clock and monotonic time.
@@ -105,7 +105,7 @@ pub struct Server<C> {
     drafts: PendingConfigs,
     /// Number of config change notifications that clients have created.
     notices: i32,
-    /// The zxid and the Unix time in milliseconds at startup.
+    /// The server's first zxid, and its start time in milliseconds since the Unix epoch.
     first: (i64, i64),
     limits: Limits,
     output: Vec<Output>,
@@ -162,8 +162,9 @@ impl<C: Cluster> Server<C> {
         };
         self.counts.received += 1;
         let Some((id, session)) = id.and_then(|id| Some((id, self.sessions.get_mut(id)?))) else {
-            // No session was granted. If the client tried to resume a session, report it as expired. If the
-            // session limit is reached, just close the connection so that the client retries.
+            // The client gets no session. If it tried to resume one, tell it that the session has expired. If
+            // it asked for a new one, the session limit is reached, so just close the connection and let it
+            // retry.
             if asked.session != 0 {
                 self.output.push(Output::Send(connection, reply::connected(None, asked.knows_read_only)));
             }

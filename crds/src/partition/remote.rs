@@ -1,7 +1,8 @@
-//! Whether a partition has records in the bucket (rule 18).
+//! Whether a partition has records in the bucket (safety rule 18).
 //!
-//! This is stored in `spec.remote` of the partition's KafkaPartitions object. It is not part of the state text, because earlier
-//! releases reject a state text with an unknown field but ignore an unknown map.
+//! This is stored in the map `spec.remote` of the partition's KafkaPartitions object, not in the string that
+//! holds the partition's leader and ISR. Earlier Milena versions reject that string if it has an unknown
+//! field, but they ignore an unknown map.
 
 use std::{fmt, str::FromStr};
 
@@ -17,9 +18,9 @@ pub enum RemoteData {
     /// The partition has a tiered storage manifest in the bucket, and some of its records may exist only
     /// there.
     Present {
-        /// The partition's log end offset when it was first recorded as having data in the bucket. Until
-        /// then, each replica applied retention independently, so replicas may have deleted different records
-        /// below this offset.
+        /// The partition's log end offset at the time when the state became `Present`. Before that, each
+        /// replica applied retention independently, so replicas may have deleted different records below this
+        /// offset.
         since: i64,
     },
     /// Every record of the partition is on the disks.

@@ -68,7 +68,8 @@ pub enum VolumeHistory {
     None,
     /// This directory holds broker data.
     Data(String),
-    /// This container's broker previously ran in another container, whose data directory has this ID.
+    /// This container was a guest: another container ran its broker. The value is the ID of that container's
+    /// data directory.
     Guest(String),
 }
 

@@ -68,14 +68,14 @@ pub async fn write(context: &Context, handle: &Handle) -> Result<(), Error> {
         let opened = open_ledger(context, handle, &api).await;
         opened.inspect_err(|_| handle.state().backup.close())?;
     }
-    // If the backup Secrets own no StatefulSet, they are new or a tool has restored them. The CRD UIDs that
-    // they record may then come from another Kubernetes cluster, so a different UID does not mean that a CRD
-    // was deleted.
+    // The backup Secrets normally own the brokers' StatefulSets. If they do not, they are new or a backup
+    // tool has restored them. The CRD UIDs that they record may then come from another Kubernetes cluster, so
+    // a changed UID does not mean that a CRD was deleted.
     let owns_brokers = handle.state().backup.owns_brokers(&first.uid);
     if !owns_brokers || handle.state().backup.has_due() {
         let now = CrdUids::read(&context.client).await?;
-        // If a CRD was replaced, a missing resource may have been deleted with it. The resource must then
-        // stay in the backup.
+        // Write nothing if a CRD was deleted and re-created. Its resources were deleted with it rather than
+        // by a user, so they must stay in the backup.
         if owns_brokers && noted.replaced_kinds(&now).next().is_some() {
             return Err(Error::Conflict);
         }
@@ -190,8 +190,8 @@ async fn open_ledger(context: &Context, handle: &Handle, api: &Api<Secret>) -> R
         let keys = secret.data.iter().flat_map(BTreeMap::keys);
         there.extend(keys.filter_map(|key| Some((number, key.clone(), text(&secret, key)?))));
     }
-    // From now on, watch events are tracked as changes to back up. Resources that already exist are listed
-    // once.
+    // Start tracking watch events as changes to back up. Then list the resources that already exist, because
+    // they may produce no event.
     handle.state().backup.open(there);
     let ((namespace, cluster), pages) = (&handle.name, ListParams::default().limit(PAGE_SIZE));
     let topics = Api::<KafkaTopic>::namespaced(context.client.clone(), namespace);

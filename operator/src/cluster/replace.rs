@@ -35,9 +35,8 @@ pub struct Replacement {
 }
 
 impl Replacement {
-    /// Returns the volume replacement state that is already in the KafkaCluster's status. Use this when a
-    /// reconcile cannot advance the replacement. A pending replacement is reported as blocked, with the
-    /// message `why`.
+    /// Returns the state of the volume replacement from the KafkaCluster's status, for a reconcile that
+    /// cannot advance it. If a replacement is pending, reports it as blocked with the message `why`.
     pub fn before(cluster: &KafkaCluster, why: &str) -> Self {
         let is_lost = stored_replacement(cluster).is_some_and(|known| known.lost_node.is_some());
         let asked = is_lost || cluster.annotations().contains_key(names::REPLACE_BROKERS);
@@ -93,8 +92,8 @@ pub async fn step(
     };
     let lost_node = lost.iter().find(|(lost, _)| *lost == broker).map(|(_, node)| node.as_str());
     let claims = claims(context, resolved, pod).await?;
-    // Abandon this volume replacement if the node of the new volumes is also lost, or if the old node has
-    // returned.
+    // Abandon the replacement in progress if the node of the new volumes is lost too. Also abandon it if the
+    // lost node has returned, the old PVCs still exist, and no user asked for the replacement.
     let has_old_claims = |known: &Replacing| claims.iter().any(|claim| known.claims.contains(&claim.uid));
     let known =
         known.filter(|known| known.broker == broker && (lost_node.is_none() || has_old_claims(known)));

@@ -1,4 +1,4 @@
-//! Step 2: validates a KafkaCluster and resolves all defaults. Does no I/O.
+//! The second step of a KafkaCluster's reconcile: validates the spec and resolves all defaults. Does no I/O.
 
 use std::collections::BTreeSet;
 
@@ -41,7 +41,8 @@ pub struct ResolvedCluster {
     pub upgrade: Upgrade,
     /// The parsed maintenance windows.
     pub windows: Windows,
-    /// The image, broker config and pod templates that the cluster's pods are to use.
+    /// The rollout record, which says which image, broker config and pod templates the cluster's pods should
+    /// use.
     pub record: Record,
     /// Whether the platform assigns user and group ids to pods and rejects other ids.
     pub assigns_users: bool,

@@ -47,7 +47,8 @@ impl Events {
 async fn write(context: Context, mut notes: mpsc::Receiver<(ObjectReference, Note)>) {
     while let Some((about, note)) = notes.recv().await {
         let type_ = if note.warning { EventType::Warning } else { EventType::Normal };
-        // Events with the same reason and action are merged into a series that keeps the first message.
+        // Events with the same reason and action are merged into a series that keeps only the first message.
+        // So give each Event about a partition move its own action, derived from its message.
         let action = match MOVE_REASONS.contains(&note.reason) {
             true => format!("Move-{:016x}", fnv1a(note.message.as_bytes())),
             false => "Plan".to_owned(),

@@ -1,5 +1,6 @@
-//! Authenticates and authorizes callers. The API server authenticates the user and passes the identity in
-//! headers, which are only trusted on a connection with its client certificate.
+//! Authenticates and authorizes callers of the operator's external metrics API. The Kubernetes API server
+//! authenticates the user, forwards the request, and passes the user's identity in headers. These headers are
+//! trusted only if the connection has the API server's client certificate.
 
 use std::collections::BTreeMap;
 

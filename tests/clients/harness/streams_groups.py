@@ -70,7 +70,7 @@ class StreamsGroup:
         wait.until(has_them, "the group's configs")
 
     def ask(self, api, version, inside=None, **fields):
-        """Returns the coordinator's response, or the only element of its list `inside`."""
+        """Sends a request to the coordinator and returns the response, or the first item of its list `inside`."""
 
         def once():
             (found,) = self.call("FindCoordinator", 6, CoordinatorKeys=[self.name])["Coordinators"]

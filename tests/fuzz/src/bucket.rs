@@ -55,8 +55,8 @@ pub fn ownership(input: &[u8]) {
     acquire(input);
 }
 
-/// Returns whether the file of ownership tokens in the input's second part matches the `owner.json` in its
-/// first part.
+/// Splits the input into an `owner.json` and a data directory's file of ownership tokens. Returns whether
+/// those tokens let a broker acquire and renew ownership of the bucket prefix.
 pub fn acquire(input: &[u8]) -> bool {
     let parts = files::split(input);
     let [(_, owner), (_, file), ..] = parts.as_slice() else { return false };

@@ -108,8 +108,8 @@ impl Appended {
         }
     }
 
-    /// Returns the batches that were not appended because they must wait or be proxied, and records an error
-    /// for each malformed batch.
+    /// Collects the batches that were not appended because they must wait, or be proxied to a mirror's source
+    /// cluster. A malformed batch is left out, and its partition gets an error.
     fn diverted_batches(&mut self) -> Vec<ProxiedBatch> {
         let (view, version) = (self.call.node.view(), ProduceVersion(self.call.head.api_version));
         let (mut batches, mut topics) = (Vec::new(), self.request.topics());
@@ -170,8 +170,9 @@ impl Appended {
                 transactions::refusal_of(&self.call, &refused, &batch.replica.topic, batch.replica.index),
                 way,
             ) {
-                // The transaction coordinator is holding back new transactions, or has not seen the mirror's
-                // cutover yet. Both are temporary, so keep the batch and retry.
+                // `refusal_of` maps temporary errors of the transaction coordinator to NOT_ENOUGH_REPLICAS.
+                // The coordinator may be delaying new transactions, or may not have seen the mirror's cutover
+                // yet, so keep the batch and retry.
                 (Some(error), _) if error.code == ResponseError::NotEnoughReplicas => {
                     left.push((batch, Admission::Hold))
                 }

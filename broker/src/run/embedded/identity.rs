@@ -41,8 +41,8 @@ impl NewIds {
         Ok(NewIds { nodes: nodes.transpose()?.unwrap_or_default(), cluster: cluster.transpose()? })
     }
 
-    /// Returns the first broker's ID, and the cluster ID to set, if any. `known` is the broker ID already
-    /// stored in the data directory. If there is one, the configured IDs are ignored.
+    /// Returns the first broker's ID and the cluster ID to set, as configured by `node.id` and `cluster.id`.
+    /// If the data directory already stores a broker ID (`known`), returns that ID and no cluster ID instead.
     pub fn unless_known(&self, known: Option<i32>) -> (i32, Option<String>) {
         let asked = self.nodes.first().copied();
         let Some(known) = known else { return (asked.unwrap_or(0), self.cluster.clone()) };
@@ -52,7 +52,7 @@ impl NewIds {
         (known, None)
     }
 
-    /// Returns the number of listed broker IDs, if there are several.
+    /// Returns the number of broker IDs in `node.id`, or `None` unless it lists at least 2.
     pub fn named_brokers(&self) -> Option<i32> {
         i32::try_from(self.nodes.len()).ok().filter(|count| *count > 1)
     }

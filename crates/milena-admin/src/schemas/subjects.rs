@@ -274,8 +274,8 @@ impl Registry {
                 Some(planned) => planned,
                 None => self.version(&subject, Some(version)).await?,
             };
-            // Check the memory limit before fetching the next reference, because many reference names can
-            // lead to the same large schema.
+            // Check the memory limit after each fetched reference, not only at the end. A schema can refer to
+            // the same large schema under many names, and each name adds a copy.
             memory =
                 memory.saturating_add(milena_schemas::estimate_memory(text.format()?, &found.text.schema));
             milena_schemas::check_memory(memory).map_err(|error| unreadable(error.to_string()))?;

@@ -75,8 +75,8 @@ async fn check_previous_prefix(bucket: &Bucket, node: &Node) -> Result<(), Bucke
             ))),
             found => found.map(drop),
         },
-        // The previous prefix is unreadable. If the new prefix already has a cluster's `cluster.json`, assume
-        // that the user moved the objects there, and accept it.
+        // The previous bucket URL cannot be read. If the new URL already has a `cluster.json`, assume that
+        // the user moved the objects there, and accept the new URL.
         Err(_) if Claim::read(bucket).await?.is_some() => Ok(()),
         Err(error) => {
             let (config, view) = (node.config(), node.view());
@@ -99,8 +99,8 @@ async fn check_previous_prefix(bucket: &Bucket, node: &Node) -> Result<(), Bucke
     }
 }
 
-/// Searches `bucket` for a partition that has segments there but no tiered storage state in the control
-/// plane. Returns its topic name and its folder.
+/// Searches `bucket` for a partition that has tiered segments there, although its KafkaPartitions object has
+/// no `spec.remote` entry for it. Returns the topic name and the partition's folder in the bucket.
 async fn find_unrecorded_partition(
     bucket: &Bucket,
     image: &ClusterImage,

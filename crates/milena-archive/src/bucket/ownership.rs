@@ -1,9 +1,13 @@
-//! `owner.json`: decides which of several identical copies of a cluster may use a prefix (safety rule 22).
+//! `owner.json`: decides which of several identical copies of a cluster may use a bucket prefix (safety rule
+//! 22).
 //!
-//! A cloned data directory or a restored etcd backup has every identifier that the original has, so no fixed value can tell them
-//! apart. The prefix therefore holds a random token that its owner keeps replacing by compare-and-swap. The owner saves each token
-//! before it writes it, so it recognizes the prefix after a crash at any point. A copy knows only the tokens from before it was
-//! taken. After the next replacement, at most one side knows the current token, and the other side is fenced.
+//! A cloned data directory or a restored etcd backup has every identifier that the original cluster has, so
+//! no fixed value can tell them apart. `owner.json` therefore holds a random ownership token, which the
+//! owning cluster keeps replacing by compare-and-swap. The owner saves each token outside the bucket before
+//! it writes the token to `owner.json`, so it recognizes its token after a crash at any point.
+//!
+//! A copy of the cluster knows only the tokens that existed when the copy was made. Once either cluster
+//! replaces the token, the other cluster does not know the new token and is fenced.
 
 #[cfg(test)]
 mod tests;
@@ -38,12 +42,14 @@ const GOOGLE_WRITE_INTERVAL: Duration = Duration::from_secs(1);
 /// Proof of ownership of a prefix, valid until the owner replaces it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
-    /// Identifier of an unbroken period of ownership. A takeover starts a new series.
+    /// ID that all tokens share for as long as one cluster owns the prefix. It changes when another cluster
+    /// takes the prefix over.
     pub series: Uuid,
     /// Sequence number of this ownership token. It increases with each replacement, until a takeover starts a
     /// new `series`.
     pub sequence: u64,
-    /// Random value, written only by the process that generated it.
+    /// Random value that makes the token unique. Only the process that generated a token writes it to
+    /// `owner.json`.
     pub nonce: Uuid,
 }
 
@@ -64,14 +70,14 @@ impl Token {
 struct OwnerRecord {
     format: u32,
     token: Token,
-    /// The random `incarnation` value that `cluster.json` had when this ownership token was written. The
-    /// token is void once that value changes.
+    /// The random `incarnation` field of `cluster.json` at the time that `token` was written. Once
+    /// `cluster.json` has another value, the token no longer fences other clusters.
     incarnation: Option<Uuid>,
     /// Whether the owner took the prefix over from another cluster. If so, its records may differ from the
     /// previous owner's.
     taken_over: bool,
-    /// Heartbeat counter. The owner increments it whenever it cannot replace the ownership token because it
-    /// cannot share a new token with its other brokers. A rising count shows that the owner is still running.
+    /// Counter that shows that the owner is still running while `token` stays the same. The owner increments
+    /// it instead of replacing the token whenever it cannot share a new token with its other brokers.
     #[serde(default)]
     heartbeats: u64,
 }
@@ -82,7 +88,8 @@ impl OwnerRecord {
     }
 }
 
-/// Whether the ownership token found in the bucket lets this cluster use the prefix.
+/// The result of checking whether the ownership token in `owner.json` lets this cluster use the bucket
+/// prefix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// The ownership token in the bucket is this cluster's.
@@ -105,7 +112,8 @@ pub trait TokenStore: Send + Sync {
     /// Why they could not be saved.
     fn save(&self, tokens: &[Token]) -> Result<(), String>;
 
-    /// Makes ownership tokens known to the cluster's other brokers, and waits until they can see them.
+    /// Publishes this broker's ownership tokens to the cluster's other brokers, so that they recognize those
+    /// tokens in `owner.json`. Waits until the tokens are visible to them.
     fn share<'a>(&'a self, tokens: &'a [Token]) -> BoxFuture<'a, Result<(), String>>;
 
     /// Decides whether `token`, which was read from `owner.json`, belongs to this cluster. `is_saved` says
@@ -113,7 +121,7 @@ pub trait TokenStore: Send + Sync {
     fn standing(&self, token: Token, is_saved: bool) -> BoxFuture<'_, Standing>;
 }
 
-/// Why a cluster must not use its prefix.
+/// The reason why a cluster must not use its bucket prefix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fenced {
     /// The cause and the remedy.
@@ -130,9 +138,8 @@ pub enum Renewal {
     /// The ownership token is replaced before every write to the bucket. A clone or backup of the cluster
     /// that was made before an upload then has an outdated token, and is fenced.
     BeforeWrites,
-    /// Writes to the bucket verify the ownership token but do not replace it. A new token is shared with the
-    /// other brokers through the control plane, so replacing it would make every write depend on the control
-    /// plane.
+    /// Writes to the bucket only verify the ownership token. Replacing it would make every write depend on
+    /// the control plane, through which each new token is shared with the other brokers.
     Explicit,
 }
 
@@ -148,8 +155,8 @@ type Completed = Option<(u64, Result<(), BucketError>)>;
 #[derive(Default)]
 struct State {
     saved: Vec<Token>,
-    /// The content and version of `owner.json` as last read or written, if it held this cluster's ownership
-    /// token.
+    /// The content and object version of `owner.json` as last read or written. `None` unless it had this
+    /// cluster's ownership token.
     held: Option<(OwnerRecord, Version)>,
     /// The old and the new ownership token of a write to `owner.json` whose outcome is unknown. Retries write
     /// the same new token.
@@ -170,14 +177,14 @@ pub struct Ownership {
     /// which must run one at a time.
     state: tokio::sync::Mutex<State>,
     fenced: Mutex<Option<Fenced>>,
-    /// If this cluster took the prefix over from another cluster, the ID of the period of ownership
-    /// ([`Token::series`]) that began with the takeover.
+    /// The [`Token::series`] that began when this cluster took the prefix over from another cluster. `None`
+    /// if there was no takeover.
     takeover: Mutex<Option<Uuid>>,
 }
 
 impl Ownership {
-    /// Loads the saved ownership tokens. `bucket` must not come from [`Bucket::behind_gate`], because the
-    /// gate holds back writes until the cluster owns the prefix.
+    /// Loads the saved ownership tokens. `bucket` must not come from [`Bucket::behind_gate`]: such a client
+    /// delays writes until the cluster owns the prefix, so it could never write the first token.
     pub fn new(bucket: Bucket, store: Box<dyn TokenStore>, renewal: Renewal) -> Ownership {
         let state = State { saved: store.load(), ..State::default() }.into();
         let (started, fenced, takeover) = Default::default();
@@ -197,8 +204,9 @@ impl Ownership {
     /// Takes ownership of the prefix, which fences every clone or restored backup of this cluster. Call this
     /// before the first write, right after checking that `cluster.json` names this cluster.
     ///
-    /// `incarnation` is the random `incarnation` field of `cluster.json`. An ownership token that was written
-    /// while the field had another value cannot fence this cluster.
+    /// `incarnation` is the current value of that field in `cluster.json`. If `owner.json` has another
+    /// cluster's token but was written with a different `incarnation`, the token is obsolete and is
+    /// overwritten.
     ///
     /// # Errors
     /// [`BucketError::Denied`] if the cluster is fenced, or any error of the bucket.
@@ -217,8 +225,9 @@ impl Ownership {
             }
             match self.replace(state, found, is_own, incarnation).await {
                 Ok(()) if is_own => return Ok(()),
-                // A new owner loops once more and replaces the token that it has just written. This verifies
-                // that the server accepts a write whose If-Match header matches.
+                // Retry after a lost race. Also loop once more after writing the first token as a new owner:
+                // replacing that token verifies that the object store accepts a conditional write (If-Match)
+                // whose condition holds.
                 Ok(()) | Err(BucketError::LostRace) => {}
                 Err(error) => return Err(error),
             }
@@ -247,7 +256,8 @@ impl Ownership {
         }
     }
 
-    /// Checks that no other cluster had taken the prefix when this call began.
+    /// Checks that this cluster still owns the prefix, without replacing the ownership token. Detects any
+    /// takeover that happened before this call.
     ///
     /// # Errors
     /// As [`Ownership::acquire`].
@@ -268,9 +278,11 @@ impl Ownership {
         self.check(if self.renewal == Renewal::BeforeWrites { Check::Renew } else { Check::Verify }).await
     }
 
-    /// Runs an ownership check, unless a check that started after this call has completed meanwhile.
-    /// Concurrent callers thus share one request. The future is boxed because it is recursive: bucket writes
-    /// call this function, which writes to a bucket.
+    /// Verifies or renews the ownership token. If another check started after this call and finished while
+    /// this call waited for the lock, its result is reused, so concurrent callers share one request.
+    ///
+    /// The future is boxed because it is recursive: bucket writes call this function, which writes to a
+    /// bucket.
     fn check(&self, check: Check) -> BoxFuture<'_, Result<(), BucketError>> {
         Box::pin(async move {
             let started_before = self.started.load(SeqCst);
@@ -309,8 +321,9 @@ impl Ownership {
     async fn read_own(&self, state: &mut State) -> Result<(), BucketError> {
         state.held = None;
         let Some((record, version)) = self.read().await? else {
-            // A prefix written by a release without ownership tokens has no `owner.json` until the first
-            // successful `acquire`.
+            // A missing `owner.json` is fine if this cluster has never owned the prefix and is not fenced.
+            // Older Milena versions did not write the file, so it appears only with the first successful
+            // `acquire`.
             return if state.has_owned() || self.fenced().is_some() { Err(self.missing()) } else { Ok(()) };
         };
         let is_saved = state.saved.contains(&record.token);

@@ -48,7 +48,8 @@ pub struct Target<'a> {
     pub brokers: i32,
     /// The broker configs that the new cluster sets itself.
     pub settings: &'a Config,
-    /// Whether to restore configs that require a broker restart.
+    /// Whether to also restore broker configs that take effect only after a restart. If false, only dynamic
+    /// configs are restored.
     pub restarts: bool,
 }
 
@@ -126,7 +127,8 @@ impl Catalog {
     }
 }
 
-/// Returns whether a config is valid for another cluster with this many brokers.
+/// Returns whether a config can be restored into a new cluster with this many brokers. It cannot if it needs
+/// more brokers, or is specific to the original cluster.
 fn fits_cluster(name: &str, value: &str, brokers: i32) -> bool {
     let is_among = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
     let needs_more =

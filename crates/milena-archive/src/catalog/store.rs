@@ -34,8 +34,8 @@ pub struct Summary {
     pub groups: usize,
     /// Number of users with ACLs or quotas.
     pub users: usize,
-    /// The restore point's sequence number, or `None` if it is not a consistent cut of the cluster. See
-    /// [`Catalog::sequence`].
+    /// The restore point's sequence number, or `None` if its partitions and group offsets were not captured
+    /// together as one consistent state. See [`Catalog::sequence`].
     pub sequence: Option<u64>,
     format: u32,
 }
@@ -112,8 +112,8 @@ pub async fn read_summary(bucket: &Bucket, time_ms: i64) -> Result<Summary, Buck
 
 /// Reads the sequence number of a restore point. Returns None if it has none, or is too damaged to be restored.
 pub(super) async fn read_sequence(bucket: &Bucket, time_ms: i64) -> Result<Option<u64>, BucketError> {
-    // Read the whole object, not only the summary line. A damaged object may be empty, and a bucket rejects a
-    // range read of an empty object.
+    // Only the summary line is needed, but read the whole object. A damaged object may be empty, and object
+    // stores reject a range read of an empty object.
     let (bytes, _) = bucket.get(&name_of(time_ms)).await?;
     Ok(parse_line::<Summary>(&bytes, 0, time_ms).ok().and_then(|summary| summary.sequence))
 }

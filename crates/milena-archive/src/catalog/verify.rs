@@ -15,7 +15,7 @@ use crate::{
 /// Maximum number of partitions that are checked concurrently.
 const CONCURRENCY: usize = 16;
 
-/// A way in which a restored topic differs from the original at the restore point.
+/// A reason why a topic cannot be restored exactly as it was at the restore point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Shortfall {
     NotTiered,
@@ -150,8 +150,9 @@ async fn check_cut(
     Ok((!has_all_objects(origin, folder, &contents, end).await?).then_some(Shortfall::MissingObjects))
 }
 
-/// Checks whether a partition can be restored in full from its current manifest. The manifest is used if the
-/// restore point did not capture all partitions as one consistent state.
+/// Returns the reason, if any, why a partition cannot be restored in full from its current tiered storage
+/// manifest. A restore uses that manifest if the restore point did not capture all partitions as one
+/// consistent state.
 async fn check_manifest(
     origin: &Bucket,
     folder: PartitionFolder,
@@ -172,8 +173,9 @@ async fn check_manifest(
     })
 }
 
-/// Returns whether every object with records below `end` exists, including those that the original cluster
-/// itself reads from a third cluster's prefix.
+/// Returns whether all segment objects with records below offset `end` exist. If the cluster to restore was
+/// itself restored or copied, some of them are under the prefix of that earlier cluster, and are checked
+/// there.
 async fn has_all_objects(
     origin: &Bucket,
     folder: PartitionFolder,

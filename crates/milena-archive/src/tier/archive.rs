@@ -151,13 +151,15 @@ impl Archive {
     }
 
     /// Makes leaders check that `cluster.json` exists under the cluster's bucket prefix before they conclude
-    /// that a partition has no manifest.
+    /// that a partition has no manifest. A wrong endpoint or an unmounted volume would otherwise look like an
+    /// empty bucket.
     pub fn require_claim(&self) {
         self.requires_claim.store(true, Ordering::Relaxed);
     }
 
-    /// Checks that this cluster owns its bucket prefix, and that the objects under it are visible right now.
-    /// A `file://` volume can be unmounted between two periodic checks of `cluster.json`.
+    /// Checks that this cluster owns its bucket prefix, and that `cluster.json` can be read there right now.
+    /// The periodic check of that file is not enough, because a `file://` volume may have been unmounted
+    /// since.
     pub(super) async fn verify_prefix(&self) -> Result<(), TierError> {
         self.bucket.pass_gate().await?;
         if self.requires_claim.load(Ordering::Relaxed) && Claim::read(&self.bucket).await?.is_none() {
@@ -223,14 +225,16 @@ impl Archive {
         Ok(self.bucket.folders(layout::TOPICS).await?.iter().filter_map(|name| name.parse().ok()).collect())
     }
 
-    /// Deletes all objects of a topic whose deletion is recorded (safety rule 12), and returns their number.
+    /// Deletes all of a topic's objects from the bucket, and returns their number. Call this only after the
+    /// control plane has recorded the topic's deletion (safety rule 12).
     ///
     /// # Errors
     /// A bucket request failed. Some objects may remain.
     pub async fn delete_topic(&self, topic_id: Uuid) -> Result<usize, TierError> {
         let mut found = self.bucket.list(&layout::topic_folder(topic_id)).await?;
-        // Confirm ownership of the prefix first, so that a clone or restored backup of this cluster, which
-        // may still have the topic, cannot take the prefix after the deletion (safety rule 22).
+        // Confirm ownership of the prefix before deleting anything. A clone or restored backup of this
+        // cluster may still have the topic, so it must not be able to take the prefix once the objects are
+        // gone (safety rule 22).
         self.bucket.confirm_owner().await?;
         // Delete the manifests first, so that none lists a missing object.
         found.sort_by_key(|entry| entry.name.ends_with(".segment"));
@@ -270,7 +274,8 @@ impl Archive {
         Ok(bucket)
     }
 
-    /// Resolves the location of a segment in the manifest of `folder`.
+    /// Returns the bucket and object name of a segment that `manifest` lists. The object is in `folder`,
+    /// unless the segment comes from a cluster that this cluster was restored or copied from.
     pub(super) fn object(
         &self,
         folder: PartitionFolder,
@@ -326,7 +331,8 @@ impl Archive {
         })
     }
 
-    /// Reads the batches of a chunk that are within the segment's offset range and at or above `start`.
+    /// Reads a chunk of a segment, and drops the batches that are below offset `start` or outside the
+    /// segment's offset range.
     pub(super) async fn read_served(
         &self,
         object: &Object,
@@ -344,7 +350,8 @@ impl Object {
         TierError::Damaged { name: self.name.clone(), reason: reason.to_string() }
     }
 
-    /// Returns the chunks that are within the segment's offset range, from `offset` on.
+    /// Returns the chunks in `index` that have records of this segment at or after `offset`. A chunk is a run
+    /// of whole batches that one request reads.
     pub(super) fn chunks<'a>(&self, index: &'a Index, offset: i64) -> &'a [Chunk] {
         let chunks = index.chunks_from(offset.max(self.segment.start));
         let before_end = chunks.partition_point(|chunk| chunk.end < self.segment.end);

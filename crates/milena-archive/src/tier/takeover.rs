@@ -1,7 +1,8 @@
-//! Compares a leader's log with the bucket after its cluster has taken the prefix over (safety rule 22).
+//! Compares a leader's log with the records in the bucket, after this cluster has taken the bucket prefix
+//! over from another copy of the cluster (safety rule 22).
 //!
-//! Two copies of a cluster count leader epochs independently, so they can write different records at one offset in the same
-//! epoch. Only the batches themselves show where the two separated.
+//! Two copies of a cluster count leader epochs independently, so they can write different records at the same
+//! offset in the same epoch. Only a comparison of the batches shows where their logs diverge.
 
 use std::ops::Range;
 
@@ -44,8 +45,8 @@ impl Keeper {
             };
         }
         if policy.log.cleanup_compact {
-            // Compare only the last batch that both have. The log and the bucket may have compacted earlier
-            // batches differently, so a difference there does not prove divergence.
+            // Compare only the batch at the end of the range that the log and the bucket share. They may have
+            // compacted earlier batches differently, so a difference there does not prove divergence.
             if self.matching_end(manifest, end - 1..end).await? >= end {
                 return Ok(by_epochs);
             }
@@ -91,7 +92,8 @@ impl Keeper {
     }
 }
 
-/// Returns the offset up to which the log has the batches in `stored`.
+/// Compares the local log with the batches `stored`, which were read from the bucket, starting at
+/// `offsets.start`. Returns the offset up to which they match.
 fn match_batches(reader: &LogReader, stored: &[u8], offsets: Range<i64>) -> Result<i64, TierError> {
     let mut stored = Batches::new(stored).map_while(Result::ok).peekable();
     let mut next = offsets.start;

@@ -27,19 +27,19 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(100);
 /// Burst allowance of the rate limit: up to this much idle time is saved, so that a short series of reads
 /// runs without pauses.
 const BURST: Duration = Duration::from_secs(2);
-/// Cost of large lists in the rate limit on API server reads: this many listed objects count as one more
-/// round of reads.
+/// Number of listed objects that the rate limit counts as one extra round of API server reads, so that large
+/// lists are repeated less often.
 const OBJECTS_PER_ROUND: usize = 200;
-/// Maximum number of KafkaTopics that one round of reads gets individually. If more are requested, all are
-/// listed.
+/// Maximum number of KafkaTopics that one round of reads fetches with individual GET requests. If more are
+/// needed, it lists all KafkaTopics instead.
 const MAX_SINGLE_TOPICS: usize = 16;
 /// Maximum number of objects in one response, which limits the memory that a list needs.
 const PAGE_SIZE: u32 = 500;
 /// Time after which the API server counts as unresponsive.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Selects the objects whose current resourceVersion is read from the API server. The broker also watches all
-/// of these objects, so its watches eventually reach that version.
+/// The objects whose current resourceVersion a caller wants to read from the API server. The broker also
+/// watches these objects, so the caller can then wait until the watch reaches that version.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Read {
     /// The KafkaCluster.
@@ -199,8 +199,8 @@ impl Source {
     }
 }
 
-/// Treats a 403 or 404 response as an empty list. The brokers of a cluster without authentication have no
-/// permission to read users, and their metadata contains no users.
+/// Treats a 403 or 404 response as an empty list. In a cluster without authentication, brokers may not read
+/// KafkaUsers and their metadata has no users, so there is nothing to wait for.
 fn empty_if_refused(result: kube::Result<Vec<u64>>) -> kube::Result<Vec<u64>> {
     match result {
         Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => Ok(Vec::new()),

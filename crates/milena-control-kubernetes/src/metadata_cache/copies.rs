@@ -55,8 +55,8 @@ impl CacheLocation {
 struct Copy {
     home: CacheLocation,
     file: File,
-    /// Whether this cache file may lack a write, because the write failed or was skipped, or the file is from
-    /// a previous incarnation.
+    /// Whether this cache file may be out of date, because a write to it failed or was skipped, or because it
+    /// has not been rewritten since the broker started.
     stale: bool,
     outage: Outage,
 }
@@ -96,7 +96,8 @@ impl Copies {
             return Err(error);
         }
         refused.into_iter().for_each(|(home, error)| home.failed(error));
-        // The sort is stable, so the preferred copy wins a tie.
+        // Sort newest first. The sort is stable, so equally new files keep the order of `homes`, which is the
+        // order of preference.
         contents.sort_by_key(|content| std::cmp::Reverse((content.number, content.generation.is_some())));
         let number = contents.first().map_or(0, |newest| newest.number);
         Ok((Copies { copies, number }, contents))

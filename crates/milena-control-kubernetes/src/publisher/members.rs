@@ -28,8 +28,8 @@ pub struct Members {
     /// The addresses and keys from the KafkaPartitions object `<cluster>-members`; `None` until that object
     /// has been seen.
     named: Option<members::Members>,
-    /// Caches the last call to `confirm`: the brokers as their Leases describe them, and the same brokers
-    /// after verification against their registered addresses and keys.
+    /// Input and output of the last call to `confirm`, kept as a cache: the brokers as their Leases describe
+    /// them, and the same brokers with their registered addresses and keys.
     shown: Option<(Brokers, Brokers)>,
 }
 
@@ -77,8 +77,9 @@ impl Members {
         Arc::new(ClusterImage { brokers, ..(*image).clone() })
     }
 
-    /// Verifies a broker that a Lease describes. Returns `None` if it is not registered, because anyone may
-    /// have written the Lease. The advertised host is derived from the broker ID.
+    /// Replaces the address and key from a broker's Lease (`told`) with those that the broker has registered,
+    /// because anyone may have written the Lease. The advertised host is derived from the broker ID. Returns
+    /// `None` if the broker is not registered.
     fn confirm_broker(&self, id: i32, told: &BrokerInfo) -> Option<BrokerInfo> {
         let operator = self.named.as_ref().and_then(|named| named.operator);
         if id == self.place.broker {

@@ -117,8 +117,8 @@ fn apply_cluster(store: &mut Store, cluster: &KafkaCluster) -> Result<Option<Str
     Ok(Some(format!("kafkacluster/{name} {}", if new { "created" } else { "configured" })))
 }
 
-/// Applies the group configs that differ from the last applied KafkaCluster. Other changes by clients are
-/// kept.
+/// Applies only the group config keys that have changed since the KafkaCluster was last applied. Values that
+/// Kafka clients have set for other keys are kept.
 fn apply_groups(store: &mut Store, groups: &BTreeMap<String, Config>) -> Result<(), FileError> {
     let before = store.cluster().spec.config_by_group.clone();
     let mut changes = BTreeMap::<&str, ConfigChanges>::new();

@@ -77,9 +77,11 @@ pub fn failing_field<T: DeserializeOwned>(value: &Value, message: &str) -> Vec<S
     }
 }
 
-/// Returns the first unknown field of `given` below `path`, which is probably a typo. `kept` is the object
-/// after parsing and serializing it again. A field that `kept` lacks may still be known, because
-/// serialization omits default values.
+/// Returns the first field in the user's input `given` that `T` does not know, which is probably a typo.
+/// Searches below the JSON pointer `path`.
+///
+/// `kept` is the result of parsing `given` as `T` and serializing it again. A field that `kept` lacks may
+/// still be known, because serialization omits default values.
 pub fn unknown<T: DeserializeOwned>(given: &Value, kept: &Value, path: &str) -> Option<Vec<String>> {
     let below = |key: &str| format!("{path}/{}", escaped(key));
     match given.pointer(path)? {
@@ -97,8 +99,8 @@ pub fn unknown<T: DeserializeOwned>(given: &Value, kept: &Value, path: &str) -> 
     }
 }
 
-/// Returns whether the object parses with any value at the JSON pointer `place`, which means that the field
-/// there is ignored.
+/// Returns whether `T` ignores the field at the JSON pointer `place`. It does if the object still parses with
+/// a boolean, a string and an array in that field.
 fn ignores_field<T: DeserializeOwned>(value: &Value, place: &str) -> bool {
     [Value::Bool(true), Value::from("?"), Value::Array(Vec::new())].into_iter().all(|other| {
         let mut changed = value.clone();

@@ -18,8 +18,8 @@ pub struct StateBatch {
 
 /// Merges batches into ascending, disjoint batches, and drops the records before `start_offset`.
 ///
-/// If batches overlap, the highest delivery count wins, then the highest state. That pair only increases for
-/// a record, so the order of updates does not matter.
+/// If batches overlap, the highest delivery count wins, and on a tie the highest delivery state. In this
+/// ordering a record's count and state never go back, so the order of the updates does not matter.
 #[must_use]
 pub fn merge_batches(batches: &[StateBatch], start_offset: i64) -> Vec<StateBatch> {
     let mut edges = Vec::with_capacity(batches.len().saturating_mul(2));

@@ -23,14 +23,16 @@ const VALUE: i16 = 1;
 const PREVIOUS_ID: u32 = 0;
 const NEXT_ID: u32 = 1;
 const GENERATION: u32 = 2;
-/// Milena's tags for [`Transaction::marker_epoch`] and [`Transaction::last_epoch`]. Kafka skips them.
+/// Numbers of the tagged fields that Milena adds for [`Transaction::marker_epoch`] and
+/// [`Transaction::last_epoch`]. Kafka skips these fields.
 const MARKER_EPOCH: u32 = 0x4d49;
 const LAST_EPOCH: u32 = 0x4d4a;
-/// The tag that is present, without a value, if [`Transaction::is_in_doubt`] is set. Earlier releases skip
-/// it.
+/// Number of the empty tagged field that is present if [`Transaction::is_in_doubt`] is set. Earlier Milena
+/// versions skip it.
 const IN_DOUBT: u32 = 0x4d4b;
-/// The tag of [`Transaction::anchor`]: the start time, topic, partition and offset. The topic is empty if the
-/// anchor has no position. Earlier releases skip it.
+/// Number of the tagged field for [`Transaction::anchor`], which identifies the transaction at a mirror's
+/// source. It holds a start time, topic, partition and offset. The topic is empty if the anchor has no
+/// position. Earlier Milena versions skip the field.
 const ANCHOR: u32 = 0x4d4c;
 
 /// The first `transaction.version` in which each transaction has its own epoch.

@@ -74,7 +74,8 @@ pub(super) enum Request {
     Init(Init),
     Add(Add),
     Adopt(Adopt),
-    /// Changes nothing, and gets its response once the transactional id has no pending state change.
+    /// A request that only waits: it gets its response once this transactional id has no pending state
+    /// change.
     WaitUntilIdle(String),
 }
 
@@ -100,7 +101,7 @@ pub(super) struct Held<R> {
 
 /// The action that a request results in.
 pub(super) enum Outcome {
-    /// Write this state, which ends the open transaction, before the request can be served.
+    /// End the open transaction by writing this state. The request can be served only after that.
     Fence(Transaction),
     /// Respond without a change.
     Answer(Producer),
@@ -134,13 +135,14 @@ impl<R> Coordinator<R> {
             return Err(Error::ConcurrentTransactions);
         }
         if slot.now.state == State::Ongoing {
-            // A delayed duplicate must not abort a transaction that started after the original request
-            // completed.
+            // Reject a request with an outdated producer id or epoch. It may be a delayed duplicate, which
+            // must not abort a transaction that started after the original request completed.
             if request.producer.is_some_and(|producer| producer != slot.now.producer) {
                 return Err(Error::ProducerFenced);
             }
-            // The producer had requested a commit, which was forwarded to a mirror's source cluster with an
-            // unknown outcome. This point is reached only if the source can no longer be asked, so commit.
+            // The producer's commit was forwarded to a mirror's source cluster, and its outcome is unknown.
+            // This code runs only if the source can no longer be asked. Commit the transaction, as the
+            // producer requested.
             if slot.now.is_in_doubt {
                 return Ok(Outcome::Fence(slot.now.ended(true, Generation::First, -1, wall_clock_ms)));
             }
@@ -188,8 +190,9 @@ impl<R> Coordinator<R> {
     fn added(&self, request: &Add, now_ms: i64) -> Result<Outcome, Error> {
         let Add { id, producer, partitions, generation } = request;
         let slot = self.slot(id)?;
-        // Check for an incomplete change before validating the producer id, because the producer may already
-        // use a new id that takes effect only once the transaction markers are written.
+        // Check for an incomplete state change before validating the producer id. The producer may already be
+        // using a new id, which becomes valid here only once the markers of its previous transaction are
+        // written.
         if slot.is_busy() {
             return Err(Error::ConcurrentTransactions);
         }
@@ -242,8 +245,8 @@ impl<R> Coordinator<R> {
     }
 
     /// Handles EndTxn under `transaction.version` 2, in which each transaction has its own producer epoch.
-    /// The epoch distinguishes a retry from a request to end the next transaction. A producer may abort an
-    /// empty transaction, because it cannot know whether its writes arrived.
+    /// The epoch distinguishes a retried EndTxn from the EndTxn of the next transaction. Aborting an empty
+    /// transaction is allowed, because a producer cannot know whether its writes arrived.
     fn end_with_epoch_bump(&self, request: &End, now_ms: i64) -> Result<Outcome, Error> {
         let slot = self.slot(&request.id)?;
         if slot.is_busy() {

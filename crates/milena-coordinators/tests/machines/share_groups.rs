@@ -209,7 +209,8 @@ fn members_are_fenced_limited_and_expired() {
     assert_eq!(shares.refusal("a", 99, &[]), Error::FencedMemberEpoch);
     shares.world.advance_to(30_000);
     let next = shares.beat("a", epoch, &[]).member_epoch;
-    // The response with the next epoch was lost.
+    // A heartbeat with the previous member epoch is accepted, because the response with the new epoch may
+    // have been lost.
     assert!(next > epoch && shares.beat("a", epoch, &[]).member_epoch == next);
     shares.world.advance_to(45_000);
     assert_eq!(shares.refusal("c", other.member_epoch, &[]), Error::UnknownMemberId);

@@ -1,5 +1,6 @@
-//! Decides how the source ended a transaction that has an [`Anchor`], without assuming that its producer stayed
-//! connected to this cluster.
+//! Finds out whether a transaction that was proxied to a mirror's source cluster was committed or aborted
+//! there. The producer may have ended it directly at the source, so the transaction is looked up by its
+//! [`Anchor`]: its start time and log position at the source.
 
 use std::ops::Range;
 
@@ -7,7 +8,7 @@ use milena_coordinators::transactions::{Anchor, Producer, State, Transaction};
 
 use super::commit_token;
 
-/// The state of one particular transaction at the source.
+/// The outcome of a transaction at a mirror's source cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SourceOutcome {
     /// It is still open.
@@ -16,7 +17,7 @@ pub enum SourceOutcome {
     Committed,
     /// It was aborted, and the producer kept its epoch.
     Aborted,
-    /// It was aborted, and the producer's epoch is fenced.
+    /// The transaction was aborted, and the source fenced the producer by bumping its epoch.
     Fenced,
     /// The source no longer shows its outcome.
     Unknown,
@@ -34,8 +35,8 @@ pub struct SourceTransaction {
 }
 
 impl SourceTransaction {
-    /// Returns the outcome of the anchored transaction of `producer`, or `None` if the source describes a
-    /// later transaction.
+    /// Returns the outcome of the transaction of `producer` that `anchor` identifies, or `None` if `self`
+    /// describes a later transaction.
     #[must_use]
     pub fn outcome_of(self, producer: Producer, anchor: &Anchor) -> Option<SourceOutcome> {
         if anchor.started_ms < 0 || self.started_ms != anchor.started_ms {
@@ -45,8 +46,9 @@ impl SourceTransaction {
     }
 }
 
-/// Returns the outcome that a state or marker of `there` implies for a transaction of `producer`. Ending a
-/// transaction bumps the epoch at most once, except that Kafka 4.0.0 bumps it twice when it fences the producer.
+/// Returns the outcome of a transaction of `producer`, given the `state` and the producer id and epoch
+/// (`there`) that the source reports or has in a marker. Ending a transaction bumps the epoch at most once,
+/// except that Kafka 4.0.0 bumps it twice when it fences the producer.
 fn outcome(producer: Producer, there: Producer, state: State) -> Option<SourceOutcome> {
     let is_same = there == producer;
     let is_next = there.id == producer.id && producer.epoch.checked_add(1) == Some(there.epoch);
@@ -80,7 +82,8 @@ impl MarkerSearch {
         }
         let is_own = producer.id == self.producer.id && producer.epoch >= self.producer.epoch;
         if offsets.start > self.next_offset {
-            // Retention or compaction may have removed the marker.
+            // The source's log has an offset gap here, so retention or compaction may have removed the
+            // transaction's marker.
             self.outcome = Some(SourceOutcome::Unknown);
         } else if let Some(is_commit) = is_commit.filter(|_| is_own) {
             let state = if is_commit { State::CompleteCommit } else { State::CompleteAbort };
@@ -90,8 +93,9 @@ impl MarkerSearch {
     }
 }
 
-/// Returns the name of an anchored transaction in the annotation `milena.dev/resolve-commits`. It includes the
-/// start time, because the producer may begin more transactions in the same epoch.
+/// Returns the text that identifies a transaction with an [`Anchor`] in the annotation
+/// `milena.dev/resolve-commits`. It includes the start time, because the producer may begin more transactions
+/// in the same epoch.
 #[must_use]
 pub fn anchor_token(here: &Transaction) -> String {
     format!("{}-{}", commit_token(here.producer), here.started_ms)
@@ -123,7 +127,8 @@ mod tests {
         }
     }
 
-    /// Searches from offset 10. Each batch has an offset, a producer id, an epoch and a marker.
+    /// Searches `batches` for the marker of `PRODUCER`, starting at offset 10. Each batch is an offset, a
+    /// producer id, an epoch and, if it is a marker, whether it commits.
     fn search(batches: &[(i64, i64, i16, Option<bool>)]) -> Option<SourceOutcome> {
         let mut search = MarkerSearch { producer: PRODUCER, next_offset: 10, outcome: None };
         for &(offset, id, epoch, is_commit) in batches {

@@ -20,7 +20,7 @@ pub enum Fault {
     Refused(String),
     /// The partition does not exist at the source.
     Missing,
-    /// The source responds but returns no records, although it has more.
+    /// The source's log has records that are not mirrored yet, but its fetch responses stay empty.
     Withheld {
         /// The local log end offset.
         offset: i64,
@@ -46,8 +46,8 @@ pub enum Fault {
         /// The local log end offset.
         here: i64,
     },
-    /// The source's log starts after the local log ends, and no topic id shows that it is still the same
-    /// topic.
+    /// The source's log starts after the local log ends. The source topic may have been re-created, and there
+    /// is no topic id to rule that out.
     Disjoint {
         /// The source's log start offset.
         there: i64,
@@ -75,7 +75,7 @@ pub enum Fault {
     },
     /// The local log cannot be read or written.
     Storage(String),
-    /// A client writes directly to the source during a cutover attempt.
+    /// A client is still writing directly to the source, so a cutover would lose its records.
     WrittenBeforeCut,
     /// The source ended a transaction during the cutover, without a request from this cluster.
     EndedDuringCutover,
@@ -98,7 +98,7 @@ impl Fault {
         matches!(self, Fault::Unreachable(_) | Fault::Missing)
     }
 
-    /// Returns the reason and the message of the condition.
+    /// Returns the reason and message with which the KafkaMirror's status reports this fault.
     pub fn reason_and_message(&self) -> (&'static str, String) {
         match self {
             Fault::Unreachable(reason) => {

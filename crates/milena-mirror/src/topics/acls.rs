@@ -106,10 +106,11 @@ pub fn user_changes(
     edits.into_iter().filter_map(change).collect()
 }
 
-/// Returns the changes to quotas that belong to no single user, and the quotas that are left unchanged
-/// because they were set to a different value locally. The KafkaCluster stores mirrored and locally set
-/// quotas together. A local value therefore counts as mirrored only if it matches `before`, the source's
-/// previous quotas.
+/// Compares the source's quotas that belong to no single user with this cluster's. Returns the changes to
+/// apply, and the quotas that are skipped because they were set to a different value locally.
+///
+/// The KafkaCluster does not record which of its quotas were mirrored. A local value counts as mirrored only
+/// if it matches `before`, the source's previous quotas.
 #[must_use]
 pub fn shared_quota_changes(
     users: &Users,

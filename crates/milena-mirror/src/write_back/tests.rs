@@ -94,7 +94,8 @@ impl Log {
 #[derive(Default)]
 struct Source {
     log: Log,
-    /// First and last sequence and the offset of each producer's last batches.
+    /// By producer id: the first sequence number, last sequence number and base offset of each of its last 5
+    /// batches.
     producers: HashMap<i64, VecDeque<(i32, i32, i64)>>,
     epoch: i16,
     is_open: bool,
@@ -139,7 +140,7 @@ impl Source {
 
 enum Request {
     Produce(Outgoing),
-    /// The source drops the rest of the step if it rejects this batch.
+    /// A batch of a `Step::Chain`. If the source rejects it, the remaining batches of that step are dropped.
     Chained(Outgoing),
     Begin,
     ProduceAborted(Outgoing),

@@ -1,7 +1,8 @@
 //! Tracks the health of other brokers. Leaders use it to remove dead brokers from the ISR, and metadata
-//! requests use it to wait for the next leader. This module only receives events; `probe` does the I/O. A
-//! wrong verdict is safe, because every resulting change of a partition's state is a compare-and-swap (rules
-//! 1 and 9).
+//! requests use it to wait for the next leader. This module only receives events; `probe` does the I/O.
+//!
+//! Mistaking a live broker for dead is safe, because every resulting change of a partition's state is a
+//! compare-and-swap (safety rules 1 and 9).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,9 +15,9 @@ use milena_crds::partition::{Offline, PartitionKey};
 use milena_replication::PeerHealth;
 use tokio::time::Instant;
 
-/// Time that a new leader waits for the first fetch of a follower that is connected but has stopped sending,
-/// in milliseconds. After that, the follower can be removed from the ISR. A follower that is not connected
-/// gets more time, because it must find the leader first.
+/// Time in milliseconds that a new leader waits for a follower's first fetch, if the follower is connected
+/// but has stopped sending. After that, the follower can be removed from the ISR. A follower that is not
+/// connected gets more time, because it must find the leader first.
 const SILENT_FOLLOWER_WAIT_MS: i64 = 1_000;
 
 /// Time that a leader waits for the operator to remove a dead broker from ISRs before doing so itself.
@@ -24,15 +25,17 @@ const SILENT_FOLLOWER_WAIT_MS: i64 = 1_000;
 /// ISR removals and leader elections (safety rule 7).
 const OPERATOR_GRACE: Duration = Duration::from_secs(1);
 
-/// Remaining time that a leader waits for the operator to remove a dead broker from ISRs, once all partitions
-/// that the dead broker led have new leaders. If the broker is still in an ISR then, that partition's leader
-/// did not respond to the operator in time, and the operator will not remove the broker. The wait is short,
-/// because `acks=all` writes block until the removal.
+/// Shortened [`OPERATOR_GRACE`] that applies once all partitions that a dead broker led have new leaders.
+///
+/// If the dead broker is still in a partition's ISR at that point, the operator will not remove it, because
+/// that partition's leader did not respond to the operator in time. The wait is short, because `acks=all`
+/// writes block until the broker is removed.
 const POST_ELECTION_GRACE: Duration = Duration::from_millis(50);
 
-/// Maximum time after a leader disconnects that requests wait for the next leader. When a process dies, its
-/// clients query other brokers within a millisecond, usually before the election. If librdkafka gets the old
-/// leader or none, it asks again only after a second.
+/// Maximum time that a request waits for a new leader after the old leader has disconnected. When a broker
+/// dies, its clients ask other brokers for metadata within a millisecond, usually before the election.
+/// Responding at once would be slower: if librdkafka gets the old leader or none, it asks again only after a
+/// second.
 const ELECTION_WAIT: Duration = Duration::from_millis(500);
 
 /// Time for which metadata responses report a broker's partitions as leaderless after the broker has refused
@@ -47,8 +50,8 @@ const REPORTED_DOWN_TIME: Duration = Duration::from_millis(250);
 /// address to try if the other brokers go down. It is shorter than the 9 seconds that Kafka takes to notice a
 /// dead broker, because kafka-python raises an error if several listed brokers are down.
 ///
-/// Reconnection attempts are at most 500 ms apart, so a disconnect after this much time without one is a new
-/// outage.
+/// This is also the gap that separates two outages of a broker. Reconnection attempts are at most 500 ms
+/// apart, so a longer time between two connection failures means that the broker was up in between.
 const STAY_LISTED_TIME: Duration = Duration::from_millis(1_500);
 
 /// The health of all other brokers.
@@ -56,8 +59,8 @@ const STAY_LISTED_TIME: Duration = Duration::from_millis(1_500);
 pub struct Health {
     brokers: BTreeMap<i32, BrokerHealth>,
     silence: Option<Silence>,
-    /// Whether unresponsive followers stay in the ISR for now. This is set while this broker gives up
-    /// leadership because it seems isolated, so that one of those followers can be elected.
+    /// Whether unresponsive followers stay in the ISR for now. It is set while this broker seems to be
+    /// isolated and is giving up leadership, so that one of those followers can be elected.
     pub keeps_silent_followers_in_isr: bool,
 }
 
@@ -73,8 +76,8 @@ struct BrokerHealth {
     hung_up: Option<Disconnect>,
     /// Whether the broker's connection closed and its port refuses connections. Cleared when it reconnects.
     has_no_process: bool,
-    /// Who removes the broker from ISRs. Set if the broker is considered dead, because its port refuses
-    /// connections or its Lease has expired.
+    /// Whether the operator or this broker must remove the other broker from the ISRs. `None` unless that
+    /// broker is considered dead, because its port refuses connections or its Lease has expired.
     death: Option<Death>,
     heard: Activity,
 }
@@ -179,8 +182,8 @@ impl Health {
         record.hung_up = Some(Disconnect { first: known.map_or(now, |known| known.first), last: now });
     }
 
-    /// Handles a follower that has no session left and whose port refuses connections. Returns whether this
-    /// is new. `image` is the current metadata image.
+    /// Notes that a follower's process has exited: it has no replication session left, and its port refuses
+    /// connections. Returns false if that was already known. `image` is the current metadata image.
     pub fn on_no_process(&mut self, broker: i32, image: &ClusterImage, now: Instant) -> bool {
         let record = self.brokers.entry(broker).or_default();
         let is_new = !std::mem::replace(&mut record.has_no_process, true);
@@ -207,8 +210,8 @@ impl Health {
         });
     }
 
-    /// Makes this broker responsible for removing each dead broker that the operator should have removed from
-    /// the ISRs by `now`.
+    /// Stops waiting for the operator to remove dead brokers from the ISRs if its deadline has passed at
+    /// `now`. This broker must then remove them itself.
     pub fn expire_operator_grace(&mut self, now: Instant) {
         for record in self.brokers.values_mut() {
             if matches!(record.death, Some(Death::LeftToOperator(until)) if until <= now) {
@@ -287,8 +290,8 @@ impl Health {
         went.into_iter().flatten().any(|at| now.duration_since(at) < STAY_LISTED_TIME)
     }
 
-    /// Returns the brokers that have just disconnected. Each comes with the deadline until which requests
-    /// wait for its partitions to get new leaders.
+    /// Returns the brokers that have just disconnected. For each, also returns until when requests should
+    /// wait for the partitions that it led to get new leaders.
     pub fn elections(&self, now: Instant) -> Vec<(i32, Instant)> {
         let ends = |(id, record): (&i32, &BrokerHealth)| Some((*id, record.hung_up?.first + ELECTION_WAIT));
         self.brokers.iter().filter_map(ends).filter(|(_, end)| *end > now).collect()
@@ -301,15 +304,15 @@ impl BrokerHealth {
     fn update_death(&mut self, now: Instant) {
         self.death = match self.lease {
             Lease::Renewed(_) if !self.has_no_process => None,
-            // Do not start a grace period for the operator. Leaders remove a broker from the ISRs at once if
-            // it is missing from the metadata image.
+            // The broker is missing from the metadata image. Leaders remove such a broker from the ISRs at
+            // once, so do not start waiting for the operator.
             Lease::Unknown => self.death,
             _ => self.death.or(Some(Death::LeftToOperator(now + OPERATOR_GRACE))),
         };
     }
 
-    /// Gives the operator only `POST_ELECTION_GRACE` more to remove a dead broker from the ISRs, once that
-    /// broker no longer leads any partition.
+    /// Once a dead broker no longer leads any partition, waits at most `POST_ELECTION_GRACE` longer for the
+    /// operator to remove it from the ISRs.
     fn shorten_grace_after_elections(&mut self, broker: i32, image: &ClusterImage, now: Instant) {
         let soon = now + POST_ELECTION_GRACE;
         if matches!(self.death, Some(Death::LeftToOperator(until)) if until > soon)

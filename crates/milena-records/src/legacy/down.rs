@@ -96,11 +96,11 @@ impl Conversion {
                 MessageFormat::V1 => record.offset.saturating_sub(first),
             };
             self.message(&batch.header, &record, inner_offset).write(&mut inner_set)?;
-            // Reserve memory for the converted data, because small records are several times larger when
-            // encoded as legacy messages.
+            // Count the converted data against the memory limit too, because small records are several times
+            // larger as legacy messages.
             claim.grow_to(inner_set.len())?;
         }
-        // A batch that compaction has emptied produces no compressed wrapper message.
+        // Write nothing for a batch without records, which compaction can leave behind.
         let Some((_, last)) = offsets else { return Ok(()) };
         let mut value = Vec::new();
         compression::compress(codec.into(), &inner_set, &mut value, self.format.lz4_header())?;

@@ -106,8 +106,9 @@ impl World {
             let own = &node.disk.logs[partition];
             let from = own.log_start().max(log.log_start());
             let same = (from..log.log_end()).all(|offset| own.record(offset) == log.record(offset));
-            // Allow different records if the safety guarantees are void: a broker changed an outdated
-            // partition state after an etcd restore, so two brokers may have led in the same epoch.
+            // Allow different records in the one case that the safety rules do not cover: after an etcd
+            // restore, a broker changed an outdated partition state, so two brokers may have led in the same
+            // epoch.
             let same = same || self.checker.is_void(partition);
             if own.log_end() != log.log_end() || !same {
                 return Some(format!("the log of broker {broker} differs from the leader's log"));

@@ -1,7 +1,9 @@
-//! Encodes JSON as a record's message indexes and message.
+//! Encodes JSON as the Protobuf payload of a Kafka record: the message indexes, which select a message type
+//! in the schema, followed by the message.
 //!
-//! `prost-reflect` encodes the message and parses the well-known types. Fields are matched here, because the library's
-//! deserializer does not report where an error is and does not check required fields.
+//! `prost-reflect` encodes the message and parses the well-known types. This module maps JSON members to
+//! Protobuf fields itself, because the library's deserializer does not report where an error is and does not
+//! check required fields.
 
 use std::collections::{HashMap, HashSet};
 

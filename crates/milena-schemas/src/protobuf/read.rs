@@ -163,9 +163,10 @@ impl FileReader<'_> {
             scope: self.read_scope(raw, [3, 4, 6], &name, path)?,
             package: self.package.to_owned(),
             is_proto3: self.is_proto3,
-            // Distinguish the entry message that the parser generates for a `map<K, V>` field from a message
-            // that is declared with `option map_entry = true`. Only the generated message has the `map_entry`
-            // field (7) set, because the parser leaves a written option uninterpreted.
+            // True for the entry message that the parser generates for a `map<K, V>` field, but not for a
+            // message that is declared with `option map_entry = true`. Only the generated message has field 7
+            // (`map_entry`) set in its options, because the parser stores an explicit option as an
+            // uninterpreted option.
             is_implied: self.source.is_text && raw_options.flag(7),
             extension_ranges: self.read_ranges(raw, 5, 1, path)?,
             name,

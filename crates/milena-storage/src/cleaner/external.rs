@@ -89,8 +89,9 @@ impl Compaction {
         aborted: &[AbortedTransaction],
         upper_bound: i64,
     ) -> Result<Option<Vec<u8>>, RecordsError> {
-        // Local compaction keeps each producer's last batch so that producer state can be rebuilt. For
-        // batches outside the local log, that state comes from producer snapshots, so these maps stay empty.
+        // Local compaction uses these maps to keep each producer's last batch, from which producer state can
+        // be rebuilt. They stay empty here, because producer snapshots provide that state for batches outside
+        // the local log.
         let (last_records, last_batches) = (HashMap::new(), HashMap::new());
         let mut filter = Filter {
             map: &self.map,

@@ -173,8 +173,8 @@ impl LogDir {
         }
         let (mut log, report) = Log::open(&self.partition_path(tp), config, start, now_ms)
             .inspect_err(|error| self.parent_dir(tp).note_if_sync_failed(error))?;
-        // Lower a recovery point or high watermark that lies past the log end. Otherwise, records appended
-        // now would look synced or committed after the next restart.
+        // If the checkpointed recovery point or high watermark is past the log end, lower it. Otherwise,
+        // records appended from now on would look synced or committed after the next restart.
         let noted = start.recovery_point.max(self.high_watermark(tp));
         if noted > log.log_end_offset() {
             self.checkpoints.lower(tp, log.log_end_offset())?;
@@ -249,8 +249,9 @@ impl LogDir {
         Ok(self.attach_log(&future.topic_partition, log))
     }
 
-    /// Durably promotes a future log to be the partition's log, replacing the one in `from`. Call
-    /// [`LogDir::finish_move`] once the old log is no longer in use.
+    /// Turns a future log, the copy made while moving a partition to this directory, into the partition's
+    /// log. It durably replaces the log in the directory `from`. Call [`LogDir::finish_move`] once the old
+    /// log is no longer in use.
     ///
     /// # Errors
     /// A file cannot be written. The future log is then unusable, and the log in `from` is unchanged.

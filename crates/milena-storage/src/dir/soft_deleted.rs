@@ -29,8 +29,8 @@ pub struct CheckpointedOffsets {
 }
 
 impl CheckpointedOffsets {
-    /// Returns the content of the `put-away` file. It includes the partition number, because renaming a stray
-    /// directory with a long name can cut that number off.
+    /// Formats the offsets for [`OFFSETS_FILE`]. The file includes the partition number, because a long
+    /// directory name is shortened when it gets the `-stray` suffix, and can lose that number.
     fn note(&self, partition: i32) -> String {
         let CheckpointedOffsets { recovery_point, log_start_offset, high_watermark, cleaned_to } = self;
         format!("1\n{partition} {recovery_point} {log_start_offset} {high_watermark} {cleaned_to}\n")
@@ -66,9 +66,9 @@ impl LogDir {
         write_atomic(&note, bounds.note(tp.partition()).as_bytes(), Durability::Process)
     }
 
-    /// Like [`LogDir::mark_soft_deleted`], for a log that this process has never opened. Its offsets are
-    /// taken from the checkpoint files, so call this before those are next rewritten, which drops logs that
-    /// are not open.
+    /// Like [`LogDir::mark_soft_deleted`], for a log that this process has never opened. The log's offsets
+    /// are read from the checkpoint files. Call this before those files are next rewritten, because a rewrite
+    /// omits logs that are not open.
     ///
     /// # Errors
     /// The file cannot be read or written.

@@ -112,8 +112,9 @@ impl<E: IndexEntry> IndexTable<E> {
         let file = fs::open_or_create(&path).map_err(failed("open", &path))?;
         let position = u64::from(self.in_file).saturating_mul(to_u64(E::LEN));
         if self.in_file == 0 {
-            // Existing content is stale, or left over from another segment with the same name. Do not
-            // truncate to 0 first: some file systems immediately flush a file that is emptied and rewritten.
+            // Anything already in the file is stale, or left over from another segment with the same name.
+            // Truncate the file to the new length rather than to 0, because some file systems immediately
+            // flush a file that is emptied and rewritten.
             truncate_if_longer(&file, &path, to_u64(bytes.len()))?;
         }
         if let Err(error) = fs::write_at(&file, position, &bytes, &[]) {
@@ -126,8 +127,8 @@ impl<E: IndexEntry> IndexTable<E> {
         Ok(())
     }
 
-    /// Writes the index to a new file at `path` and syncs it. No entry may have been written to a file
-    /// before.
+    /// Writes the index to a new file at `path` and syncs it. Call this only while all entries are still in
+    /// memory, that is, before any was written to an index file.
     pub(crate) fn store(&mut self, path: &Path) -> Result<(), StorageError> {
         let file = fs::open(path, Access::Replace).map_err(failed("create", path))?;
         fs::write_at(&file, 0, &self.encode_pending(), &[]).map_err(failed("write", path))?;

@@ -19,9 +19,9 @@ const PENDING_INDEX_ENTRIES: usize = 128;
 /// Milliseconds after an append during which the log's tail is assumed to be in the page cache.
 const WARM_MS: i64 = 100;
 
-/// Bytes that may be appended after a new leader epoch starts before the epoch must be written to the
-/// checkpoint. Until then, a crash cannot lose the epoch, because recovery reads at least this much at the
-/// end of the log.
+/// Number of bytes that may be appended in a new leader epoch before that epoch must be written to the
+/// checkpoint file. A crash before then does not lose the epoch, because recovery scans at least this many
+/// bytes at the end of the log and finds it there.
 const EPOCH_CHECKPOINT_LAG_BYTES: u64 = SUSPECT_TAIL / 4;
 
 /// The result of an append.
@@ -192,8 +192,8 @@ impl Log {
         noted.map(|()| usize::try_from(end.saturating_sub(position)).unwrap_or(usize::MAX))
     }
 
-    /// Indexes and publishes the batches written at `position`. Stops at the first batch that requires a
-    /// roll.
+    /// Indexes the batches in `run`, which were written at `position` in the active segment, and makes them
+    /// visible to readers. Stops at the first batch that belongs in a new segment.
     fn index_and_publish_run(
         &mut self,
         run: &[u8],
@@ -203,8 +203,8 @@ impl Log {
     ) -> Result<(), StorageError> {
         for (index, batch) in Batches::new(run).enumerate() {
             let batch = batch?;
-            // Correct a `max_timestamp` that is provably too low before indexing it. A leader on an older
-            // release may have stored the producer's value unchecked.
+            // Before indexing the batch, correct its `max_timestamp` if that is provably too low. A leader on
+            // an older Milena version may have stored the producer's value unchecked.
             let (header, len) = (&batch.corrected_header(), to_u64(batch.bytes.len()));
             if index > 0 && self.needs_roll(header, len, now_ms)? {
                 return Ok(());

@@ -1,9 +1,11 @@
 //! Preallocates disk space past the end of the log.
 //!
-//! A write into allocated space needs no work from the file system. A write that needs new space waits for
-//! the locks under which the file system allocates blocks and records completed writes. Either can be held
-//! until the disk has finished all pending writes. A segment therefore doubles its allocation as it grows,
-//! and starts with the final size of the previous segment.
+//! A write into allocated space needs no work from the file system. A write that needs new space must take
+//! the file system's locks for allocating blocks and for recording completed writes. Either lock can be held
+//! until the disk has finished all pending writes, which stalls the append.
+//!
+//! To allocate rarely, a segment starts with as much space as the previous segment's final size, and doubles
+//! its allocation as it grows.
 
 use std::{fs::File, ops::Range};
 

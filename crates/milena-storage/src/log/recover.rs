@@ -17,9 +17,10 @@ pub(super) const SUSPECT_TAIL: u64 = 4 << 20;
 /// How much of a segment recovery checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ScanDepth {
-    /// Only the headers after the last index entry. Used after a clean shutdown.
+    /// Reads only the batch headers after the last index entry. Used after a clean shutdown.
     Headers,
-    /// The checksums of the tail. Used after a process crash without a reboot.
+    /// Verifies the checksums of the batches in the last [`SUSPECT_TAIL`] bytes or more. Used after a process
+    /// crash without a reboot.
     Tail,
     /// Verifies the checksums of all batches in the segment, and rebuilds its indexes.
     Whole,
@@ -102,8 +103,9 @@ pub(super) fn recover_segment(
     };
     let mut pass = Pass { segment, depth, start, interval };
     let mut result = pass.run(index, confirmed.clone())?;
-    // Before truncating, rescan the whole segment with checksums in two cases: the scan failed right at an
-    // index entry, which may itself be wrong, or it read only headers and may have missed earlier corruption.
+    // If the scan found invalid data, rescan the whole segment with checksums before truncating it, in two
+    // cases. Either the scan failed at the index entry where it started, so that entry may be wrong. Or it
+    // read only headers, so it may have missed earlier corruption.
     let doubtful = result.good == start && start > 0 || depth == ScanDepth::Headers;
     if result.bad.is_some() && doubtful {
         pass = Pass { depth: ScanDepth::Whole, start: 0, ..pass };
@@ -269,8 +271,8 @@ impl Pass<'_> {
         if result.bad.is_some() {
             truncate_file(segment, result.good)?;
         }
-        // If the whole segment was scanned and then truncated, rewrite its index files, because they may have
-        // entries for the removed batches.
+        // Rewrite the index files if the index was rebuilt. Also rewrite them if the segment was scanned from
+        // its start and then truncated, because they may have entries for the removed batches.
         self.apply_index(result.index, result.rebuilt || result.bad.is_some() && self.start == 0)?;
         let verified_bytes = match self.depth {
             ScanDepth::Headers => 0,

@@ -175,7 +175,8 @@ impl Shared {
         })
     }
 
-    /// Returns the end of a leader epoch, raised to the log start offset if it is lower.
+    /// Returns the end offset of a leader epoch. If the epoch ended before the log start offset, returns the
+    /// log start offset instead.
     pub(crate) fn epoch_end_offset(&self, epoch: i32) -> Option<EpochEnd> {
         let end = self.epochs.read().end_offset(epoch, self.log_end_offset())?;
         Some(EpochEnd { end_offset: end.end_offset.max(self.log_start_offset()), ..end })
@@ -185,7 +186,8 @@ impl Shared {
         self.truncations.load(Ordering::SeqCst)
     }
 
-    /// Returns the truncation counter itself, for file slices that outlive a read.
+    /// Returns a shared handle to the truncation counter. A file slice that is sent after the read has
+    /// returned uses it to detect a truncation.
     pub(crate) fn changes(&self) -> Arc<AtomicU64> {
         self.truncations.clone()
     }
@@ -210,8 +212,9 @@ impl Shared {
         self.closed.store(true, Ordering::Release);
     }
 
-    /// Resets the undecided transactions to those open in `producers`, with no markers waiting for the high
-    /// watermark.
+    /// Rebuilds the list of transactions that hold back the last stable offset from the transactions that are
+    /// open in `producers`. Ended transactions whose markers were waiting for the high watermark are
+    /// forgotten.
     pub(crate) fn set_undecided(&self, producers: &ProducerState) {
         self.change_undecided(|undecided| *undecided = Undecided::of(producers));
     }
@@ -299,13 +302,14 @@ impl Shared {
         }
     }
 
-    /// Treats any error as a failed sync, after which the log rejects all writes. For operations that must
-    /// complete durably once started.
+    /// Handles any error in `result` like a failed sync, so that the log rejects all further writes. Use it
+    /// for operations that must not be left half done.
     pub(crate) fn poison_on_any_error<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         result.inspect_err(|error| self.sync_failed(error))
     }
 
-    /// Makes the log reject all further writes if `result` is an error that may have left it modified.
+    /// Passes `result` through. If it is an error from an operation that may have modified the log, first
+    /// makes the log reject all further writes.
     pub(crate) fn guard<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         if let Err(error) = &result
             && !error.leaves_log_intact()

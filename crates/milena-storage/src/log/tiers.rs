@@ -33,8 +33,9 @@ pub struct ActiveSegment {
 impl LogReader {
     /// Returns the sealed segments with records at or after `offset`, oldest first.
     ///
-    /// Filling in `written_ms` and `newest_ms` requires opening a segment, so this stops after the first
-    /// segment whose `newest_ms` is at least `timed_to_ms`. Later segments have `i64::MAX` in both fields.
+    /// Filling in `written_ms` and `newest_ms` requires opening a segment. They are therefore filled in only
+    /// up to and including the first segment whose `newest_ms` is at least `timed_to_ms`. Later segments have
+    /// `i64::MAX` in both fields.
     ///
     /// # Errors
     /// A file or an index cannot be read.
@@ -98,15 +99,16 @@ impl Log {
         kept.unwrap_or_else(|| self.producers.to_snapshot_with_recent_batches())
     }
 
-    /// Returns the first local segment's base offset if the state of producers that wrote only below that
-    /// offset may be missing. That is the case if the offset is above 0 and has no producer snapshot.
+    /// Returns the base offset of the first local segment if it is above 0 and there is no producer snapshot
+    /// at that offset. The log may then lack the state of producers that wrote only below that offset.
     pub fn lacks_producers_before(&self) -> Option<i64> {
         let first = self.shared.segments().first()?.base_offset;
         (first > 0 && !self.snapshots.contains(first)).then_some(first)
     }
 
-    /// Imports the producer state from before the first segment, using another replica's `snapshot`.
-    /// Transactions that are open in the snapshot must have ended below the high watermark.
+    /// Imports the state of the producers that wrote before the first local segment, from another replica's
+    /// producer `snapshot`. The caller must ensure that every transaction that is open in the snapshot has
+    /// ended below the high watermark.
     pub fn add_earlier_producers(&mut self, snapshot: &[u8], now_ms: i64) {
         let Some(first) = self.lacks_producers_before() else { return };
         let (now_ms, expiration_ms) =

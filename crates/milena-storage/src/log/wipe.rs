@@ -11,9 +11,9 @@ use crate::{
 /// Number of zero bytes per write.
 const CHUNK: u64 = 64 << 10;
 
-/// Removes the file's data after `end` so that no crash can bring it back. The next batch at that position
-/// may have the same leader epoch as the rejected batch, and replicas could then not tell the two batches
-/// apart.
+/// Removes the bytes that a failed append left in the file after position `end`, so that no crash can bring
+/// them back. The next batch at that position may have the same leader epoch as the failed batch. If the
+/// failed batch reappeared, replicas could not tell the two apart.
 ///
 /// The data is zeroed and synced before the file is truncated. If the process crashes in between, the next
 /// startup sees the leftover bytes and truncates them itself.

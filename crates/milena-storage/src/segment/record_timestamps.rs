@@ -29,9 +29,9 @@ impl Segment {
         Ok(newest)
     }
 
-    /// Returns whether the segment has records with a timestamp of at least `timestamp` that the time index
-    /// may not show. Checks only the records after the last offset index entry, and only if the file was
-    /// modified at or after `timestamp`.
+    /// Returns whether the end of the segment, which the time index may not cover, has a record with a
+    /// timestamp of at least `timestamp`. Scans only the records after the last offset index entry. Returns
+    /// false without a scan if the file was last modified before `timestamp`.
     pub(crate) fn has_unindexed_records_from(&self, timestamp: i64) -> Result<bool, StorageError> {
         if self.modified_ms()? < timestamp {
             return Ok(false);

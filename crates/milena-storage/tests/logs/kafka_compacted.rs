@@ -35,7 +35,8 @@ fn gaps_from_kafkas_cleaner_are_not_truncated() {
     }
 }
 
-/// Kafka's metadata log is in at most one of a broker's directories.
+/// Offset gaps from Kafka's compaction must be kept in every log directory, although at most one directory of
+/// a broker has Kafka's metadata log.
 #[test]
 fn gaps_are_kept_in_a_directory_without_kafkas_metadata() {
     for with_metadata in [true, false] {

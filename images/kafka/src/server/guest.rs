@@ -75,8 +75,8 @@ pub async fn serve_unless_host(plan: &Plan, point: &Rendezvous, election: &mut H
                     log_started(plan, id);
                 }
             }
-            // The container that runs the brokers sends nothing unsolicited, so a read completes only when
-            // that container exits.
+            // Ping the container that runs all brokers until it exits. It sends nothing unasked, so a read
+            // that completes between two pings means that it has closed the connection.
             while timeout(PING_INTERVAL, read_line(&mut stream)).await.is_err()
                 && ask(&mut stream, "ping").await.is_some()
             {}
@@ -86,8 +86,9 @@ pub async fn serve_unless_host(plan: &Plan, point: &Rendezvous, election: &mut H
     Ok(())
 }
 
-/// Records the ID of the data directory of the container that runs all brokers. After a restart, this
-/// container then waits for that container instead of starting an empty cluster.
+/// Writes the file that marks this container as a guest, whose broker runs in another container (the host).
+/// The file holds the ID of the host's data directory. After a restart, this container then waits for the
+/// host instead of starting an empty cluster.
 fn write_guest_marker(plan: &Plan, directory: &str) {
     let Some(dir) = plan.data_dirs.first().map(Path::new) else { return };
     if let Err(error) = fs::create_dir_all(dir).and_then(|()| fs::write(dir.join(GUEST_MARKER), directory)) {

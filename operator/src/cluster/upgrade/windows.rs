@@ -22,7 +22,8 @@ struct Window {
     days: Vec<Weekday>,
     /// Start of the maintenance window, as time since midnight.
     begins: SignedDuration,
-    /// End of the maintenance window, as time since the midnight before its start.
+    /// End of the maintenance window, measured from the same midnight as `begins`. It exceeds 24 hours if the
+    /// window runs past the next midnight.
     ends: SignedDuration,
 }
 

@@ -11,7 +11,8 @@ use super::of_pod;
 use crate::cluster::pools::Pool;
 use crate::cluster::quantity;
 
-/// Time within which a kubelet that supports online expansion has grown a mounted file system.
+/// Time to wait for the kubelet to grow a mounted file system. After that, the broker must restart for the
+/// resize to complete.
 const ONLINE_RESIZE_TIMEOUT: SignedDuration = SignedDuration::from_secs(120);
 /// Minimum number of bytes by which a lowered PVC request must exceed the volume's current capacity.
 /// Kubernetes does not allow lowering the request to the capacity itself.
@@ -85,9 +86,9 @@ impl PoolClaims {
                 if has < wanted && asks < wanted {
                     survey.resize.push(resize(pool.storage.size.0.clone(), true));
                 } else if has < asks && wanted < asks && asks == in_template {
-                    // The user has lowered the size before the volume grew, so lower the PVC's request too.
-                    // The request still equals the size in the claim template, so no other controller has
-                    // raised it.
+                    // The user lowered the size again while the volume's expansion was pending, so lower the
+                    // PVC's request too. No other controller has raised the request, because it still equals
+                    // the size in the claim template.
                     let least = wanted.unwrap_or(0).max(bytes.saturating_add(MIN_GROWTH_BYTES));
                     survey.resize.extend((Some(least) < asks).then(|| resize(least.to_string(), false)));
                 } else if has < wanted {

@@ -111,8 +111,9 @@ impl Process {
         }
         let log = serde_json::to_vec(&self.cluster.lock().log).unwrap();
         if self.ownership.renewal == Renewal::Explicit {
-            // Simulates the periodic renewal of the ownership token. A cluster restored from a backup that
-            // was made since the last renewal cannot be distinguished from the original.
+            // Renew the ownership token here, in place of the broker's periodic renewal. Without a renewal, a
+            // cluster that is restored from a recent backup has the same token as the original and is not
+            // fenced.
             self.ownership.renew().await?;
         }
         self.bucket.put_if("log", log.into(), found.as_ref().map(|(_, version)| version)).await.map(drop)

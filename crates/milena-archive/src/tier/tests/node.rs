@@ -72,8 +72,8 @@ pub struct Node {
     pub epoch: AtomicI32,
     pub high_watermark: AtomicI64,
     pub remote: Mutex<RemoteTracker>,
-    /// Whether a proposed change of the partition's `RemoteState` (whether it has records in the bucket)
-    /// takes effect immediately, without a control plane.
+    /// Whether to skip the control plane, and apply at once each proposed change of the partition's
+    /// `RemoteState`, which says whether the partition has records in the bucket.
     pub records_at_once: AtomicBool,
     _dir: tempfile::TempDir,
 }

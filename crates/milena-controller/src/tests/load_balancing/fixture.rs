@@ -106,7 +106,8 @@ impl Fixture {
 
     /// Advances one minute and responds to the usage requests. Moves start but do not complete.
     pub fn ask(&mut self) {
-        // The controller asks the brokers for their load as soon as moves complete. Respond to that first.
+        // The controller asks the brokers for their load as soon as partition moves complete, so answer any
+        // such requests before advancing the clock.
         self.answer_questions();
         self.world.now += SignedDuration::from_mins(1);
         self.world.settle();

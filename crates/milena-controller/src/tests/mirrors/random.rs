@@ -1,6 +1,6 @@
-//! A randomized test with two operators that pause and restart, delayed mirror plans, elections, and frequent
-//! changes of `spec.serving`. No partition may switch while one cluster has a record that the other lacks
-//! (safety rule 15).
+//! A randomized test of mirror cutover and failback. Two operators pause and restart, brokers see mirror
+//! plans late, leaders change, and `spec.serving` changes often. No partition may switch between mirrored and
+//! local while one cluster has a record that the other lacks (safety rule 15).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,8 +29,8 @@ struct Run {
     operators: [Operator; 2],
     /// The mirror plan that each broker acts on.
     plans: [MirrorPlan; 2],
-    /// Partitions that have a record in only one of the two clusters. The value is whether the partition was
-    /// following the source when that record was written.
+    /// Partitions in which one cluster has a record that the other lacks. The value is true if the partition
+    /// was being mirrored from the source when that record was written.
     unshared: BTreeMap<PartitionKey, bool>,
     random: u64,
 }
@@ -180,8 +180,9 @@ fn cutover_and_failback_lose_no_records() {
     for seed in 0..24 {
         let (mut run, mut sleeper) = (Run::new(seed), 0);
         for _ in 0..1_000 {
-            // Make an operator likely to pause just before it switches partitions between mirrored and local,
-            // because a late switch is the most dangerous case.
+            // Pause an operator with high probability when it is about to switch partitions between mirrored
+            // and local. The most dangerous case is an operator that resumes much later and then writes the
+            // switch.
             let is_permitted = run.operators.each_ref().map(|operator| !operator.permitted.is_empty());
             if run.below(if is_permitted[1 - sleeper] && !is_permitted[sleeper] { 2 } else { 200 }) == 0 {
                 sleeper = 1 - sleeper;

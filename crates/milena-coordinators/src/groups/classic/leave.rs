@@ -23,8 +23,8 @@ impl<R> Group<R> {
             let result = self.leaving_member_id(&member);
             if let Ok(member_id) = &result {
                 cx.out.events.push(self.removed_event(member_id, "left the group"));
-                // An admin request has no member id. The admin wants the partitions reassigned, so they are
-                // not reserved for a restarting member.
+                // An empty member id means that an admin is removing the member and wants its partitions
+                // reassigned. If the member leaves by itself, `vacate` may reserve them for a replacement.
                 if member.member_id.is_empty() || !self.vacate(member_id, 0, cx) {
                     self.remove(member_id, Error::UnknownMemberId, cx);
                     last_gone = Some(member_id.clone());

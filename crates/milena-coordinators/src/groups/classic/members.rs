@@ -112,7 +112,7 @@ impl<R> Group<R> {
         self.members.insert(member.member_id.clone(), Box::new(member));
     }
 
-    /// Frees the capacity that the collections retain after the last member has left.
+    /// Frees the memory that the group's maps and sets still hold after the last member has left.
     pub(super) fn release_capacity(&mut self) {
         (self.members, self.static_members, self.offers) = (BTreeMap::new(), HashMap::new(), HashMap::new());
         self.pending_sync = BTreeSet::new();

@@ -17,7 +17,8 @@ const MIN_RESOLVE_INTERVAL_MS: i64 = 10_000;
 #[derive(Debug)]
 pub(super) struct RegexLookup {
     viewer: Option<Arc<dyn Viewer>>,
-    /// The topic metadata version and the time of the last resolution.
+    /// The version of the topic metadata against which the expression was last resolved, and the time of that
+    /// resolution in milliseconds.
     last: Option<(u64, i64)>,
 }
 
@@ -38,7 +39,8 @@ impl<R> Group<R> {
             self.put(ConsumerRecord::Member(id.clone(), Some(metadata)), records);
             self.remove_unused_regexes(records);
         }
-        // An unresolved regular expression bumps the epoch later, when it is resolved.
+        // If the member's regular expression is not resolved to topics yet, the group epoch is bumped later,
+        // when it is.
         let is_resolved = wants.regex.as_ref().is_none_or(|regex| self.state.is_resolved(regex));
         let must_assign = self.state.epoch() == 0
             || wants.topics != wanted.topics
@@ -47,8 +49,9 @@ impl<R> Group<R> {
         wants != wanted
     }
 
-    /// Sets the authorization filter for a member's regular expression. The ACLs of the latest heartbeat's
-    /// sender apply.
+    /// Sets the filter that limits a member's regular expression to the topics that the member may see.
+    /// Members with the same expression share one filter, so the ACLs of the member that sent the latest
+    /// heartbeat apply.
     pub(super) fn set_topic_viewer(&mut self, id: &str, viewer: Option<Arc<dyn Viewer>>) {
         let Some(member) = self.state.members.get(id) else { return };
         let Some(regex) = member.metadata.subscription.regex.as_deref() else { return };
@@ -66,7 +69,8 @@ impl<R> Group<R> {
         }
     }
 
-    /// Bumps the group epoch if a subscribed topic was created, deleted or expanded, or if `must` is true.
+    /// Bumps the group epoch if a subscribed topic was created or deleted or has more partitions. If `must`
+    /// is true, bumps it in any case.
     pub(super) fn bump_epoch(
         &mut self,
         must: bool,
@@ -83,8 +87,8 @@ impl<R> Group<R> {
         if !must && hash == last_hash {
             return;
         }
-        // New members that wait to replace another in a rolling restart can stop waiting, because the epoch
-        // bump leads to an assignment that includes them.
+        // The epoch bump leads to an assignment that includes all members. So new members no longer need to
+        // wait for the partitions of a leaving member (`milena.restart.grace.ms`).
         self.spares_until_ms.clear();
         let epoch = self.state.epoch().saturating_add(1);
         let value = GroupEpoch { epoch, metadata_hash: hash.unwrap_or(0) };
@@ -181,8 +185,8 @@ impl<R> Group<R> {
             return;
         }
         self.assigning = None;
-        // An empty assignment does not start the assignment interval. A regular expression may still be
-        // resolving, and its topics should be assigned without that delay.
+        // Do not start the minimum interval between assignments if nothing was assigned. A regular expression
+        // may still be resolving, and its topics should then be assigned without that delay.
         if done.targets.iter().any(|target| !target.is_empty()) {
             self.assigned_at_ms = Some(cx.now_ms);
         }

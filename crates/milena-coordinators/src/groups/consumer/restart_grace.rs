@@ -1,12 +1,13 @@
 //! Rolling restarts that move only the leaving member's partitions, for groups with
 //! `milena.restart.grace.ms`.
 //!
-//! A leaving member becomes a *vacancy*: it is *away*, like a static member, and keeps its target assignment.
-//! A new member does not bump the group epoch. It takes the target of an away member with the same
-//! subscription, or waits without partitions as a *spare* until such a member leaves. If a vacancy or a spare
-//! outlasts the grace period, partitions are reassigned as usual.
+//! A leaving member stays in the group as a *vacancy*: it keeps its target assignment, and is marked *away*
+//! like a static member that has left temporarily. A new member does not bump the group epoch. It takes over
+//! the target assignment of an away member with the same subscription. If there is none yet, it waits without
+//! partitions as a *spare*. If a vacancy or a spare outlasts the grace period, partitions are reassigned as
+//! usual.
 //!
-//! This module only transfers targets. `reconcile` ensures that a partition has a single owner.
+//! This module only transfers target assignments. `reconcile` ensures that a partition has a single owner.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,12 +22,13 @@ use crate::groups::classic::Context;
 use crate::groups::effects::Event;
 use crate::groups::log::{ConsumerRecord, CurrentAssignment, MemberMetadata, MemberState, Partitions};
 
-/// The placeholder topic id, with no partitions, in the target assignment of a spare (a member waiting to
-/// replace another). In the log it distinguishes a spare from a member with an empty assignment. The next
-/// assignor run removes it.
+/// Placeholder topic id that marks a spare: a new member that waits to take over a leaving member's
+/// partitions. A spare's target assignment has only this id, so that the log distinguishes it from a member
+/// with an empty assignment. The next assignor run removes the id.
 const SPARE_MARK: Uuid = Uuid::nil();
 
-/// Returns whether one member can take over the other's partitions in a rolling restart.
+/// Returns whether two members can take over each other's partitions in a rolling restart. They must have the
+/// same subscription and assignor, and neither may use the classic protocol.
 fn is_interchangeable(one: &MemberMetadata, other: &MemberMetadata) -> bool {
     one.subscription == other.subscription
         && one.assignor == other.assignor
@@ -39,7 +41,8 @@ impl Member {
         self.current.epoch == AWAY
     }
 
-    /// Returns whether the member has left and only reserves its target assignment for a replacement.
+    /// Returns whether the member has left, and stays in the group only so that a new member can take over
+    /// its target assignment.
     pub(super) fn is_vacancy(&self) -> bool {
         self.is_away() && self.metadata.instance_id.is_none()
     }
@@ -81,9 +84,9 @@ impl<R> Group<R> {
         }
         let mut records = Vec::new();
         if self.is_spare(id) {
-            // The leaving member was waiting to replace another. If the group's next target assignment is not
-            // computed yet, the assignor may give this member partitions, so remove it with a group epoch
-            // bump as usual.
+            // The leaving member is a spare, so it has no partitions to reserve. But if a new target
+            // assignment is pending, the assignor may give it some. Return false in that case, so that the
+            // caller removes it with a group epoch bump.
             if self.state.epoch() != self.state.target_epoch() {
                 return false;
             }
@@ -94,8 +97,8 @@ impl<R> Group<R> {
             let mut spares = others.filter(|(other, _)| self.is_spare(other));
             let has_successor =
                 spares.any(|(_, spare)| is_interchangeable(&spare.metadata, &member.metadata));
-            // If a new member is waiting to replace the leaving member, reserve the assignment for at least 2
-            // heartbeat intervals, because the new member picks it up only with its next heartbeat.
+            // If a spare is already waiting for this member's partitions, reserve them for at least 2
+            // heartbeat intervals, because the spare takes them over only with its next heartbeat.
             let to_learn_ms = cx.config.timeouts(&self.group_id).heartbeat_interval_ms;
             let least_ms = if has_successor { i64::from(to_learn_ms).saturating_mul(2) } else { 0 };
             let wait_ms = grace_ms.saturating_sub(silent_ms).max(least_ms);
@@ -111,8 +114,8 @@ impl<R> Group<R> {
         true
     }
 
-    /// Returns the departed members whose assignments are reserved, if no other members remain. Removing them
-    /// empties the group, so that its offsets can be reset.
+    /// Returns all members if every one of them has left and only reserves its assignment, and otherwise
+    /// none. Removing them empties the group, so that its offsets can be reset.
     pub(super) fn orphaned_vacancies(&self) -> Vec<Arc<str>> {
         let members = &self.state.members;
         if members.values().all(|member| member.is_vacancy()) {
@@ -121,23 +124,24 @@ impl<R> Group<R> {
         Vec::new()
     }
 
-    /// Returns whether a new member can join without a group epoch bump. Its subscription must match that of
-    /// a departed member whose assignment is reserved, or of a current member that it may be about to
-    /// replace.
+    /// Returns whether a new member can join without a group epoch bump, in order to take over another
+    /// member's partitions. That other member must have the same subscription. It may have left already, or
+    /// may be about to leave in a rolling restart.
     pub(super) fn can_join_as_spare(&self, metadata: &MemberMetadata, config: &Config) -> bool {
         if config.restart_grace_ms(&self.group_id) == 0 {
             return false;
         }
         let active = self.state.members.iter().filter(|(id, _)| !self.is_spare(id)).map(|(_, member)| member);
         let mut alike = active.clone().filter(|member| is_interchangeable(&member.metadata, metadata));
-        // A rolling restart never adds more members at once than the group already has. More new members mean
-        // a scale-up, which needs a reassignment.
+        // A rolling restart never adds more members at once than the group already has. If more join, the
+        // group is being scaled up, and its partitions must be reassigned.
         let is_roll = self.spares_until_ms.len() < active.count();
         let may_wait = is_roll && self.state.epoch() == self.state.target_epoch();
         alike.any(|member| may_wait || member.is_away())
     }
 
-    /// Adds a member as a spare: it has no partitions until it takes over those of a departed member.
+    /// Adds a new member without partitions. It waits as a spare until it can take over the partitions of a
+    /// member that leaves.
     pub(super) fn add_spare(
         &mut self,
         id: &Arc<str>,
@@ -165,8 +169,8 @@ impl<R> Group<R> {
         }
     }
 
-    /// If the new member `id` is waiting to replace another, gives it the target assignment of a departed
-    /// member with the same subscription. Prefers the member that left longest ago.
+    /// If the member `id` is waiting to take over another member's partitions, gives it the target assignment
+    /// of a member with the same subscription that has left. Prefers the member that left longest ago.
     pub(super) fn offer_vacancy(
         &mut self,
         id: &Arc<str>,
@@ -196,8 +200,8 @@ impl<R> Group<R> {
         });
     }
 
-    /// Restarts the `milena.restart.grace.ms` period of the members that wait to replace another, after the
-    /// log is loaded.
+    /// Restarts the `milena.restart.grace.ms` timer of each member that waits to take over another member's
+    /// partitions. Called after the coordinator has loaded the group from its log.
     pub(super) fn restart_grace_periods(&mut self, cx: &Context<'_, R>) {
         self.spares_until_ms.clear();
         if self.state.epoch() == self.state.target_epoch() {

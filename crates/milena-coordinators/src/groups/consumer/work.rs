@@ -28,7 +28,7 @@ pub struct Assigning {
     pub(super) group: AssignorGroup,
 }
 
-/// Regular expressions that a group's members subscribe to.
+/// The input for resolving a group's subscribed regular expressions to topics.
 #[derive(Debug)]
 pub struct Resolving {
     pub(super) group_id: Arc<str>,

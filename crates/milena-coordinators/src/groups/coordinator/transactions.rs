@@ -19,7 +19,8 @@ impl<R> Coordinator<R> {
         effects: &mut Effects<R>,
     ) {
         if let Err(error) = self.admit_commit(&request, true, now_ms) {
-            // Producers do not understand STALE_MEMBER_EPOCH before TxnOffsetCommit v6.
+            // Before TxnOffsetCommit v6, producers do not understand STALE_MEMBER_EPOCH, so return
+            // ILLEGAL_GENERATION instead.
             let is_unknown = error == Error::StaleMemberEpoch && !request.knows_group_id_not_found;
             let error = if is_unknown { Error::IllegalGeneration } else { error };
             return effects.replies.push((token, Response::Commit(Err(error))));

@@ -138,7 +138,7 @@ fn refuses_broken_records() {
         assert!(Record::decode(&hex(OFFSET_KEY), Some(&value[..cut])).is_err(), "cut at {cut}");
     }
     assert_eq!(Record::decode(&hex(OFFSET_KEY), Some(&[0, 9])), Err(DecodeError::Version(9)));
-    // A record of a few bytes that claims 2 billion members.
+    // A short record whose member count is 2 billion must be rejected as truncated.
     let mut huge = hex(EMPTY_GROUP_VALUE);
     let end = huge.len();
     huge[end - 4..].copy_from_slice(&i32::MAX.to_be_bytes());

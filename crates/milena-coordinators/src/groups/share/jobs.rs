@@ -71,7 +71,8 @@ enum Purpose {
     Subscribed,
     /// A retry of a failed initialization.
     SubscribedAgain,
-    /// AlterShareGroupOffsets or DeleteShareGroupOffsets, with the failures so far.
+    /// An AlterShareGroupOffsets or DeleteShareGroupOffsets request, with the errors of the partitions that
+    /// have already failed.
     Offsets(Failures),
     /// DeleteGroups.
     DeleteGroup,
@@ -82,7 +83,8 @@ impl<R> Running<R> {
         self.client.as_ref().map_or(NEVER, |(_, deadline_ms)| *deadline_ms)
     }
 
-    /// Fails the waiting client's request. The state change at the share coordinators continues.
+    /// Returns an error response for the client that is waiting for this state change, if any. The share
+    /// coordinators still apply the change.
     pub(super) fn give_up(&mut self, error: Error) -> Option<(R, Response)> {
         let response = match self.purpose {
             Purpose::DeleteGroup => Response::DeleteGroup(Err(error)),
@@ -97,9 +99,9 @@ impl<R> Group<R> {
         self.running.as_ref().is_some_and(|running| matches!(running.purpose, Purpose::DeleteGroup))
     }
 
-    /// Returns whether the assignor must wait because the share coordinators are still applying a change to
-    /// the group's share state. It does not wait for a retry of a failed initialization, so that the other
-    /// partitions can be assigned.
+    /// Returns whether the assignor must wait because the share coordinators are still changing the group's
+    /// share state. The retry of a failed initialization does not block the assignor, so that the group's
+    /// other partitions can be assigned.
     pub(super) fn blocks_assignment(&self) -> bool {
         self.running.as_ref().is_some_and(|running| !matches!(running.purpose, Purpose::SubscribedAgain))
     }
@@ -171,8 +173,8 @@ impl<R> Group<R> {
         self.delete_states(&(topic_ids & &known), Purpose::Offsets(failures), token, cx);
     }
 
-    /// Starts DeleteGroups by deleting the share state. [`Self::job_done`] reports when the group itself can
-    /// be deleted.
+    /// Starts deleting the group (DeleteGroups) by asking the share coordinators to delete its share state.
+    /// [`Self::job_done`] reports when the group itself can be deleted.
     pub(crate) fn begin_deletion(&mut self, token: R, cx: &mut Context<'_, R>) {
         self.delete_states(&self.topics_with_state(), Purpose::DeleteGroup, token, cx);
     }
@@ -186,8 +188,8 @@ impl<R> Group<R> {
     ) {
         let (mut partitions, mut changes) = (self.state_partitions(), BTreeMap::new());
         for topic_id in topic_ids {
-            // An earlier deletion of this topic's share state did not finish. The group no longer knows which
-            // partitions had state, so delete the state of all of them.
+            // If an earlier deletion of this topic's share state did not finish, the group no longer knows
+            // which partitions had state. Delete the state of all of the topic's partitions.
             if partitions.deleting.contains_key(topic_id) {
                 let topic = cx.topics.and_then(|known| known.topics.topic(&known.topics.name(*topic_id)?));
                 let all = 0..topic.map_or(0, |topic| topic.partitions);
@@ -225,9 +227,9 @@ impl<R> Group<R> {
         self.running = Some(running);
     }
 
-    /// Records the result of a state change at the share coordinators. Returns `Some` if the change deleted
-    /// the share state for DeleteGroups, so the caller must now delete the group. The inner value is the
-    /// reply token of the client, if it still waits.
+    /// Handles the share coordinators' result for `job`. Returns `Some` if the job deleted the share state
+    /// for DeleteGroups, in which case the caller must now delete the group. The inner value is the token for
+    /// responding to the client, if the client is still waiting.
     pub(crate) fn job_done(
         &mut self,
         job: &Arc<StateJob>,

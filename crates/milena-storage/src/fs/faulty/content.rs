@@ -14,9 +14,11 @@ pub(super) struct PowerCut {
 }
 
 /// Sizes in bytes of the units in which a simulated power loss drops data. A real disk loses at least a
-/// 512-byte sector, but the test files are small, so smaller units are used too. The minimum is 8, so that a
-/// batch's leader epoch, which no checksum covers, is never lost alone. Any 8 bytes that overlap the epoch
-/// also overlap the length before it or the magic byte after it.
+/// 512-byte sector, but the test files are small, so smaller units are used too.
+///
+/// The minimum is 8, because no checksum covers a batch's 4-byte leader epoch, so losing only the epoch could
+/// go unnoticed. Any 8 bytes that overlap the epoch also overlap the length before it or the magic byte after
+/// it.
 const PAGES: [usize; 4] = [8, 64, 512, 4096];
 
 impl PowerCut {

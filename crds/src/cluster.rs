@@ -357,7 +357,7 @@ pub struct KafkaClusterStatus {
     /// a day.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_topics: Vec<MissingTopic>,
-    /// Completed requests, by the annotation that made them. A completed request is ignored if it stays in the
+    /// Completed one-time requests, keyed by annotation. A completed request is ignored if it stays in the
     /// annotation or is re-applied. To repeat it, append `#` and any text.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub carried_out: CompletedRequests,

@@ -157,7 +157,7 @@ pub struct KafkaTopicStatus {
     /// Partitions that are being reassigned, including changes of the replication factor.
     #[serde(default)]
     pub reassigning_partitions: i32,
-    /// Completed requests, by the annotation that made them. A completed request is ignored if it stays in the
+    /// Completed one-time requests, keyed by annotation. A completed request is ignored if it stays in the
     /// annotation or is re-applied. To repeat it, append `#` and any text.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub carried_out: CompletedRequests,

@@ -49,7 +49,8 @@ pub fn greeting(cli: &Cli, embedded: &Embedded, ids: &[i32], listening: &str) ->
          Try    kafka-topics.sh --bootstrap-server {server} --create --topic sample --partitions 1\n\
          or     kafka-console-producer.sh --bootstrap-server {server} --topic sample\n\
          and    kafka-console-consumer.sh --bootstrap-server {server} --topic sample --from-beginning\n\
-{several}{zookeeper}         Stop with Ctrl-C",
+{several}{zookeeper}\
+         Stop with Ctrl-C",
         env!("CARGO_PKG_VERSION"),
         cli.data_dir.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(", "),
         embedded.topics(),

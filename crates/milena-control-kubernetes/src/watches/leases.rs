@@ -86,7 +86,7 @@ impl Leases {
             Some(true) => {
                 let news = Config::default().labels(&format!("{},!{}", self.of_cluster, names::RENEWAL));
                 events(&self.api, news)
-                    .then(move |event| self.clone().to_unfiltered_events(event))
+                    .then(move |event| self.clone().into_unfiltered_events(event))
                     .flat_map(stream::iter)
                     .boxed()
             }
@@ -97,7 +97,7 @@ impl Leases {
 
     /// Translates an event of the filtered watch, which omits Leases with the renewal label, into the events
     /// that a watch of all Leases would produce.
-    async fn to_unfiltered_events(
+    async fn into_unfiltered_events(
         self,
         event: watcher::Result<Event<Guarded<Lease>>>,
     ) -> Vec<watcher::Result<Event<Guarded<Lease>>>> {

@@ -109,8 +109,8 @@ pub(crate) struct CachedTopic {
     pub(crate) object: Arc<KafkaTopic>,
     /// The status that is being written.
     pub(crate) sent: Option<KafkaTopicStatus>,
-    /// The value of the `milena.dev/elect-leaders` annotation, while a write that removes the handled
-    /// annotation is in flight.
+    /// The value of the `milena.dev/elect-leaders` annotation that was already handled. It is kept until the
+    /// write that removes the annotation finishes, so that the request is not handled twice.
     pub(crate) election_request_sent: Option<String>,
 }
 

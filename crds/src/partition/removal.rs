@@ -11,7 +11,7 @@ use super::{Member, PartitionState, TransitionError};
 impl PartitionState {
     /// Returns whether the operator may remove the `dead` brokers from the ISR. It may if the leader is
     /// alive, at least `min_insync_replicas` members remain, and the ELR is empty. Otherwise only the leader
-    /// may remove them, which moves them to the ELR.
+    /// may remove them. They then move to the ELR if fewer than `min_insync_replicas` members remain.
     #[must_use]
     pub fn can_remove_dead(&self, dead: impl Fn(i32) -> bool, min_insync_replicas: usize) -> bool {
         let stay = self.isr.iter().filter(|member| !dead(member.broker)).count();

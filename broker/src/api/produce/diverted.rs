@@ -18,8 +18,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::{Appended, Outcome, append, find, transactions};
 use crate::schemas::{Freshness, Schemas};
 
-/// Lower bound for a Produce request's timeout, because `acks=0` producers send no timeout. It is also the
-/// longest time that a batch waits for a mirror's unavailable source cluster.
+/// Minimum timeout of a Produce request whose batches cannot be appended at once, because an `acks=0` producer
+/// may send a timeout of 0. It is also the longest time that a batch waits until it can be proxied to a
+/// mirror's source, for example while the source is down.
 const SHORT_WAIT: Duration = Duration::from_secs(5);
 /// Initial and maximum delay before waiting batches are retried. A metadata change also triggers a retry.
 const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));

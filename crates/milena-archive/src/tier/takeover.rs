@@ -84,8 +84,8 @@ impl Keeper {
 
     fn irreconcilable_error(&self, cause: &str, remedy: &str) -> TierError {
         TierError::Local(format!(
-            "after this cluster took over the prefix, the local log cannot be reconciled with {}, because {cause}. \
-             Both stay unchanged. To use the bucket's records, restore a new cluster from this prefix. To use the \
+            "after this cluster took over the bucket prefix, the local log cannot be reconciled with {}, because {cause}. \
+             The log and the bucket stay unchanged. To use the bucket's records, restore a new cluster from this prefix. To use the \
              log's records instead, {remedy}",
             self.log.folder.manifest()
         ))

@@ -91,7 +91,8 @@ impl SourceWriteCheck {
 /// The end offsets of a mirrored partition while writes are blocked for a cutover.
 #[derive(Clone, Copy, Debug)]
 pub struct EndOffsets {
-    /// The source's end offset, as queried after the source had responded to all proxied Produce requests.
+    /// The source's end offset from a ListOffsets request. That request is sent after all proxied Produce
+    /// requests have completed, so the offset covers every write that this broker proxied.
     pub asked: i64,
     /// The source's end offset in the last fetch response.
     pub fetched: i64,

@@ -64,8 +64,8 @@ pub async fn serve_unless_host(plan: &Plan, point: &Rendezvous, election: &mut H
                     say!("milena: broker {id} runs in the container at {host}, which also stores its data");
                     if !plan.initial_credentials.is_empty() {
                         say!(
-                            "milena: WARNING: ignoring the SCRAM users that this container's start script added; add them \
-                             in the container that runs the brokers"
+                            "milena: WARNING: ignoring the SCRAM users that this container's start script added, because \
+                             the container at {host} runs all brokers of this cluster; add the users there"
                         );
                     }
                     (claim_after, directory) = (None, of_host.to_owned());

@@ -74,9 +74,9 @@ pub struct OffsetChange {
     pub topic: Arc<str>,
     /// The partition.
     pub partition: i32,
-    /// Identifies the local commit that this change replaces, by the offset of its record in
-    /// `__consumer_offsets`. It is the latest commit at the time when the source cluster was queried. If the
-    /// group has committed locally since then, the change is skipped.
+    /// Offset in `__consumer_offsets` of the group's latest local commit when the source cluster was queried,
+    /// or `None` if there was no such commit. If the group has committed locally since then, this change is
+    /// skipped, so that it does not overwrite the newer commit.
     pub replaces: Option<i64>,
     /// The committed offset in the mirror's source cluster, or `None` if it has none.
     pub value: Option<OffsetValue>,

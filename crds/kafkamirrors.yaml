@@ -28,7 +28,7 @@ spec:
       jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
-    - description: Records that only the source has
+    - description: Records not yet copied from the source cluster
       jsonPath: .status.recordsBehind
       name: Records-Behind
       type: integer
@@ -91,8 +91,8 @@ spec:
                 type: string
               skipChecks:
                 description: |-
-                  Failed checks that do not block a cutover or a failback, by the names in the conditions: a config key, `group/NAME` or
-                  `topic/NAME`. Patterns as for topics.
+                  Checks whose failure does not block a cutover or failback. Use the names that the conditions report: a
+                  config key, `group/NAME` or `topic/NAME`. `*` is a wildcard, and a leading `!` excludes.
                 items:
                   type: string
                 type: array
@@ -189,8 +189,8 @@ spec:
                   properties:
                     fromOffsets:
                       description: |-
-                        The first offset that may be missing, by partition: 0:120,1:98. Omitted if the status would be too
-                        large.
+                        The first offset that may be missing in each partition, as PARTITION:OFFSET pairs such as 0:120,1:98.
+                        Omitted if the status would be too large.
                       type: string
                     records:
                       default: 0
@@ -222,7 +222,7 @@ spec:
                 - Returning
                 type: string
               recordsBehind:
-                description: Records that only the source has.
+                description: Number of records not yet copied from the source cluster.
                 format: int64
                 type: integer
               secondsBehind:
@@ -250,7 +250,7 @@ spec:
                       type: string
                     recordsBehind:
                       default: 0
-                      description: Records that only the source has.
+                      description: Number of the topic's records not yet copied from the source cluster.
                       format: int64
                       type: integer
                     secondsBehind:

@@ -123,8 +123,8 @@ spec:
                   trafficTolerancePercent:
                     default: 30
                     description: |-
-                      How far the quietest broker's traffic may be below another broker's, in percent of the latter. 100
-                      disables balancing by traffic.
+                      Tolerated traffic difference between the least busy broker and another broker, in percent of the
+                      busier broker's traffic. 100 disables balancing by traffic.
                     format: int32
                     maximum: 100.0
                     minimum: 1.0
@@ -280,7 +280,7 @@ spec:
                     - message: 'allowed: at least 1024, at most 2147483647'
                       rule: int(self) >= 1024 && int(self) <= 2147483647
                   fetch.purgatory.purge.interval.requests:
-                    description: 'Purge interval of the fetch purgatory. Ignored: waiting requests need no purging. Default: 1000.'
+                    description: 'Purge interval of the fetch purgatory. Ignored: Milena has no request purgatory to purge. Default: 1000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -352,7 +352,7 @@ spec:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.consumer.migration.policy:
-                    description: 'Whether an active group upgrades to the consumer protocol when its first such member joins, and downgrades when the last one leaves. Default: bidirectional.'
+                    description: 'Whether an active group is upgraded when its first consumer protocol member joins, and downgraded when the last one leaves. Default: bidirectional.'
                     enum:
                     - bidirectional
                     - upgrade
@@ -410,7 +410,7 @@ spec:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   group.coordinator.cached.buffer.max.bytes:
-                    description: 'Largest buffer that the coordinator keeps. Ignored: buffers are sized automatically. Default: 1048588.'
+                    description: 'Maximum size of a buffer that the group coordinator keeps for reuse. Ignored: buffers are sized automatically. Default: 1048588.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -459,7 +459,7 @@ spec:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   group.share.assignor.offload.enable:
-                    description: 'The default of share.assignor.offload.enable for groups that do not set it. Ignored: the coordinator chooses where an assignor runs. Default: true.'
+                    description: 'The default of share.assignor.offload.enable for groups that do not set it. Ignored: the coordinator decides by itself whether an assignor runs in a background thread. Default: true.'
                     enum:
                     - false
                     - 'false'
@@ -629,7 +629,7 @@ spec:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   group.streams.assignor.offload.enable:
-                    description: 'The default of streams.assignor.offload.enable for groups that do not set it. Ignored: the coordinator chooses where an assignor runs. Default: true.'
+                    description: 'The default of streams.assignor.offload.enable for groups that do not set it. Ignored: the coordinator decides by itself whether an assignor runs in a background thread. Default: true.'
                     enum:
                     - false
                     - 'false'
@@ -1122,7 +1122,7 @@ spec:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   max.request.partition.size.limit:
-                    description: 'Maximum number of partitions in a DescribeTopicPartitions response. Ignored: a response always includes all partitions of its topics. Default: 2000.'
+                    description: 'Maximum number of partitions in a DescribeTopicPartitions response. Ignored: DescribeTopicPartitions always returns all partitions of a topic. Default: 2000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1143,7 +1143,7 @@ spec:
                     - message: 'allowed: at least 100'
                       rule: int(self) >= 100
                   milena.backup.retention.ms:
-                    description: 'How long restore points and their records are kept, including records that were deleted since. After an hour, one per hour is kept. Default: 604800000.'
+                    description: 'How long restore points stay in the bucket, with their records, even if those were deleted from the topic since. Of the restore points older than an hour, one per hour is kept. Default: 604800000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1164,14 +1164,14 @@ spec:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   milena.fetch.tail.bytes:
-                    description: 'Cache size for recently appended records. Ignored: consumers at the log end read from the page cache. Default: 4194304.'
+                    description: 'Cache size for recently appended records. Ignored: recent records are served from the operating system''s page cache. Default: 4194304.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   milena.log.writeback.inflight.bytes:
-                    description: 'Bytes in flight for the early, steady writeback of appended records. Higher values increase throughput but delay other disk I/O; 0 leaves writeback to the kernel. Default: 1048576.'
+                    description: 'Maximum bytes per disk that the broker has asked the kernel to write out early, before any fsync. Higher values increase throughput but delay other disk I/O; 0 leaves writeback to the kernel. Default: 1048576.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1235,7 +1235,7 @@ spec:
                     - message: 'allowed: at least 1'
                       rule: int(self) >= 1
                   milena.reassignment.max.bytes.per.second:
-                    description: 'Maximum rate at which a broker sends to replicas that copy a whole log, for a reassignment or after a start on an empty disk. New writes are sent in addition, so every replica catches up. Manual reassignments can set their own limit (kafka-reassign-partitions.sh --throttle). Default: 52428800.'
+                    description: 'Maximum rate at which a broker sends existing records to replicas that copy a whole log, for a reassignment or after a start on an empty disk. Newly produced records do not count, so every replica catches up. Manual reassignments can set their own limit (kafka-reassign-partitions.sh --throttle). Default: 52428800.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1256,14 +1256,14 @@ spec:
                     - message: 'allowed: at least 1'
                       rule: int(self) >= 1
                   milena.replica.silence.max.ms:
-                    description: 'A follower that has been both unresponsive and behind for this long is removed from the ISR if min.insync.replicas others remain. Otherwise replica.lag.time.max.ms applies. Default: 4000.'
+                    description: 'A follower that has been both unresponsive and behind for this long is removed from the ISR if min.insync.replicas replicas remain in it. Otherwise replica.lag.time.max.ms applies. Default: 4000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 500'
                       rule: int(self) >= 500
                   milena.request.progress.ms:
-                    description: 'A connection is closed if less than 64 KiB (or the remainder) of a partly received request arrives within this time, because the request holds memory that others need. Default: 30000.'
+                    description: 'Time in which a client must send the next 64 KiB of a request that it has begun. Otherwise, the broker closes the connection, because the request holds memory that others need. Default: 30000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1389,7 +1389,7 @@ spec:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   producer.purgatory.purge.interval.requests:
-                    description: 'Purge interval of the produce purgatory. Ignored: waiting requests need no purging. Default: 1000.'
+                    description: 'Purge interval of the produce purgatory. Ignored: Milena has no request purgatory to purge. Default: 1000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1581,7 +1581,7 @@ spec:
                     - message: 'allowed: at least -1, at most 2147483647'
                       rule: int(self) >= -1 && int(self) <= 2147483647
                   share.coordinator.cached.buffer.max.bytes:
-                    description: 'Largest buffer that the coordinator keeps. Ignored: buffers are sized automatically. Default: 1048588.'
+                    description: 'Maximum size of a buffer that the share coordinator keeps for reuse. Ignored: buffers are sized automatically. Default: 1048588.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1658,14 +1658,14 @@ spec:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   share.coordinator.write.timeout.ms:
-                    description: 'How long a change of share state waits to be replicated. Default: 5000.'
+                    description: 'How long the share coordinator waits for a write to __share_group_state to be replicated. Default: 5000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   share.fetch.purgatory.purge.interval.requests:
-                    description: 'Purge interval of the share fetch purgatory. Ignored: waiting requests need no purging. Default: 1000.'
+                    description: 'Purge interval of the share fetch purgatory. Ignored: Milena has no request purgatory to purge. Default: 1000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -2369,11 +2369,11 @@ spec:
                       maxProperties: 0
                       x-kubernetes-preserve-unknown-fields: true
                     errors.deadletterqueue.topic.name:
-                      description: 'The share group''s dead-letter topic, for records that are rejected or delivered too often; empty: none.'
+                      description: The share group's dead-letter topic, for records that are rejected or delivered too often. If empty, the group has none.
                       maxLength: 32767
                       type: string
                     milena.restart.grace.ms:
-                      description: 'A consumer that joins within this time of another one leaving takes over its partitions without a rebalance of the others. Meant for rolling restarts, with either protocol. 0 behaves like Kafka. Default: 0.'
+                      description: 'How long the coordinator waits to pair a leaving consumer with a joining one, which takes over its partitions without a rebalance. Meant for rolling restarts, with the classic or the consumer protocol; 0 behaves like Kafka. Default: 0.'
                       maximum: 1800000.0
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
@@ -2385,7 +2385,7 @@ spec:
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     share.assignor.offload.enable:
-                      description: 'Whether the assignor runs in a background thread. Ignored: the coordinator chooses where an assignor runs. Default: true.'
+                      description: 'Whether the assignor runs in a background thread. Ignored: the coordinator decides by itself whether an assignor runs in a background thread. Default: true.'
                       enum:
                       - false
                       - 'false'
@@ -2467,7 +2467,7 @@ spec:
                       maxLength: 32767
                       type: string
                     streams.assignor.offload.enable:
-                      description: 'Whether the assignor runs in a background thread. Ignored: the coordinator chooses where an assignor runs. Default: true.'
+                      description: 'Whether the assignor runs in a background thread. Ignored: the coordinator decides by itself whether an assignor runs in a background thread. Default: true.'
                       enum:
                       - false
                       - 'false'
@@ -2525,11 +2525,11 @@ spec:
                   rule: '!('''' in self)'
               copyOf:
                 description: |-
-                  Like restoreFrom, for a disposable cluster. Deleting it also deletes its topics and all that it wrote
-                  to its own bucket.
+                  Like restoreFrom, but creates a disposable copy of the other cluster. Deleting the copy also deletes
+                  its topics and everything that it wrote to its own bucket.
                 properties:
                   excludeTopics:
-                    description: Topics to skip even if they match topics.
+                    description: Topics to skip even if the topics field selects them.
                     items:
                       pattern: ^[A-Za-z0-9._*-]+$
                       type: string
@@ -2576,18 +2576,18 @@ spec:
                       properties:
                         allowPlainText:
                           description: |-
-                            plain, serviceaccount, oauth: allows passwords and tokens without `tls`. Anyone on the network path
-                            can then read them.
+                            For types `plain`, `serviceaccount` and `oauth`: allows passwords and tokens on a listener without
+                            TLS. Anyone on the network path can then read them.
                           type: boolean
                         audience:
                           description: |-
-                            serviceaccount, oauth: the required token audience. Default: `milena`; oauth then also accepts tokens
-                            without an audience.
+                            For types `serviceaccount` and `oauth`: the audience that tokens must have. If omitted, the audience
+                            is `milena`, and `oauth` also accepts tokens without an audience.
                           maxLength: 1024
                           minLength: 1
                           type: string
                         jwksEndpointUri:
-                          description: 'oauth: the JWKS URL, for issuers without discovery.'
+                          description: 'For type `oauth`: the URL of the issuer''s keys (JWKS), if the issuer lacks OpenID Connect Discovery.'
                           maxLength: 1024
                           minLength: 1
                           type: string
@@ -2599,14 +2599,14 @@ spec:
                           minimum: 1.0
                           type: integer
                         principalMappingRules:
-                          description: 'tls: rules that map a certificate''s subject to a user name (ssl.principal.mapping.rules).'
+                          description: 'For type `tls`: rules that map a certificate''s subject to a user name (ssl.principal.mapping.rules).'
                           maxLength: 8192
                           minLength: 1
                           type: string
                         tlsTrustedCertificates:
                           description: |-
-                            oauth: certificates to trust for the issuer's HTTPS endpoint. Default: the standard root CAs. tls:
-                            client CAs to trust in addition to the cluster's own.
+                            For type `oauth`: the CAs to trust for the issuer's HTTPS endpoint, by default the standard root CAs.
+                            For type `tls`: the CAs to trust for client certificates, in addition to the cluster's own.
                           items:
                             description: A certificate in a Secret of the cluster's namespace.
                             properties:
@@ -2637,12 +2637,12 @@ spec:
                           - tls
                           type: string
                         userNameClaim:
-                          description: 'oauth: the claim that contains the user name. Default: `sub`.'
+                          description: 'For type `oauth`: the token claim that contains the user name. Default: `sub`.'
                           maxLength: 256
                           minLength: 1
                           type: string
                         validIssuerUri:
-                          description: 'oauth: the token issuer. Its keys are found through OpenID Connect Discovery.'
+                          description: 'For type `oauth`: the URL of the token issuer. Its keys are found through OpenID Connect Discovery.'
                           maxLength: 1024
                           minLength: 1
                           type: string
@@ -2667,7 +2667,7 @@ spec:
                               description: Annotations of the Service, for example to configure a load balancer.
                               type: object
                             nodePort:
-                              description: 'nodeport: the bootstrap node port. Default: assigned by Kubernetes.'
+                              description: 'For a `nodeport` listener: the bootstrap node port. Default: assigned by Kubernetes.'
                               format: uint16
                               maximum: 65535.0
                               minimum: 1.0
@@ -2720,7 +2720,7 @@ spec:
                                 minimum: 0.0
                                 type: integer
                               nodePort:
-                                description: 'nodeport: the broker''s node port. Default: assigned by Kubernetes.'
+                                description: 'For a `nodeport` listener: the broker''s node port. Default: assigned by Kubernetes.'
                                 format: uint16
                                 maximum: 65535.0
                                 minimum: 1.0
@@ -2735,8 +2735,8 @@ spec:
                           x-kubernetes-list-type: map
                         externalTrafficPolicy:
                           description: |-
-                            nodeport, loadbalancer: Local preserves client addresses. A loadbalancer listener then has one load
-                            balancer per broker.
+                            For a `nodeport` or `loadbalancer` listener: the externalTrafficPolicy of its Services. `Local`
+                            preserves client addresses, and gives a `loadbalancer` listener one load balancer per broker.
                           enum:
                           - Cluster
                           - Local
@@ -2756,12 +2756,12 @@ spec:
                           - RequireDualStack
                           type: string
                         loadBalancerClass:
-                          description: 'loadbalancer: the load balancer class, for example service.k8s.aws/nlb.'
+                          description: 'For a `loadbalancer` listener: the load balancer class, for example service.k8s.aws/nlb.'
                           maxLength: 317
                           minLength: 1
                           type: string
                         loadBalancerSourceRanges:
-                          description: 'loadbalancer: CIDRs that clients may connect from, such as `203.0.113.0/24`.'
+                          description: 'For a `loadbalancer` listener: CIDRs that clients may connect from, such as `203.0.113.0/24`.'
                           items:
                             type: string
                           maxItems: 100
@@ -2806,9 +2806,9 @@ spec:
                   rule: self.all(one, self.exists_one(other, other.port == one.port))
                 - message: ports 9091 and 9404 are reserved for inter-broker traffic, probes and metrics
                   rule: self.all(one, one.port != 9091 && one.port != 9404)
-                - message: 'authentication by plain, serviceaccount, oauth and tls needs tls: true: passwords and tokens would be sent unencrypted. To accept that for the first three, set allowPlainText: true'
+                - message: 'a listener with authentication type plain, serviceaccount, oauth or tls needs tls: true. Without TLS, passwords and tokens are sent unencrypted; to accept that for plain, serviceaccount or oauth, set allowPlainText: true'
                   rule: self.all(one, !has(one.authentication) || one.authentication.type.startsWith('scram-') || (has(one.tls) && one.tls) || (one.authentication.type != 'tls' && has(one.authentication.allowPlainText) && one.authentication.allowPlainText))
-                - message: authentication by oauth needs validIssuerUri or jwksEndpointUri to identify the token issuer
+                - message: authentication type oauth needs validIssuerUri or jwksEndpointUri to identify the token issuer
                   rule: self.all(one, !has(one.authentication) || one.authentication.type != 'oauth' || has(one.authentication.validIssuerUri) || has(one.authentication.jwksEndpointUri))
                 - message: validIssuerUri must start with https://
                   rule: self.all(one, !has(one.authentication) || !has(one.authentication.validIssuerUri) || has(one.authentication.jwksEndpointUri) || one.authentication.validIssuerUri.startsWith('https://'))
@@ -4510,7 +4510,7 @@ spec:
                   bucket.
                 properties:
                   excludeTopics:
-                    description: Topics to skip even if they match topics.
+                    description: Topics to skip even if the topics field selects them.
                     items:
                       pattern: ^[A-Za-z0-9._*-]+$
                       type: string
@@ -4547,8 +4547,8 @@ spec:
                 properties:
                   listener:
                     description: |-
-                      The only listener whose TLS and authentication settings the registry accepts. Default: those of any
-                      listener.
+                      Name of a listener. Registry clients must then use that listener's TLS and authentication. By default,
+                      they can use those of any listener.
                     maxLength: 11
                     minLength: 1
                     type: string
@@ -4600,13 +4600,15 @@ spec:
                 properties:
                   maxClusters:
                     default: 1
-                    description: Maximum number of the operator's clusters that upgrade concurrently, including this one.
+                    description: Maximum number of KafkaClusters, including this one, that the operator upgrades at the same time.
                     format: uint32
                     minimum: 1.0
                     type: integer
                   syncTimeoutSeconds:
                     default: 600
-                    description: The first broker is rolled back to the previous image if it is not in sync within this many seconds.
+                    description: |-
+                      Seconds that the first upgraded broker has to get in sync before it is rolled back to the previous
+                      image.
                     format: uint32
                     minimum: 1.0
                     type: integer
@@ -4682,12 +4684,12 @@ spec:
                 properties:
                   allowAnonymous:
                     description: |-
-                      Serves these tools, which cannot authenticate, even if a listener requires authentication. Default:
-                      false.
+                      Serves ZooKeeper clients, which cannot authenticate, even if a listener requires authentication.
+                      Default: false.
                     type: boolean
                   port:
                     default: 2181
-                    description: The port of the Service.
+                    description: Port of the Service for ZooKeeper clients.
                     format: uint16
                     maximum: 65535.0
                     minimum: 1.0
@@ -4737,7 +4739,7 @@ spec:
                     type: string
                   type: array
                 description: |-
-                  Completed requests, by the annotation that made them. A completed request is ignored if it stays in the
+                  Completed one-time requests, keyed by annotation. A completed request is ignored if it stays in the
                   annotation or is re-applied. To repeat it, append `#` and any text.
                 type: object
               clusterId:
@@ -4820,15 +4822,15 @@ spec:
                     to the annotation `milena.dev/drop-topics` of the KafkaCluster.
                   properties:
                     keepUntil:
-                      description: When its data is deleted unless a KafkaTopic adopts it.
+                      description: When the topic's data will be deleted, unless a new KafkaTopic adopts it before then.
                       format: date-time
                       type: string
                     partitions:
-                      description: Number of known partitions.
+                      description: Number of the topic's partitions that the cluster knows of.
                       format: int32
                       type: integer
                     since:
-                      description: When it was found missing.
+                      description: When the operator found that the KafkaTopic was missing.
                       format: date-time
                       type: string
                     topicId:
@@ -4858,7 +4860,9 @@ spec:
                 type: integer
               partitionsMoved:
                 default: 0
-                description: Partitions moved in the current series of reassignments. Resets to 0 when nothing is left to move.
+                description: |-
+                  Partitions whose reassignment has completed since the current moves began. Resets to 0 when nothing is
+                  left to move.
                 format: int32
                 type: integer
               readyBrokers:
@@ -4880,16 +4884,20 @@ spec:
                     type: integer
                   claims:
                     default: []
-                    description: UIDs of the PersistentVolumeClaims to delete.
+                    description: UIDs of the broker's old PersistentVolumeClaims, which the operator deletes.
                     items:
                       type: string
                     type: array
                   generation:
                     default: ''
-                    description: Generation of the broker's previous data directory. Empty if unknown.
+                    description: |-
+                      Identifies the data directory that the broker had before the replacement (its log generation). Empty
+                      if unknown.
                     type: string
                   lostNode:
-                    description: The node that was lost with those volumes. Absent if the annotation requested the replacement.
+                    description: |-
+                      The node that was lost together with the broker's volumes. Absent if a user requested the replacement
+                      with the annotation milena.dev/replace-brokers.
                     type: string
                 required:
                 - broker
@@ -4909,8 +4917,8 @@ spec:
                 type: string
               settledBrokers:
                 description: |-
-                  Brokers that have received their share of partitions. A new broker automatically receives its share
-                  and is then added here.
+                  Ids of the brokers that have received their share of the partitions. The operator moves partitions
+                  onto a new broker automatically and then adds it here.
                 items:
                   format: int32
                   type: integer

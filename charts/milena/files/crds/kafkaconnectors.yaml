@@ -36,7 +36,7 @@ spec:
       jsonPath: .status.lag
       name: Lag
       type: integer
-    - description: Restarts since it was last healthy
+    - description: Restarts since the connector was last healthy
       jsonPath: .status.restarts
       name: Restarts
       type: integer
@@ -51,7 +51,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A connector of Apache Kafka Connect, with the name of this object, on the workers of a KafkaConnect.
+        description: A Kafka Connect connector that runs on the workers of a KafkaConnect. It is named after this object.
         properties:
           spec:
             description: The desired state of a connector.
@@ -119,7 +119,7 @@ spec:
                     type: string
                   type: array
                 description: |-
-                  Completed requests, by the annotation that made them. A completed request is ignored if it stays in the
+                  Completed one-time requests, keyed by annotation. A completed request is ignored if it stays in the
                   annotation or is re-applied. To repeat it, append `#` and any text.
                 type: object
               conditions:
@@ -196,12 +196,12 @@ spec:
                 description: 'The state of the connector itself, as Kafka Connect reports it: RUNNING, PAUSED, STOPPED, FAILED, UNASSIGNED, RESTARTING.'
                 type: string
               tasks:
-                description: Its first 200 tasks.
+                description: The status of the connector's tasks, limited to the first 200.
                 items:
                   description: The status of one task.
                   properties:
                     error:
-                      description: Why it has failed. The pod's log has the stack trace.
+                      description: The error with which the task failed. The worker pod's log has the stack trace.
                       type: string
                     id:
                       default: 0
@@ -214,17 +214,17 @@ spec:
                       type: string
                     worker:
                       default: ''
-                      description: The pod in which it runs.
+                      description: The worker pod that runs the task.
                       type: string
                   type: object
                 type: array
               topics:
-                description: The first 200 topics that it has used.
+                description: Topics that the connector has used, limited to the first 200.
                 items:
                   type: string
                 type: array
               type:
-                description: source or sink.
+                description: 'Type of the connector: `source` or `sink`.'
                 type: string
             type: object
         required:

@@ -185,14 +185,14 @@ spec:
                   description: A Kafka Connect plugin. Its classes are loaded together, isolated from other plugins.
                   properties:
                     artifacts:
-                      description: The images with its jars.
+                      description: Container images that contain the plugin's jars.
                       items:
                         description: An image with jars.
                         properties:
                           path:
                             description: |-
-                              The directory in the image that contains the jars. Default: the whole image, which only type image
-                              supports.
+                              The directory in the image that contains the jars. Required for type `copy`. For type `image`, the
+                              default is the whole image.
                             maxLength: 1024
                             minLength: 1
                             type: string
@@ -204,13 +204,13 @@ spec:
                             - Never
                             type: string
                           reference:
-                            description: The image.
+                            description: Name of the container image, with its tag or digest.
                             maxLength: 1024
                             minLength: 1
                             type: string
                           type:
                             default: image
-                            description: How workers get its files.
+                            description: How workers get the jars from the image.
                             enum:
                             - image
                             - copy
@@ -428,11 +428,11 @@ spec:
                   properties:
                     class:
                       default: ''
-                      description: The class.
+                      description: Name of the connector's Java class.
                       type: string
                     type:
                       default: ''
-                      description: source or sink.
+                      description: 'Type of the connector: `source` or `sink`.'
                       type: string
                     version:
                       description: Version of the class.

@@ -34,8 +34,8 @@ spec:
                   format: int64
                   type: integer
                 description: |-
-                  By broker id: the broker epoch in which the broker was last elected for partitions in this object. A
-                  broker with a different epoch has restarted since, and can lead again only in a new leader epoch.
+                  By broker id: the broker's epoch when it was last elected for a partition in this object. If that
+                  epoch has changed, the broker has restarted and needs a new leader epoch to lead again.
                 type: object
                 x-kubernetes-map-type: atomic
               cluster:
@@ -52,8 +52,8 @@ spec:
                 additionalProperties:
                   type: string
                 description: |-
-                  Partitions whose state may be older than one that brokers have acted on, with the reason. They have no
-                  leader until the newest state that a replica remembers is restored.
+                  Partitions whose stored state may be outdated, such as after an etcd restore, with the reason. They
+                  have no leader until the operator has recovered their newest state from the replicas.
                 type: object
                 x-kubernetes-map-type: atomic
               partitions:
@@ -79,8 +79,8 @@ spec:
                 x-kubernetes-map-type: atomic
               restored:
                 description: |-
-                  The etcd restore, as declared in the KafkaCluster's annotation, that this object has processed.
-                  Partitions that are not held are up to date.
+                  Id of the last etcd restore that the operator has processed for this object, from the KafkaCluster's
+                  milena.dev/restored annotation. Partitions not in `held` are up to date.
                 type: string
             required:
             - cluster

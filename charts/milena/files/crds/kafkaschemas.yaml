@@ -52,7 +52,7 @@ spec:
             description: The schema to register.
             properties:
               cluster:
-                description: Name of the KafkaCluster; NAMESPACE/NAME for one in another namespace whose spec.namespaces allows this one.
+                description: Name of the KafkaCluster; NAMESPACE/NAME if it is in another namespace and its spec.namespaces allows that.
                 maxLength: 253
                 minLength: 1
                 type: string
@@ -206,7 +206,7 @@ spec:
                 format: int64
                 type: integer
               subject:
-                description: The subject.
+                description: The subject under which the schema is registered.
                 type: string
               version:
                 description: The last registered version. Unchanged if an update is rejected.

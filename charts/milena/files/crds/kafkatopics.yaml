@@ -125,7 +125,7 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   confluent.key.subject.name.strategy:
-                    description: 'How the subject of a key is named. Default: io.confluent.kafka.serializers.subject.TopicNameStrategy.'
+                    description: 'How the schema registry subject for record keys is named. Default: io.confluent.kafka.serializers.subject.TopicNameStrategy.'
                     enum:
                     - io.confluent.kafka.serializers.subject.TopicNameStrategy
                     - io.confluent.kafka.serializers.subject.RecordNameStrategy
@@ -144,7 +144,7 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   confluent.value.subject.name.strategy:
-                    description: 'How the subject of a value is named. Default: io.confluent.kafka.serializers.subject.TopicNameStrategy.'
+                    description: 'How the schema registry subject for record values is named. Default: io.confluent.kafka.serializers.subject.TopicNameStrategy.'
                     enum:
                     - io.confluent.kafka.serializers.subject.TopicNameStrategy
                     - io.confluent.kafka.serializers.subject.RecordNameStrategy
@@ -327,7 +327,7 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   remote.log.delete.on.disable:
-                    description: 'Delete the topic''s data in the bucket when remote.storage.enable is turned off, which is otherwise rejected. A compacted topic keeps its records in the bucket. Default: false.'
+                    description: 'Allow turning off remote.storage.enable, and delete the topic''s data in the bucket when it is turned off. A compacted topic keeps its records in the bucket. Default: false.'
                     enum:
                     - false
                     - 'false'
@@ -439,7 +439,7 @@ spec:
                     type: string
                   type: array
                 description: |-
-                  Completed requests, by the annotation that made them. A completed request is ignored if it stays in the
+                  Completed one-time requests, keyed by annotation. A completed request is ignored if it stays in the
                   annotation or is re-applied. To repeat it, append `#` and any text.
                 type: object
               cluster:

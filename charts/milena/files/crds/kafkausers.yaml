@@ -54,7 +54,7 @@ spec:
                             description: A Secret of the same namespace.
                             properties:
                               key:
-                                description: The key.
+                                description: The key in the Secret.
                                 maxLength: 253
                                 minLength: 1
                                 type: string

@@ -182,11 +182,9 @@ fn copies(secrets: &[Secret], plural: &str) -> Vec<String> {
     found.collect()
 }
 
-/// Returns whether the backup Secrets have resources of the kind `plural`, and none of them exists any more.
-/// If the CRD's UID is unknown, this is the only sign that the CRD was deleted and installed again.
-///
-/// A resource that exists but has no status also counts as deleted, because a user or a GitOps tool has
-/// applied it again and no operator has reconciled it since.
+/// Returns whether the backup has resources of a kind and none of them still exists. If the operator cannot
+/// read the CRD's UID, this is the only sign that the CRD was re-created. A resource that no operator has
+/// reconciled counts as gone, because a user or a GitOps tool may have applied it again.
 async fn are_all_gone(
     client: &Client,
     namespace: &str,
@@ -197,7 +195,8 @@ async fn are_all_gone(
     for copy in &copies {
         let object: DynamicObject = serde_json::from_str(copy)?;
         let found = with_timeout(api_for(client, namespace, &object).get_opt(&object.name_any())).await?;
-        if found.is_some_and(|found| found.data.get("status").is_some()) {
+        let observed = found.and_then(|found| found.data.pointer("/status/observedGeneration")?.as_i64());
+        if observed.is_some_and(|generation| generation > 0) {
             return Ok(false);
         }
     }

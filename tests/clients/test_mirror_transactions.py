@@ -1,6 +1,7 @@
 """Transactions of a mirror: open across cutover and failback, and split between mirrored and local topics."""
 
 import contextlib
+import os
 import re
 import signal
 import struct
@@ -59,6 +60,8 @@ def can_list_transactions(server):
 def paused(server):
     server.process.send_signal(signal.SIGSTOP)
     try:
+        # The signal is asynchronous: on a busy machine, the server can still answer the next request.
+        os.waitid(os.P_PID, server.process.pid, os.WSTOPPED | os.WNOWAIT)
         yield
     finally:
         server.process.send_signal(signal.SIGCONT)

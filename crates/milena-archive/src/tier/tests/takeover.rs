@@ -88,7 +88,7 @@ async fn compacted_copies_that_differ_stay_unchanged_until_the_user_chooses() {
     let node = take_prefix(&bucket, "abXY", &compacting).await;
     let mut keeper = node.lead(2);
     assert!(
-        matches!(keeper.run_round(&compacting).await, Err(TierError::Local(why)) if why.contains("takeover"))
+        matches!(keeper.run_round(&compacting).await, Err(TierError::Local(why)) if why.contains("took over"))
     );
     assert_eq!(
         (bucket.get(&FOLDER.manifest()).await.unwrap(), node.reader().log_start_offset()),

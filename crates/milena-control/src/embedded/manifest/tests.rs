@@ -169,7 +169,7 @@ fn unknown_fields_are_rejected_at_any_depth() {
     let wrong = unknown("patternType: prefix", "patterntype: prefix");
     assert!(wrong.starts_with("topic.yaml:13: spec.authorization.acls.resource.patterntype: "), "{wrong}");
     let wrong = unknown("cluster: demo", "userName: User:alice\n  cluster: demo");
-    assert!(wrong.starts_with("topic.yaml:5: spec.userName: allowed: Kafka's name"), "{wrong}");
+    assert!(wrong.starts_with("topic.yaml:5: spec.userName: invalid user name"), "{wrong}");
     let wrong = unknown("acls:", "acl:");
     assert!(wrong.starts_with("topic.yaml:9: spec.authorization.acl: there is no such field"), "{wrong}");
     let wrong = error(&format!("{CLUSTER}  authorization: {{superUser: [alice]}}\n"));

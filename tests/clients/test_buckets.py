@@ -241,7 +241,7 @@ def test_clients_are_unaffected_while_the_bucket_fails(proxy, tiered, admin_of, 
 
     proxy.fault = fault or hang
     admin.produce("orders", late[:5])
-    broker.says(says, "the bucket is")
+    broker.says(says, "uploads to the bucket are")
     wait.until(lambda: broker.metric("milena_bucket_failing") == 1, "the alert's metric")
     assert "ObjectStorage" in milena("-b", broker.bootstrap, "health", check=False).stdout
     # The broker also starts while the bucket is unavailable.

@@ -241,6 +241,10 @@ def test_local_output_follows_the_offsets_at_the_source(source, name, then):
             here.start()
         elif then == "timeout after cutover":
             here.cut()
+        elif then == "timeout" and hasattr(source, "release") and can_list_transactions(source):
+            # The tests' Apache Kafka looks for timed-out transactions only once an hour, so the target waits.
+            here.tells("TransactionsOverdue", name)
+            Transaction(here, name)
         if "timeout" not in then:
             Transaction(here, name)
         assert values(here, local) == [b"output"] * (then == "commit at the source")

@@ -171,6 +171,14 @@ def test_cluster_survives_killed_and_recreated_containers(project: Open) -> None
     keeps_records_and_offsets(files, [1, 2, 3], disturb)
 
 
+def signal_tree(pid: int, number: signal.Signals) -> None:
+    """Signals a process and its descendants. A container's first process only waits for the one that does the work."""
+    os.kill(pid, number)
+    children = subprocess.run(["pgrep", "-P", str(pid)], capture_output=True, text=True, check=False).stdout
+    for child in children.split():
+        signal_tree(int(child), number)
+
+
 def test_the_broker_of_a_paused_container_stops_and_comes_back(project: Open, engine: docker.DockerClient) -> None:
     files = project("combined")
     files.up()
@@ -179,12 +187,12 @@ def test_the_broker_of_a_paused_container_stops_and_comes_back(project: Open, en
     files.exec("kafka-1", f"kafka-topics --bootstrap-server kafka-1:19092 {create}")
     pid = engine.containers.get(files.run("ps", "--quiet", "kafka-3").strip()).attrs["State"]["Pid"]
     # `docker pause` needs the cgroup freezer, which an engine inside a container may lack.
-    os.kill(pid, signal.SIGSTOP)
+    signal_tree(pid, signal.SIGSTOP)
     try:
         files.wait_for_brokers(1, 2)
         write(files.addresses[0], "orders", FIRST)
     finally:
-        os.kill(pid, signal.SIGCONT)
+        signal_tree(pid, signal.SIGCONT)
     files.wait_for_brokers(1, 2, 3)
     assert read(files.addresses[2], "orders", len(FIRST), "billing") == FIRST
 

@@ -211,7 +211,7 @@ async fn listen_console(cli: &Cli) -> Result<Option<Listener>, String> {
     }
 }
 
-/// What was adopted from data directories that Apache Kafka wrote, and the IDs of the newly adopted topics.
+/// The state adopted from data directories that Apache Kafka wrote, and the IDs of the newly adopted topics.
 /// `None` if there is no such data.
 type Adopted = Option<(Adoption, BTreeSet<Uuid>)>;
 

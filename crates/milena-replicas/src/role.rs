@@ -149,7 +149,7 @@ mod tests {
         let partition = leads(4);
         partition.act_on(&state(6, &format!("{ME},{OTHER}")), Source::Store);
         // Append directly to the log, so that readers see the record before the leader's replication state
-        // machine is told about it.
+        // machine is notified of it.
         let append = |log: &mut Log| log.append(&Batch::parse(&one_record()).unwrap(), Origin::Client, 6, 0);
         partition.with_log(append).unwrap().unwrap();
         assert!(partition.serve_follower(&ask(2)).moved);

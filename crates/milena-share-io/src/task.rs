@@ -25,7 +25,7 @@ const OFFSET_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// How long a share partition with an empty log stays loaded after its last session has ended.
 ///
 /// The start offset is stored only once the log has a record, so unloading earlier loses it. A group that
-/// starts at the latest offset would then choose its start offset anew, and miss the records that arrived
+/// starts at the latest offset would then choose its start offset again, and miss the records that arrived
 /// while the partition was moving between members.
 const EMPTY_LOG_LINGER: Duration = Duration::from_secs(300);
 

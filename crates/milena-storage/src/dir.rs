@@ -346,7 +346,7 @@ impl LogDir {
         self.fail(&StorageError::io(action, file, source));
     }
 
-    /// Registers a listener that is told how long each group commit (one round of flushes) took. Only the
+    /// Registers a listener for the duration of each group commit (one round of flushes). Only the
     /// first registration takes effect.
     pub fn on_flush(&self, listener: impl Fn(Duration) + Send + Sync + 'static) {
         let _ = self.disk.flusher().listener.set(Box::new(listener));

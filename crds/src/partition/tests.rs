@@ -253,8 +253,8 @@ proptest! {
         let _ = text.parse::<PartitionKey>();
         let whole = broken.to_string();
         let part: String = whole.chars().take(cut.index(whole.len())).collect();
-        // Truncated text can still parse, as a different state: if the cut is within the last number, or
-        // removes whole ELR entries.
+        // Truncated text can still parse, as a different state: if it ends within the last number, or
+        // omits whole ELR entries.
         if let Ok(state) = part.parse::<PartitionState>() {
             prop_assert_eq!(state.to_string(), part);
         }

@@ -18,7 +18,7 @@ use crate::error::Error;
 use crate::state::{Handle, Versions};
 
 /// Accept header that requests only the object's metadata in the response to a write. The rest would repeat
-/// what was just written. A broker failure causes urgent writes, during which neither the API server nor the
+/// the request body. A broker failure causes urgent writes, during which neither the API server nor the
 /// operator should spend time on a response with hundreds of partitions.
 const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
 

@@ -65,7 +65,7 @@ pub trait LocalLog: Send + Sync {
     fn is_mirrored(&self) -> bool {
         false
     }
-    /// Returns what is known about whether the partition has records in the bucket.
+    /// Returns this replica's knowledge of whether the partition has records in the bucket.
     ///
     /// The default implementation is for logs without a control plane. With it, uploads start at once, and
     /// the keeper lists the partition's objects before it concludes that the partition never had a manifest.

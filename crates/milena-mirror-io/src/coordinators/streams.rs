@@ -46,7 +46,7 @@ impl CoordinatorProxy {
             });
         }
         let mut answer = call.ask(asked, version).await?;
-        // Call `check` only for its side effects. Even a response with an error is passed on to the member,
+        // Call `check` only for its side effects. Even a response with an error is forwarded to the member,
         // so that the member gets the source's error message.
         let _ = call.check(answer.error_code);
         // Clear the source's request for the topology description. The member would send the description to

@@ -72,8 +72,8 @@ def change_after_backup(space, wide, moves):
     return target, late
 
 
-def events(space):
-    return {event["reason"] for event in space.events(NAME)}
+def events(space, about=NAME):
+    return {event["reason"] for event in space.events(about)}
 
 
 def conditions(space):
@@ -110,6 +110,7 @@ def check_after(space, before, moved, wide, moves):
 
 
 def stop_brokers():
+    """Kills every node. To the brokers this is a power failure, so they come back through recovery elections."""
     nodes = kubectl("get", "nodes", "-o", "jsonpath={.items[*].metadata.name}").split()
     numbers = [node.removeprefix("node-") for node in nodes]
     for number in numbers:
@@ -146,7 +147,8 @@ def test_brokers_are_stopped_and_the_restore_is_declared(three, operator):
     until("the annotation is gone", lambda: "milena.dev/restored" not in
           three.get("kafkacluster", NAME)["metadata"].get("annotations", {}))
     check_after(three, before, moved, wide, moves)
-    until("the restore Events are recorded", lambda: {"RestoreDeclared", "StatesRestored", "RestoreOver"} <= events(three))
+    until("the restore Events are recorded", lambda: {"RestoreDeclared", "RestoreOver"} <= events(three)
+          and "PossibleLoss" in events(three, "wide"))
     # A topic deleted after the backup reappears.
     assert three.get("kafkatopic", "gone")
     adopt(three, id, late)
@@ -175,7 +177,9 @@ def test_restore_without_a_missing_broker(three, operator):
     three.run("annotate", "--overwrite", "kafkacluster", NAME, f"milena.dev/restored=true without={missing}")
     until("the annotation is gone", lambda: "milena.dev/restored" not in
           three.get("kafkacluster", NAME)["metadata"].get("annotations", {}))
-    until("a RestoredWithout Event is recorded", lambda: "RestoredWithout" in {event["reason"] for event in three.events("wide")})
+    # One partition of `moves` has its only replica on the missing broker.
+    until("both kinds of possible loss are reported",
+          lambda: "RestoredWithout" in events(three, "moves") and "PossibleLoss" in events(three, "wide"))
     three.wait_ready("kafkatopic", "wide")
     wide.check()
     # Start the node of the broker that stayed down during the restore. That broker's partition states are now
